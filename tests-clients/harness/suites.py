@@ -11,6 +11,7 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
+from .operations import Operations
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
 
@@ -797,6 +798,9 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
+SUITES += [
+    Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
+]
 
 
 def port_for(suite):

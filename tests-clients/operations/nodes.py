@@ -1,0 +1,418 @@
+"""Clusters of real processes, for tests in which an operator does something to them.
+
+A test file has scenarios. Each is a function that gets a `Cluster` of its own, and passes unless it raises:
+
+    def a_killed_node_loses_nothing(cluster):
+        cluster.start_all()
+        cluster.create_topic("letters", [[1, 2, 3]])
+        written = cluster.produce("letters", 100)
+        cluster[1].stop(signal.SIGKILL)
+        expect_equal(cluster.consume("letters"), written, "the records")
+
+    if __name__ == "__main__":
+        run(a_killed_node_loses_nothing)
+
+`python FILE [--ottla-binary PATH] [--full] [WORD..]` runs the scenarios whose names contain one of the words, or all. The files of
+a scenario that has failed are kept.
+"""
+
+import argparse
+import http.client
+import json
+import os
+import random
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
+from confluent_kafka.admin import AdminClient, NewTopic
+
+ROOT = Path(__file__).resolve().parents[2]
+# The ports are below the range from which the kernel chooses those of outgoing connections.
+CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, RESERVATION_PORT = 21092, 21093, 21644, 21000
+# How long a test waits for something that must happen. It is generous, because the machine may be busy.
+TIMEOUT_SECONDS = 90
+POLL_SECONDS = 0.2
+
+
+class Failed(Exception):
+    """What a scenario expects is not so."""
+
+
+def expect(condition, otherwise):
+    if not condition:
+        raise Failed(otherwise)
+
+
+def expect_equal(found, expected, what):
+    def brief(value):
+        text = repr(value)
+        return text if len(text) <= 200 else f"{text[:100]} ... {text[-60:]} (length {len(value)})"
+
+    expect(found == expected, f"{what}: expected {brief(expected)}, found {brief(found)}")
+
+
+def wait_until(condition, what, seconds=TIMEOUT_SECONDS):
+    """Calls `condition` until it returns something true, and returns that. `what` completes "waited until ..."."""
+    deadline = time.monotonic() + seconds
+    while not (result := condition()):
+        expect(time.monotonic() < deadline, f"waited {seconds} s in vain until {what}")
+        time.sleep(POLL_SECONDS)
+    return result
+
+
+class Node:
+    """One node. A change of `keys`, `environment`, `binary` or `host` takes effect at its next start."""
+
+    def __init__(self, cluster, node_id):
+        self.cluster, self.id = cluster, node_id
+        self.host = cluster.host(node_id)
+        self.binary = cluster.binary
+        self.keys, self.environment = {}, {}
+        self.home = cluster.home / f"node-{node_id}"
+        self.data = self.home / "data"
+        self.config = self.home / "server.properties"
+        self.process = None
+        self._log_file, self._log_start = self.home / "node.log", 0
+        self.home.mkdir()
+
+    @property
+    def address(self):
+        return f"{self.host}:{CLIENT_PORT}"
+
+    @property
+    def controller_address(self):
+        return f"{self.host}:{CONTROLLER_PORT}"
+
+    def write_config(self):
+        """Writes the file of docs/cluster.md, with the cluster's keys and then the node's. A key that is None is left out."""
+        keys = {
+            "node.id": self.id,
+            "process.roles": "broker,controller",
+            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.controller_address}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": ",".join(f"{i}@{self.cluster[i].controller_address}" for i in self.cluster.voters),
+            "log.dirs": self.data,
+            "default.replication.factor": 3,
+            "min.insync.replicas": 2,
+            "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
+        }
+        if self.id not in self.cluster.voters:
+            keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}
+        keys |= self.cluster.keys | self.keys
+        self.config.write_text("".join(f"{key}={value}\n" for key, value in keys.items() if value is not None))
+
+    def start(self, keys=None, environment=None):
+        """Starts the process and does not wait for it. The keys and variables also hold for later starts."""
+        expect(not self.is_running(), f"node {self.id} is started twice")
+        self.keys |= keys or {}
+        self.environment |= environment or {}
+        self.write_config()
+        with self.cluster.lock, open(self._log_file, "ab") as log:
+            expect(not self.cluster.is_closed, "the test was interrupted")
+            self._log_start = log.tell()
+            self.process = subprocess.Popen([self.binary, "server", "--config", self.config], env=self.environment,
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        return self
+
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def signal(self, number):
+        """Sends a signal, such as SIGSTOP or SIGCONT, and does not wait."""
+        self.process.send_signal(number)
+
+    def stop(self, number=signal.SIGTERM):
+        """Sends a signal that ends the process, and returns its exit code."""
+        self.signal(number)
+        return self.wait_for_exit()
+
+    def wait_for_exit(self, seconds=TIMEOUT_SECONDS):
+        try:
+            return self.process.wait(seconds)
+        except subprocess.TimeoutExpired:
+            raise Failed(f"node {self.id} is still running after {seconds} s") from None
+
+    def wait_until_ready(self, path="/health/ready", seconds=TIMEOUT_SECONDS):
+        def is_ready():
+            self.expect_running()
+            return self.get(path)[0] == 200
+
+        wait_until(is_ready, f"{path} of node {self.id} is 200", seconds)
+
+    def expect_running(self):
+        if not self.is_running():
+            raise Failed(f"node {self.id} has exited with {self.process.returncode}: {self.log()[-400:]}")
+
+    def copy_data(self, name="snapshot"):
+        """Copies the data directory at one instant, as a snapshot of the disk does. A running node is paused meanwhile."""
+        copy, was_running = self.home / name, self.is_running()
+        shutil.rmtree(copy, ignore_errors=True)
+        if was_running:
+            self.signal(signal.SIGSTOP)
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        try:
+            subprocess.run(["cp", "-a", self.data, copy], check=True)
+        finally:
+            if was_running:
+                self.signal(signal.SIGCONT)
+        return copy
+
+    def restore_data(self, copy):
+        self.wipe_data()
+        subprocess.run(["cp", "-a", f"{copy}/.", self.data], check=True)
+
+    def wipe_data(self):
+        """Gives the stopped node an empty disk."""
+        expect(not self.is_running(), f"the disk of node {self.id} is replaced while it runs")
+        shutil.rmtree(self.data)
+        self.data.mkdir()
+
+    def log(self, all_starts=False):
+        """What the node has logged since its last start."""
+        return self._log_file.read_bytes()[0 if all_starts else self._log_start:].decode(errors="replace")
+
+    def get(self, path="/health/ready"):
+        """The status and the body of an HTTP response. The status is 0 if there is no response."""
+        connection = http.client.HTTPConnection(self.host, HTTP_PORT, timeout=10)
+        try:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode().strip()
+        except (OSError, http.client.HTTPException) as error:
+            return 0, str(error)
+        finally:
+            connection.close()
+
+    def metric(self, name, *labels):
+        """The sum of the samples of a metric that have all these labels, such as `topic="letters"`. None if there are none."""
+        samples = [line.rsplit(" ", 1) for line in self.get("/metrics")[1].splitlines() if line.startswith((f"{name} ", f"{name}{{"))]
+        values = [float(value) for series, value in samples if all(label in series for label in labels)]
+        return sum(values) if values else None
+
+
+class Cluster:
+    """Nodes on a loopback network of their own. `cluster[4]` is node 4, which is only a broker unless it is among `voters`.
+
+    Methods that take `via` connect to those nodes, and by default to all that are running.
+    """
+
+    def __init__(self, binary, home, full=False):
+        self.binary, self.home = binary, home
+        # Whether the longer variant of a scenario is wanted.
+        self.full = full
+        self.voters = [1, 2, 3]
+        # Configuration keys of all nodes.
+        self.keys = {}
+        self.nodes = {}
+        self.lock, self.is_closed = threading.Lock(), False
+        self._cleanups, self._records_made = [], 0
+        self._reservation, self._network = reserve_network()
+
+    def __getitem__(self, node_id):
+        if node_id not in self.nodes:
+            self.nodes[node_id] = Node(self, node_id)
+        return self.nodes[node_id]
+
+    def host(self, number):
+        """The address with this number, from 1 to 253. A node has that of its id until it is given another."""
+        return f"{self._network}.{number}"
+
+    def running(self):
+        return [node for node in self.nodes.values() if node.is_running()]
+
+    def bootstrap(self, via=None):
+        return ",".join(node.address for node in ([self[i] for i in via] if via else self.running()))
+
+    def start(self, *ids):
+        for node_id in ids:
+            self[node_id].start()
+
+    def start_all(self, keys=None):
+        """Starts the voters, and waits until the cluster is healthy."""
+        self.keys |= keys or {}
+        self.start(*self.voters)
+        self.wait_until_healthy()
+
+    def stop(self, *ids, by=signal.SIGTERM):
+        """Stops these nodes at the same time, and returns their exit codes."""
+        for node_id in ids:
+            self[node_id].signal(by)
+        return [self[node_id].wait_for_exit() for node_id in ids]
+
+    def kill(self, *ids):
+        self.stop(*ids, by=signal.SIGKILL)
+
+    def run_ottla(self, *words, seconds=TIMEOUT_SECONDS):
+        """Runs a command as it is given. The result has `returncode`, `stdout` and `stderr`."""
+        return subprocess.run([self.binary, *map(str, words)], env={}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                              timeout=seconds, check=False)
+
+    def ottla(self, *words, via=None, seconds=10):
+        """Runs a command that connects to the cluster."""
+        return self.run_ottla(*words, "-b", self.bootstrap(via), "--timeout", f"{seconds}s", seconds=seconds + TIMEOUT_SECONDS)
+
+    def health(self, via=None):
+        """The JSON of `ottla cluster health`, or an empty dictionary if the command printed none."""
+        return json.loads(self.ottla("cluster", "health", "-o", "json", via=via, seconds=5).stdout or "{}")
+
+    def wait_until_healthy(self, seconds=TIMEOUT_SECONDS):
+        """Waits until every running node is ready and `ottla cluster health` finds no problem."""
+        for node in self.running():
+            node.wait_until_ready(seconds=seconds)
+        wait_until(lambda: self.health().get("healthy"), "the cluster is healthy", seconds)
+
+    def active_controller(self):
+        """Waits until exactly one running node says that it is the active controller, and returns its id."""
+        def only_one():
+            active = [node.id for node in self.running() if node.metric("kafka_controller_kafkacontroller_activecontrollercount")]
+            return len(active) == 1 and active
+
+        return wait_until(only_one, "there is an active controller")[0]
+
+    def client_config(self, via=None):
+        """The configuration of a confluent-kafka client that does not log lost connections."""
+        return {"bootstrap.servers": self.bootstrap(via), "log_level": 0, "error_cb": lambda error: None, "reconnect.backoff.max.ms": 500}
+
+    def admin(self, via=None):
+        """Keep the client in a variable until its futures are done."""
+        return AdminClient(self.client_config(via))
+
+    def create_topic(self, topic, assignment, config=None, via=None):
+        """Creates a topic and waits for its leaders. `assignment` has the replicas of each partition, the preferred leader first."""
+        admin = self.admin(via)
+        new = NewTopic(topic, len(assignment), replica_assignment=assignment, config=config or {})
+        admin.create_topics([new])[topic].result(TIMEOUT_SECONDS)
+        wait_until(lambda: sum(leader >= 0 for leader, _ in self.partitions(topic, via)) == len(assignment), f"{topic} has leaders")
+
+    def partitions(self, topic, via=None):
+        """The leader (or -1) and the sorted ISR of each partition. The list is empty if no broker responds or knows the topic."""
+        try:
+            found = self.admin(via).list_topics(timeout=5).topics[topic].partitions
+        except (KafkaException, KeyError):
+            return []
+        return [(found[index].leader, sorted(found[index].isrs)) for index in sorted(found)]
+
+    def produce(self, topic, count, partition=0, via=None, size=0, config=None, seconds=TIMEOUT_SECONDS):
+        """Writes `count` distinct values of at least `size` bytes with acks=all, and returns them. Fails unless all are acknowledged."""
+        values = [str(self._records_made + i).encode().ljust(size, b".") for i in range(count)]
+        self._records_made += count
+        own = {"acks": "all", "enable.idempotence": True, "message.timeout.ms": int(seconds * 1000)}
+        producer, errors = Producer(self.client_config(via) | own | (config or {})), []
+        for value in values:
+            producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: error and errors.append(error))
+        missing = producer.flush(seconds + 5) + len(errors)
+        expect(not missing, f"{missing} of {count} records for {topic}-{partition} were not acknowledged: {errors[:1]}")
+        return values
+
+    def consume(self, topic, partition=0, via=None, seconds=TIMEOUT_SECONDS):
+        """The committed values of a partition, from its start to its end. It needs no group coordinator."""
+        own = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 50}
+        consumer, values = Consumer(self.client_config(via) | own), []
+        deadline = time.monotonic() + seconds
+        try:
+            consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+            while time.monotonic() < deadline:
+                message = consumer.poll(POLL_SECONDS)
+                if message is not None and not message.error():
+                    values.append(message.value())
+                elif message is not None and message.error().code() == KafkaError._PARTITION_EOF:
+                    return values
+        finally:
+            consumer.close()
+        raise Failed(f"the end of {topic}-{partition} was not reached in {seconds} s, after {len(values)} records")
+
+    def defer(self, cleanup, before_kill=False):
+        """Calls `cleanup` however the scenario ends: after the nodes have ended, or before they are killed (to thaw a file system)."""
+        self._cleanups.append((before_kill, cleanup))
+
+    def close(self):
+        def clean_up(before_kill):
+            for cleanup in [cleanup for when, cleanup in reversed(self._cleanups) if when == before_kill]:
+                try:
+                    cleanup()
+                except Exception:  # noqa: BLE001 - The other cleanups must run all the same.
+                    traceback.print_exc()
+
+        with self.lock:
+            if self.is_closed:
+                return
+            self.is_closed = True
+            clean_up(before_kill=True)
+            for node in self.running():
+                node.process.kill()
+                node.process.wait()
+            clean_up(before_kill=False)
+            self._reservation.close()
+
+
+def reserve_network():
+    """Returns a socket and a network 127.x.y. No other run takes that network while the socket is open."""
+    for _ in range(100):
+        network, reservation = f"127.{random.randint(1, 254)}.{random.randint(0, 255)}", socket.socket()
+        try:
+            reservation.bind((f"{network}.254", RESERVATION_PORT))
+            return reservation, network
+        except OSError:
+            reservation.close()
+    raise Failed(f"port {RESERVATION_PORT} is not free on any loopback address that was tried")
+
+
+def run(*scenarios, side_by_side=3):
+    """Runs the scenarios, prints `ok - NAME` or `not ok - NAME: reason` for each, and exits."""
+    parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
+    parser.add_argument("--ottla-binary", type=Path, default=os.environ.get("OTTLA", ROOT / "target/debug/ottla"))
+    parser.add_argument("--home", type=Path, help="where the nodes keep their files; by default a temporary directory")
+    parser.add_argument("--full", action="store_true", help="run the longer variants")
+    parser.add_argument("words", nargs="*", help="run only the scenarios whose names contain one of these")
+    given = parser.parse_args()
+    chosen = [scenario for scenario in scenarios if not given.words or any(word in scenario.__name__ for word in given.words)]
+    if not chosen:
+        parser.error(f"no such scenario; there are {', '.join(scenario.__name__ for scenario in scenarios)}")
+    clusters = []
+
+    def passes(scenario):
+        name, started = scenario.__name__.replace("_", " "), time.monotonic()
+        home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__[:40]}-", dir=given.home)).resolve()
+        cluster = Cluster(given.ottla_binary.resolve(), home, given.full)
+        clusters.append(cluster)
+        try:
+            scenario(cluster)
+        except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
+            reason = " ".join((str(error) if isinstance(error, Failed) else repr(error)).split())
+            print(f"{traceback.format_exc()}not ok - {name}: {reason} (see {home})\n", end="", flush=True)
+            return False
+        finally:
+            cluster.close()
+        shutil.rmtree(home)
+        print(f"ok - {name}\n# {time.monotonic() - started:.0f} s\n", end="", flush=True)
+        return True
+
+    def interrupt(number, _frame):
+        pool.shutdown(wait=False, cancel_futures=True)
+        for cluster in clusters:
+            cluster.close()
+        os._exit(128 + number)
+
+    with ThreadPoolExecutor(side_by_side) as pool:
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, interrupt)
+        results = list(pool.map(passes, chosen))
+    print("all checks done", flush=True)
+    sys.exit(0 if all(results) else 1)
