@@ -134,14 +134,14 @@ class Node:
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
-    def signal(self, number):
-        """Sends a signal, such as SIGSTOP or SIGCONT, and does not wait."""
-        self.process.send_signal(number)
-
     def stop(self, number=signal.SIGTERM):
         """Sends a signal that ends the process, and returns its exit code."""
         self.signal(number)
         return self.wait_for_exit()
+
+    def signal(self, number):
+        """Sends a signal, such as SIGSTOP or SIGCONT, and does not wait."""
+        self.process.send_signal(number)
 
     def wait_for_exit(self, seconds=TIMEOUT_SECONDS):
         try:
