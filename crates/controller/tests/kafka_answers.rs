@@ -1,8 +1,6 @@
 //! Compares the controller's answers to a script of requests with those of Apache Kafka 4.4: codes, texts and all.
 //! `kafka/Answers.java` made the file and says how.
 
-mod support;
-
 use std::collections::BTreeMap;
 
 use controller::{Handle, Sender};
@@ -16,7 +14,8 @@ use protocol::delete_topics_request as delete;
 use protocol::incremental_alter_configs_request as incremental;
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::{ErrorCode, Uuid};
-use support::{NODE, Quorum, options};
+
+use crate::support::{self, NODE, Quorum, options};
 
 const KAFKA: &str = include_str!("kafka/answers.txt");
 

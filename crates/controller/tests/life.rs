@@ -1,8 +1,6 @@
 //! Follows requests through the controller in the simulated world: decision, proposal, sync, commit, image and answer.
 //! A restart then reads everything back.
 
-mod support;
-
 use std::time::Duration;
 
 use controller::{Handle, OldProcess};
@@ -11,7 +9,8 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
-use support::{NODE, Quorum, Uncommitted, options};
+
+use crate::support::{self, NODE, Quorum, Uncommitted, options};
 
 /// Starts a node like `support::start`, with one partition for each topic by default.
 async fn start(env: &env::Env, quorum: &Quorum) -> (Handle, support::Updates) {

@@ -6,7 +6,6 @@
 mod classic;
 #[path = "lives/consumer.rs"]
 mod consumer;
-mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +14,9 @@ use coordinator::{Answers, GroupAnswer, GroupConfig, GroupRequest};
 use protocol::Uuid;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use support::consumer::topic_id;
-use support::{World, caller, error_code};
+
+use crate::support::consumer::topic_id;
+use crate::support::{World, caller, error_code};
 
 const EVENTS_PER_LIFE: usize = 400;
 const CLIENTS: usize = 6;
@@ -62,7 +62,6 @@ fn every_planted_bug_that_clients_can_see_is_found() {
         Mutant::OldEpochUnproved,
         Mutant::RevocationUntimedAfterLoad,
     ];
-    std::panic::set_hook(Box::new(|_| {})); // The planted bugs are to panic.
     let is_found = |seed| {
         let live = || (0..2).for_each(|mixed| Life::new(seed, mixed == 1).live(&mut Counts::new()));
         std::panic::catch_unwind(live).is_err()
@@ -76,7 +75,6 @@ fn every_planted_bug_that_clients_can_see_is_found() {
         found.is_none()
     });
     let lost: Vec<Mutant> = lost.collect();
-    let _ = std::panic::take_hook();
     assert!(lost.is_empty(), "not found: {lost:?}");
 }
 

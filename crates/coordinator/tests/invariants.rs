@@ -5,7 +5,6 @@
 
 #[path = "invariants/acts.rs"]
 mod acts;
-mod support;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +15,8 @@ use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use record::Offset;
-use support::{World, caller, error_code, written};
+
+use crate::support::{World, caller, error_code, written};
 
 const LIVES: u64 = 200;
 const EVENTS_PER_LIFE: usize = 500;

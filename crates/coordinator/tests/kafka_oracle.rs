@@ -7,24 +7,18 @@
 //! Where Kafka's answer hangs on the order of a hash map, the lives avoid the question: a group has two members at most,
 //! so that there is one to lead after the leader, and all members rank protocols alike.
 
-#[path = "oracle/both.rs"]
-mod both;
-#[path = "oracle/compare.rs"]
-mod compare;
-#[path = "oracle/java.rs"]
-mod java;
 #[path = "oracle/requests.rs"]
 mod requests;
-mod support;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use both::{Both, Seen};
 use coordinator::{DeletedTopic, GroupAnswer, GroupConfig, GroupRequest};
-use java::Kafka;
 use protocol::ErrorCode;
-use support::caller;
+
+use crate::both::{Both, Seen};
+use crate::java::Kafka;
+use crate::support::caller;
 
 const LIVES: u64 = 40;
 const EVENTS_PER_LIFE: usize = 400;

@@ -3,25 +3,19 @@
 //!
 //! The assignor is `range`, whose outcome hangs on no hash map, and a classic group has two members at most.
 
-#[path = "oracle/both.rs"]
-mod both;
-#[path = "oracle/compare.rs"]
-mod compare;
-#[path = "oracle/java.rs"]
-mod java;
 #[path = "oracle/mixed.rs"]
 mod mixed;
-mod support;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use both::{Both, Seen};
 use coordinator::group::{Assignor, MigrationPolicy};
 use coordinator::{GroupAnswer, GroupConfig, GroupRequest};
-use java::Kafka;
-use support::caller;
-use support::consumer::topic_id;
+
+use crate::both::{Both, Seen};
+use crate::java::Kafka;
+use crate::support::caller;
+use crate::support::consumer::topic_id;
 
 const LIVES: u64 = 15;
 const EVENTS_PER_LIFE: usize = 400;

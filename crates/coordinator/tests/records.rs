@@ -8,7 +8,8 @@ use protocol::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{ErrorCode, Uuid};
-use support::{World, Written};
+
+use crate::support::{self, World, Written};
 
 const LEGACY_OFFSET_KEY: &str = "000000076772c3bc70706500017400000007";
 const OFFSET_KEY: &str = "000100076772c3bc70706500017400000007";
@@ -221,8 +222,6 @@ fn what_cannot_be_read_fails_the_load() {
         }
     }
 }
-
-mod support;
 
 fn shard() -> GroupShard<String> {
     GroupShard::new(

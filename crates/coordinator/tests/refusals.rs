@@ -1,7 +1,5 @@
 //! What every request hears from a partition that is loading, or lost: each in its own shape.
 
-mod support;
-
 use std::sync::Arc;
 
 use coordinator::{GroupAnswer, GroupConfig, GroupRequest, GroupShard};
@@ -14,7 +12,8 @@ use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequest
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use support::{MemoryLog, caller, error_code};
+
+use crate::support::{self, MemoryLog, caller, error_code};
 
 const NOW: Now = Now { at: env::Instant(0), wall_ms: 1000 };
 

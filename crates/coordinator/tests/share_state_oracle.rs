@@ -3,18 +3,14 @@
 //!
 //! Needs a JDK and maven; without them the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 
-#[path = "oracle/java.rs"]
-mod java;
-#[path = "share_states/world.rs"]
-mod world;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::share_state::{Operation, ShareKey, ShareStateAnswer, ShareStateRequest};
-use java::Kafka;
 use protocol::{ErrorCode, Message, Uuid};
 use record::Offset;
-use world::{INTERVAL, World, write};
+
+use crate::java::Kafka;
+use crate::world::{self, INTERVAL, World, write};
 
 const LIVES: u64 = 60;
 const EVENTS_PER_LIFE: usize = 300;

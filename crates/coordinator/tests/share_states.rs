@@ -1,13 +1,11 @@
 //! The share coordinator's machine, step by step, as the leaders of partitions and its log see it.
 
-#[path = "share_states/world.rs"]
-mod world;
-
 use coordinator::share_state::{Operation, ShareKey, ShareStateRecord, Snapshot, StateChange, Summary, Update};
 use machine::AppendError;
 use protocol::ErrorCode;
 use record::Offset;
-use world::{INTERVAL, TOPIC, World, batch, done, parts, request, write};
+
+use crate::world::{INTERVAL, TOPIC, World, batch, done, parts, request, write};
 
 #[test]
 fn a_new_leader_goes_on_where_the_last_one_has_written() {

@@ -3,8 +3,6 @@
 //! Kafka, and says all that the coordinator knew; and once it is quiet, every task runs, with its copy elsewhere. Bugs that are
 //! planted here are found.
 
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -14,8 +12,9 @@ use coordinator::{GroupAnswer, GroupConfig, GroupRecord, GroupRequest};
 use protocol::ErrorCode;
 use protocol::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskIds};
 use protocol::streams_group_heartbeat_response::{StreamsGroupHeartbeatResponse, TaskIds as Told};
-use support::chance::Chance;
-use support::{World, Written, caller, streams};
+
+use crate::support::chance::Chance;
+use crate::support::{World, Written, caller, streams};
 
 const LIVES: u64 = 40;
 const EVENTS_PER_LIFE: usize = 300;

@@ -1,13 +1,12 @@
 //! What KIP-1071 promises to applications, one promise a test.
 
-mod support;
-
 use std::time::Duration;
 
 use coordinator::group::StreamsHeartbeat;
 use coordinator::{GroupConfig, GroupRequest};
 use protocol::ErrorCode;
-use support::{World, caller, streams};
+
+use crate::support::{World, caller, streams};
 
 struct Play {
     world: World,

@@ -1,8 +1,6 @@
 //! The life of groups, told in `transcripts/*.txt`: commands above `----`, what came of them below. Run with
 //! `OTTLA_TRANSCRIPTS=rewrite` the files are written anew, to be read in review.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -25,8 +23,9 @@ use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment}
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use support::print::{self, lengthen};
-use support::{World, caller};
+
+use crate::support::print::{self, lengthen};
+use crate::support::{self, World, caller};
 
 #[test]
 fn groups_live_as_told() {

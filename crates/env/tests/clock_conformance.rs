@@ -1,13 +1,13 @@
 //! What every implementation of `Clock` does, asked of the machine and of the simulator alike.
-mod both;
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use both::on_both;
 use env::Instant;
+
+use crate::both::on_both;
 
 const SHORT: Duration = Duration::from_millis(3);
 

@@ -1,13 +1,13 @@
 //! What every implementation of `Net` does, asked of the kernel and of the simulator alike.
-mod both;
 
 use std::io::{ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::path::Path;
 
-use both::on_both;
 use env::{Connection, Env, Listener, Listening};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::both::on_both;
 
 const ANY_PORT: &str = "127.0.0.1:0";
 

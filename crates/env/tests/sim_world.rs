@@ -109,7 +109,7 @@ fn one_seed_is_one_history() {
 #[test]
 fn one_seed_is_one_history_in_another_process() {
     let report = history(3).1;
-    let name = "one_seed_is_one_history_in_another_process";
+    let name = "sim_world::one_seed_is_one_history_in_another_process";
     if std::env::var_os("SIM_CHILD").is_some() {
         println!("history {report:?}");
         return;

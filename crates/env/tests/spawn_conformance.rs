@@ -1,13 +1,13 @@
 //! What every implementation of `Spawn` does, asked of tokio and threads and of the simulator alike.
-mod both;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use both::on_both;
 use env::{Env, Next, Worker};
 use tokio::sync::{Notify, mpsc};
+
+use crate::both::on_both;
 
 #[test]
 fn tasks_run_side_by_side_and_talk() {
@@ -154,7 +154,7 @@ fn a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told() {
         std::thread::sleep(Duration::from_secs(30));
         return; // Alive without its worker.
     }
-    let name = "a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told";
+    let name = "spawn_conformance::a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told";
     let mut child = std::process::Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", name, "--nocapture"]).env(IS_CHILD, "1").stdout(std::process::Stdio::null());
     let status = child.stderr(std::fs::File::create("/dev/full").unwrap()).status().unwrap();

@@ -1,8 +1,4 @@
 //! A broker with an authorizer: it works for itself, goes by entries that were just made, and writes down whom it refused.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::path::Path;
 
@@ -12,7 +8,9 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::{ErrorCode, Uuid};
-use wire::Wire;
+
+use crate::home;
+use crate::wire::Wire;
 
 /// `User:ANONYMOUS` is no super user, and everybody is called that here, the broker too.
 fn config(allows_without_acls: bool) -> Config {

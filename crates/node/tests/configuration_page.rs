@@ -14,7 +14,7 @@ fn configuration_page_says_what_the_tables_say() {
     let difference = page.lines().zip(written.lines()).position(|(made, written)| made != written);
     assert!(
         written == page,
-        "docs/configuration.md is stale from line {} on; OTTLA_UPDATE=1 cargo test -p node --test configuration_page",
+        "docs/configuration.md is stale from line {} on; OTTLA_UPDATE=1 cargo test -p node --test integration configuration_page",
         difference.map_or(written.lines().count().min(page.lines().count()) + 1, |index| index + 1)
     );
 }

@@ -1,7 +1,5 @@
 //! Gives every key of the broker the same odd values through every door by which a configuration comes: file, variable, flag and
 //! AlterConfigs. Each door refuses what Kafka 4.4 refuses, and names the key, the value, the door, and what to write instead.
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::collections::BTreeMap;
 
@@ -11,7 +9,8 @@ use protocol::ErrorCode;
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use wire::{Wire, with_broker};
+
+use crate::wire::{Wire, with_broker};
 
 const FILE: &str = "server.properties";
 

@@ -1,7 +1,5 @@
 //! Every served version of every API is answered, and the answer has no field that its version lacks. A request of an
 //! unserved version closes the connection.
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use bytes::Bytes;
 use protocol::api_versions_request::ApiVersionsRequest;
@@ -22,7 +20,8 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ApiKey, ErrorCode, Message, Records, Uuid};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use server::api::SERVED;
-use wire::{Wire, with_broker};
+
+use crate::wire::{Wire, with_broker};
 
 const TOPIC: &str = "letters";
 

@@ -1,8 +1,4 @@
 //! A coordinator whose log cannot be read at the first attempt serves its groups as soon as the log can be read.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::time::Duration;
 
@@ -12,7 +8,9 @@ use protocol::ErrorCode;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use wire::Wire;
+
+use crate::home;
+use crate::wire::Wire;
 
 const GROUP: &str = "readers";
 const OFFSET: i64 = 7;

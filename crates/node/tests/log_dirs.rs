@@ -1,15 +1,10 @@
 //! Tests a node with several log directories: where partitions go, and what becomes of them when a directory fails, at
 //! the start or while the node runs. Each answer was seen from Kafka 4.4 in the same situation.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
-use home::{Home, story, story_of_seed};
 use node::config::Config;
 use node::{Node, StartError};
 use protocol::ErrorCode;
@@ -27,8 +22,10 @@ use protocol::offset_for_leader_epoch_request::{
 };
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use wire::Wire;
-use wire::records::{batch_of, code, produce_request};
+
+use crate::home::{Home, story, story_of_seed};
+use crate::wire::Wire;
+use crate::wire::records::{batch_of, code, produce_request};
 
 const TOPIC: &str = "flights";
 

@@ -1,9 +1,5 @@
 //! A listener that asks for a login, and those who do not get through it: how long it waits for them, what they are told, and that nothing
 //! of what they ask is done. Also where the keys of tokens come from, and how a broker logs in to its controller.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -11,7 +7,6 @@ use std::time::Duration;
 
 use env::Listening;
 use env::sim::Machine;
-use home::Home;
 use node::config::{Config, Profile, Sources};
 use node::{MereController, Resources};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
@@ -23,7 +18,9 @@ use protocol::sasl_handshake_request::SaslHandshakeRequest;
 use protocol::{ApiKey, ErrorCode, Message};
 use security::sasl::ScramHash;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use wire::Wire;
+
+use crate::home::{self, Home};
+use crate::wire::Wire;
 
 const GUARDED_PORT: u16 = 9093;
 const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";

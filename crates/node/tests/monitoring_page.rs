@@ -10,5 +10,8 @@ fn monitoring_page_says_what_the_tables_say() {
         fs::write(&path, &page).unwrap();
     }
     let written = fs::read_to_string(&path).unwrap_or_default();
-    assert!(written == page, "docs/monitoring.md is stale; OTTLA_UPDATE=1 cargo test -p node --test monitoring_page");
+    assert!(
+        written == page,
+        "docs/monitoring.md is stale; OTTLA_UPDATE=1 cargo test -p node --test integration monitoring_page"
+    );
 }

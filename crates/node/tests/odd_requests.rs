@@ -1,19 +1,16 @@
 //! Sends a controller requests that make no sense: each API at each of its versions, with empty lists, negative numbers
 //! and huge ones. The sender may do everything. The controller answers or closes the connection, and goes on.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use home::Home;
 use node::config::{Config, Profile, Sources};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
 use server::rights::OF_CONTROLLERS;
-use wire::Wire;
+
+use crate::home::{self, Home};
+use crate::wire::Wire;
 
 const CONTROLLER_PORT: u16 = 9093;
 const CASES_PER_VERSION: usize = 12;

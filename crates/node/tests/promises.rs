@@ -1,15 +1,10 @@
 //! Tests what one node promises, row by row of the table in docs/durability.md, through the whole broker on a simulated
 //! machine. The engine's own tests go through every crash (storage/tests/enumeration.rs) and every flipped bit
 //! (damage.rs), and `sim` through long lives. Here each row is one small story that can be read.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
-use home::{Home, story};
 use node::Node;
 use node::config::Config;
 use protocol::ErrorCode;
@@ -17,8 +12,10 @@ use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequ
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use wire::Wire;
-use wire::records::produce_request;
+
+use crate::home::{Home, story};
+use crate::wire::Wire;
+use crate::wire::records::produce_request;
 
 const FLUSH: &str = "flush";
 const RELAXED: &str = "relaxed";

@@ -1,20 +1,17 @@
 //! Fetches many records from a disk that takes seconds for each read. The client gets some of them before it gives up.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::sim::{Settings, World};
-use home::Home;
 use node::config::Config;
 use protocol::Records;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use wire::Wire;
-use wire::records::{batch_of, fetched};
+
+use crate::home::Home;
+use crate::wire::Wire;
+use crate::wire::records::{batch_of, fetched};
 
 const PARTITIONS: i32 = 8;
 const READ: Duration = Duration::from_secs(3);

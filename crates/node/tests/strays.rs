@@ -1,9 +1,5 @@
 //! Tests logs that the metadata does not know. With an older copy of the metadata log, or an empty one, no record is
 //! lost. Logs of deleted topics free their disk.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -12,13 +8,14 @@ use std::time::Duration;
 use env::disk::{create_dir_all, remove_dir_all};
 use env::sim::disk::{Call, Fault};
 use env::{Disk as _, OpenOptions};
-use home::{Home, story};
 use node::Node;
 use node::config::Config;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use wire::Wire;
-use wire::records::{batch_of, produce_request};
+
+use crate::home::{Home, story};
+use crate::wire::Wire;
+use crate::wire::records::{batch_of, produce_request};
 
 const TOPIC: &str = "flights";
 const PARTITIONS: i32 = 4;

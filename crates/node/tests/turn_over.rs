@@ -1,8 +1,4 @@
 //! The first start on directories of format 1: whatever cuts it short, the next one finds all that the old metadata log said.
-#[allow(dead_code, reason = "each test uses its part")]
-mod home;
-#[allow(dead_code, reason = "each test uses its part")]
-mod wire;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -11,11 +7,12 @@ use std::time::Duration;
 use env::Disk as _;
 use env::disk::{create_dir_all, read_file, remove_dir_all, replace_file};
 use env::sim::Disk;
-use home::{Home, story, story_of_seed};
 use metadata::{Image, Resource, Topic};
 use node::Node;
 use node::config::Config;
-use wire::records::{batch_of, produce_request};
+
+use crate::home::{Home, story, story_of_seed};
+use crate::wire::records::{batch_of, produce_request};
 
 const KEPT: &str = "flights";
 const REMOVED: &str = "gone";

@@ -3,14 +3,13 @@
 
 #[path = "../../../fuzz/codec.rs"]
 mod codec;
-#[path = "oracle/random.rs"]
-mod random;
 
 use std::path::Path;
 
 use allocation_counter::{AllocationInfo, measure};
 use protocol::{MessageKind, RequestFrame};
-use random::{Rng, random_message};
+
+use crate::random::{Rng, random_message};
 
 const MUTANTS_PER_VERSION: usize = 60;
 /// What may be allocated to copy a message to its owned shape.

@@ -7,8 +7,6 @@
 mod java;
 #[path = "oracle/json.rs"]
 mod json;
-#[path = "oracle/random.rs"]
-mod random;
 #[path = "oracle/shapes.rs"]
 mod shapes;
 
@@ -17,8 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use java::{Outcome, Question, ask_text, ask_transcode};
 use json::json_of_message;
 use protocol::{ARRAY_ELEMENTS_MAX, ApiKey, DecodeErrorKind, ErrorCode, MessageKind, TAGGED_FIELDS_MAX};
-use random::{Rng, random_message};
 use shapes::{Seen, expected, look_at};
+
+use crate::random::{Rng, random_message};
 
 const MESSAGES_PER_VERSION_MIN: usize = 8;
 const MESSAGES_PER_VERSION_MAX: usize = 20_000;

@@ -1,13 +1,11 @@
 //! A second judge: the `kafka-protocol` crate, written by others from the same schemas. It is of an older Kafka, so it
 //! is asked about the versions that it knows only.
 
-#[path = "oracle/random.rs"]
-mod random;
-
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
 use protocol::{ApiKey, MessageKind};
-use random::{Rng, random_message};
+
+use crate::random::{Rng, random_message};
 
 const MESSAGES_PER_VERSION: usize = 6;
 

@@ -1,10 +1,10 @@
 //! There are two checkpoints, and either may rot: the other one, with what it needs of the journal, has everything.
-mod rig;
 
 use env::Disk as _;
 use env::sim::{Chance, Disk};
-use rig::{Rig, append, batch, contents, settings};
 use storage::Settings;
+
+use crate::rig::{self, Rig, append, batch, contents, settings};
 
 /// A journal without a file to spare: recycled files are written over at once.
 fn small_lane() -> Settings {

@@ -1,17 +1,15 @@
 //! Transactions in a log that is compacted, read as Kafka's consumer reads them.
-mod consumer;
-mod rig;
-mod transaction_model;
 
 use std::time::Duration;
 
-use consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
 use env::sim::Chance;
 use record::{Batches, Offset};
-use rig::{NOW, Rig, contents, idempotent_batch, settings};
 use storage::producer_state::TransactionVersion;
 use storage::{Log, LogConfig, Settings};
-use transaction_model::{DELETE_RETENTION_MS, Found, Model, config};
+
+use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
+use crate::rig::{self, NOW, Rig, contents, idempotent_batch, settings};
+use crate::transaction_model::{DELETE_RETENTION_MS, Found, Model, config};
 
 fn quick() -> Settings {
     let mut settings = Settings { retention_check: Duration::from_millis(300), ..settings() };

@@ -1,6 +1,5 @@
 //! Compaction through the whole engine, on a simulated disk: what is left, what survives a crash, and that nobody who
 //! reads meanwhile sees anything but the newest record of every key.
-mod rig;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +7,9 @@ use std::time::Duration;
 
 use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset, Records};
-use rig::{NOW, Rig, append, checked, contents, contents_from, keyed_batch, settings};
 use storage::{Log, LogConfig, LogListener, Settings};
+
+use crate::rig::{self, NOW, Rig, append, checked, contents, contents_from, keyed_batch, settings};
 
 const SEGMENT_BYTES: u32 = 4000;
 

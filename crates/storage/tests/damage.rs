@@ -3,20 +3,19 @@
 //!
 //! Bounded so that it runs with every `cargo test`: a sample, drawn by `OTTLA_DAMAGE_SEED`. `OTTLA_DAMAGE=all` flips every
 //! bit of every file and cuts each at every length; `OTTLA_DAMAGE=3/8` does the third of eight parts of that.
-mod damaged;
-mod rig;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use damaged::{Image, Outcome, Tried};
 use env::sim::{Chance, Disk};
 use env::{Disk as _, OpenOptions};
 use record::{Batches, Offset, Timestamp};
-use rig::{Rig, append, batch};
 use storage::{AppendError, ReadError, Settings};
+
+use crate::damaged::{self, Image, Outcome, Tried};
+use crate::rig::{self, Rig, append, batch};
 
 /// One of this many bits is flipped, unless `OTTLA_DAMAGE` asks for more.
 const BITS_SAMPLED: u64 = 190;

@@ -2,21 +2,19 @@
 //! complaint. It needs Java and Kafka's tools (fetched by Maven into `target/cache` if they are not there); where they
 //! cannot be had the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 
-#[allow(dead_code, reason = "tests share it, and this one uses a part")]
-mod java;
-
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use java::Directory;
 use record::control::EndTxnMarker;
 use record::{
     BatchBuilder, BatchMut, Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, builder,
 };
 use storage::inspect::{Depth, Line};
 use storage::segment::{BatchPlace, FileKind, IndexSettings, OpenFiles, Segment, Summary};
+
+use crate::java::{self, Directory};
 
 const BASE: Offset = Offset(4_000_000_000);
 

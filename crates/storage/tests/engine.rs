@@ -1,6 +1,5 @@
 //! The engine from outside, on a simulated disk: what was appended is read, acknowledged when it is durable, and there
 //! after every kind of end.
-mod rig;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +8,9 @@ use env::sim::Chance;
 use env::sim::disk::{Call, Fault};
 use parking_lot::Mutex;
 use record::{LeaderEpoch, Offset, Timestamp};
-use rig::{Rig, append, batch, contents, idempotent_batch, settings};
 use storage::{AppendError, Durability, LogConfig, LogListener, OpenError, ReadError, Settings, Slice, TruncateError};
+
+use crate::rig::{self, Rig, append, batch, contents, idempotent_batch, settings};
 
 // Linux's numbers of errors.
 const EBUSY: i32 = 16;

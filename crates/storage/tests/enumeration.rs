@@ -4,11 +4,8 @@
 //!
 //! Bounded so that it runs with every `cargo test`, where sequences of three are a sample; `OTTLA_ENUMERATION=10` makes ten
 //! times as much of it, and all sequences of three.
-#[allow(dead_code, reason = "two tests share it, and each uses a part")]
-mod enumeration_model;
-mod rig;
 
-use enumeration_model::{Bounds, Op, Report, enumerate, sample};
+use crate::enumeration_model::{self, Bounds, Op, Report, enumerate, sample};
 
 const OPS: &[Op] = &Op::ALL;
 
@@ -52,10 +49,10 @@ fn sampled_sequences_of_four_and_five_operations_survive() {
     print("four and five", &report);
 }
 
-/// `OTTLA_SEQUENCE="Append Roll Truncate"` looks into one sequence alone.
+/// One sequence gets many more crashes than the samples do. `OTTLA_SEQUENCE` names another sequence.
 #[test]
-fn the_sequence_that_was_asked_for_survives() {
-    let Ok(asked) = std::env::var("OTTLA_SEQUENCE") else { return };
+fn one_sequence_survives_many_crashes() {
+    let asked = std::env::var("OTTLA_SEQUENCE").unwrap_or_else(|_| "Append Roll Truncate".to_owned());
     let find = |name: &str| *OPS.iter().find(|op| format!("{op:?}") == name).unwrap_or_else(|| panic!("no {name}"));
     let sequence: Vec<Op> = asked.split_whitespace().map(find).collect();
     let mut report = Report::default();

@@ -1,6 +1,5 @@
 //! What a follower asks of its log beside ordinary truncations: batches of a leader that may be damaged or cut off,
 //! cuts below the high watermark, and a new beginning elsewhere.
-mod rig;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset};
-use rig::{NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
 use storage::{AppendError, Log, LogConfig, TruncateError};
+
+use crate::rig::{NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
 
 /// A log with small segments, so that a cut takes whole ones.
 fn filled(rig: &Rig, topic: &str, batches: u64) -> Arc<Log> {

@@ -4,18 +4,17 @@
 //! Maven where they are not in `target/cache`); else it prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is
 //! 1.
 
-mod java;
-
 use std::collections::BTreeMap;
 
 use env::sim::Chance;
-use java::{Directory, LEADER_EPOCH, Oracle, sized};
 use record::{
     BatchBuilder, BatchView, Compression, CompressionError, Decompressor, Offset, ProducerEpoch, ProducerId, Records,
     Sequence, Timestamp, TimestampType, TopicPartition,
 };
 use storage::producer_state::{Checked, ProducerError, ProducerState};
 use storage::validate::{CompressionPolicy, Origin, Rules, ValidateError, validate};
+
+use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
 
 const NOW: i64 = 1_700_000_000_000;
 const LOGS: usize = 30;

@@ -5,24 +5,22 @@
 //! Needs Java and the broker's jars, as `kafka_append.rs` does; else it prints `not run: reason`, and fails if
 //! `OTTLA_TEST_COMPLETE` is 1.
 
-mod java;
-mod rig;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::sim::Chance;
-use java::{Directory, LEADER_EPOCH, Oracle, sized};
 use record::builder::end_txn_marker;
 use record::control::EndTxnMarker;
 use record::{
     BatchBuilder, Batches, Compression, Decompressor, ProducerEpoch, ProducerId, Records, Sequence, Timestamp,
     TimestampType,
 };
-use rig::{Rig, contents, settings};
 use storage::producer_state::TransactionVersion;
 use storage::validate::{Origin, Rules, validate};
 use storage::{Log, LogConfig};
+
+use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
+use crate::rig::{Rig, contents, settings};
 
 const NOW: i64 = 1_700_000_000_000;
 /// How many logs have no transactions, and how many have some.

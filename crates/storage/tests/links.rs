@@ -1,18 +1,16 @@
 //! Symbolic links that somebody has put into a log directory. When a log is deleted, a link goes as a file does, and what
 //! it names stays. The simulated disk has no links, so this runs on the real one.
 
-#[allow(dead_code, unused_imports, reason = "tests share it, and this one uses a part")]
-mod java;
-mod rig;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use java::Directory;
 use record::TopicPartition;
 use storage::{LogConfig, LogDir};
+
+use crate::java::Directory;
+use crate::rig;
 
 const TOPIC: &str = "flights";
 const GONE_WITHIN: Duration = Duration::from_secs(20);

@@ -1,14 +1,12 @@
 //! Planted bugs: the enumeration finds each of them, or it tests nothing. Prints after how many sequences.
 //! `OTTLA_MUTANT=RetrySyncAfterError` looks for one alone.
 #![cfg(feature = "mutants")]
-#[allow(dead_code, reason = "two tests share it, and each uses a part")]
-mod enumeration_model;
-mod rig;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use enumeration_model::{Bounds, Op, Report, enumerate, sample, set_mutant};
 use storage::Mutant;
+
+use crate::enumeration_model::{Bounds, Op, Report, enumerate, sample, set_mutant};
 
 /// How many sequences of each length are tried.
 const SAMPLES: [(usize, u64); 3] = [(3, 400), (4, 300), (5, 200)];
@@ -17,7 +15,6 @@ const SAMPLES_MORE: [(usize, u64); 2] = [(5, 1500), (4, 2500)];
 
 #[test]
 fn every_planted_bug_is_found() {
-    std::panic::set_hook(Box::new(|_| {})); // Planted bugs cause many panics.
     let mut lost = Vec::new();
     let mut report = Report::default();
     assert_eq!(find(&mut report, &SAMPLES), None, "found although nothing is planted");
@@ -40,7 +37,6 @@ fn every_planted_bug_is_found() {
             lost.push(mutant);
         }
     }
-    let _ = std::panic::take_hook();
     assert!(lost.is_empty(), "not found: {lost:?}");
 }
 

@@ -2,7 +2,6 @@
 //! disk whose images are taken in between. The enumeration steps workers one by one, in every order, but a step is
 //! whole there; only threads can show what happens between two locks of one step. (`shuttle` would order those too, and
 //! wants every lock, atomic and channel of the crate behind a switch.) Bounded by what is appended, not by time.
-mod rig;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,8 +12,9 @@ use std::time::Duration;
 use env::sim::{Chance, Disk};
 use parking_lot::Mutex;
 use record::{Batches, Offset, TopicPartition};
-use rig::{ROOT, append, identity, settings, topic_id};
 use storage::{AppendError, Durability, Log, LogConfig, LogDir, LogListener, ReadError, Settings, Slice};
+
+use crate::rig::{self, ROOT, append, identity, settings, topic_id};
 
 const APPENDERS: u64 = 3;
 const BATCHES: u64 = 250;

@@ -1,17 +1,16 @@
 //! What a reader of committed data gets, read as Kafka's consumer reads: exactly the records of transactions that were
 //! committed and those without one, whatever was cut, deleted or restarted in between.
-mod consumer;
-mod rig;
 
 use std::collections::BTreeMap;
 
-use consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
 use env::sim::Chance;
 use record::{BatchBuilder, Offset, ProducerEpoch, ProducerId, Sequence};
-use rig::{NOW, Rig, settings};
 use storage::producer_state::{ProducerBatch, ProducerError, TransactionVersion};
 use storage::validate::Origin;
 use storage::{AppendError, AppendedBatch, Guard, Log, LogConfig, Settings};
+
+use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
+use crate::rig::{NOW, Rig, settings};
 
 fn data(id: i64, epoch: i16, sequence: i32, value: u64, value_bytes: usize) -> Vec<u8> {
     let mut bytes = value.to_be_bytes().to_vec();

@@ -1,13 +1,13 @@
 //! Truncations as a follower needs them: cheap, and exact in what is left of the producers, also for the next start.
-mod rig;
 
 use std::time::Duration;
 
 use env::Disk as _;
 use env::sim::Chance;
 use record::{LeaderEpoch, Offset};
-use rig::{Rig, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
 use storage::{Log, LogConfig, Settings};
+
+use crate::rig::{Rig, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
 
 fn small_snapshots() -> Settings {
     Settings { snapshot_bytes: 4 << 10, ..settings() }

@@ -1,5 +1,4 @@
 //! Tests both sides of a connection against each other: who gets in, who does not and why, and that every byte arrives.
-mod support;
 
 use std::cell::Cell;
 use std::io::IoSlice;
@@ -7,8 +6,9 @@ use std::time::Duration;
 
 use env::tls::{ClientAuth, MayDiffer, TlsSettings};
 use env::{Connection, OpenOptions};
-use support::{asking, client, plain, provider, run, server, shake, store};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::{self, asking, client, plain, provider, run, server, shake, store};
 
 /// Sends a word and waits for that of the other side. Fails if the connection does.
 async fn talk(connection: &mut Connection) -> std::io::Result<()> {

@@ -1,9 +1,9 @@
 //! Keystores as Java and OpenSSL write them, good ones and bad ones.
-mod support;
 
 use env::tls::{MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
-use support::{client, provider, run, server, shake, store};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::{self, client, provider, run, server, shake, store};
 
 fn with_key_password(name: &str, password: &str) -> Store {
     Store { key_password: Some(Secret::new(password)), ..store(name) }

@@ -1,12 +1,12 @@
 //! Which certificates of clients a server takes, where a wrong answer would let in somebody under the name of another.
-mod support;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::Env;
 use env::tls::{ClientAuth, Secret, Store, StoreKind, StoreSource, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
-use support::{asking, client, plain, provider, run, server, shake, store};
+
+use crate::support::{self, asking, client, plain, provider, run, server, shake, store};
 
 /// Somebody with a key and a certificate.
 struct Made {

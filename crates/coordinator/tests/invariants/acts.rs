@@ -13,8 +13,8 @@ use protocol::txn_offset_commit_request::{
 };
 use record::Offset;
 
+use super::{Asked, Client, Life};
 use crate::support::caller;
-use crate::{Asked, Client, Life};
 
 impl Life {
     /// A client does what is next for it, or something else.

@@ -14,9 +14,9 @@ use protocol::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::{ErrorCode, decode_with_version, encode_with_version};
 
+use super::{Counts, Life, Partition, SESSION};
 use crate::support::consumer::topic_id;
 use crate::support::error_code;
-use crate::{Counts, Life, Partition, SESSION};
 
 #[derive(Clone, Debug, Default)]
 pub enum Progress {

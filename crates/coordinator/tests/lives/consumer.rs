@@ -6,7 +6,7 @@ use coordinator::GroupRequest;
 use protocol::ErrorCode;
 use protocol::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 
-use crate::{Counts, Life, Partition};
+use super::{Counts, Life, Partition};
 
 impl Life {
     pub fn beat(&mut self, index: usize, counts: &mut Counts) {

@@ -1,5 +1,4 @@
 //! Starts a coordinator of Kafka's, as a file beside this one wraps it, and speaks with it: one command, one answer.
-#![allow(dead_code)] // Each test uses a part.
 
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};

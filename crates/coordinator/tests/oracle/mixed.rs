@@ -15,9 +15,9 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::{ApiKey, decode_with_version, encode_with_version};
 
+use super::{GROUP, Life, Member};
 use crate::both::{Asked, encode};
 use crate::support::consumer::topic_id;
-use crate::{GROUP, Life, Member};
 
 const MEMBERS_MAX: usize = 3;
 /// With more members, a hash map would decide who leads a classic group after its leader.

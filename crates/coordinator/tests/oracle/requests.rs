@@ -17,9 +17,9 @@ use protocol::txn_offset_commit_request::{
 };
 use protocol::{ApiKey, Uuid, encode_with_version};
 
+use super::{GROUPS, Life, MEMBERS_MAX, PRODUCERS, TOPICS};
 use crate::both::{Asked, encode};
 use crate::support::caller;
-use crate::{GROUPS, Life, MEMBERS_MAX, PRODUCERS, TOPICS};
 
 impl Life {
     pub fn request(&mut self, die: usize) -> Option<Asked> {

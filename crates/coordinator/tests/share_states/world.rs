@@ -1,5 +1,4 @@
 //! A partition of `__share_group_state` in memory, a shard over it, and time in the hand of the test.
-#![allow(dead_code)] // Each test uses a part.
 
 use std::sync::Arc;
 use std::time::Duration;

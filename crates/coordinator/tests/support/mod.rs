@@ -1,5 +1,4 @@
 //! A partition of `__consumer_offsets` in memory, a shard over it, and time in the hand of the test.
-#![allow(dead_code)] // Each test uses a part.
 
 pub mod chance;
 pub mod consumer;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::server::LISTENER;
+use crate::kraft::server::LISTENER;
 
 /// A Kafka node: a controller or a broker.
 pub struct Kafka {

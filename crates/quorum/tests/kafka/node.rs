@@ -15,9 +15,9 @@ use protocol::no_op_record::NoOpRecord;
 use quorum::kraft::{Members, Quorum, Settings, Through, Timing};
 use record::BrokerId;
 
-use crate::follower::{Seen, follow};
-use crate::jvm::Kafka;
-use crate::server::{LISTENER, listen, serve};
+use super::jvm::Kafka;
+use crate::kraft::follower::{Seen, follow};
+use crate::kraft::server::{LISTENER, listen, serve};
 
 /// Longer than anything takes, even on a busy machine.
 const LONGEST: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::time::Duration;
 use env::sim::{Settings, simulate};
 use record::OffsetAndEpoch;
 
-use crate::nodes::{Node, founders, nodes, record, until};
+use super::nodes::{Node, founders, nodes, record, until};
 
 fn leader(nodes: &[Node]) -> Option<usize> {
     nodes.iter().position(Node::leads)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use env::sim::{Settings, simulate};
 
-use crate::nodes::{Node, founders, nodes, until};
+use super::nodes::{Node, founders, nodes, until};
 
 #[test]
 fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {

@@ -3,7 +3,7 @@ use env::sim::{Chance, Settings, World, simulate};
 use quorum::kraft::{Beginning, OpenError, Quorum};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use crate::nodes::{Node, founders, nodes, record, until};
+use super::nodes::{Node, founders, nodes, record, until};
 
 async fn three(world: &World) -> Vec<Node> {
     let mut nodes = nodes(world, 3);

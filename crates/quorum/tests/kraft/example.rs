@@ -6,8 +6,8 @@ use env::sim::{Settings as Simulated, simulate};
 use quorum::kraft::{Event, Founder, Members, Quorum, Settings, Timing};
 use record::{BrokerId, Offset};
 
-use crate::nodes::record;
-use crate::server::LISTENER;
+use super::nodes::record;
+use super::server::LISTENER;
 
 #[test]
 fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {

@@ -11,8 +11,8 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use quorum::kraft::{Founder, Members, Quorum, Settings, Timing};
 use record::BrokerId;
 
-use crate::follower::{Seen, follow};
-use crate::server::{LISTENER, listen, serve};
+use super::follower::{Seen, follow};
+use super::server::{LISTENER, listen, serve};
 
 pub const PORT: u16 = 9093;
 const DIRECTORY: &str = "/data/metadata";

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use env::sim::{Chance, Settings, World, simulate};
 
-use crate::nodes::{Node, founders, nodes, record, until};
+use super::nodes::{Node, founders, nodes, record, until};
 
 async fn live(world: World, seed: u64) {
     let mut chance = Chance::new(seed);

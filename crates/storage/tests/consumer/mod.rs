@@ -1,5 +1,4 @@
 //! Kafka's consumer of committed data, and what it reads: the records of transactions, and the markers that end them.
-#![allow(dead_code)] // Each test binary uses its part.
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;

@@ -60,15 +60,18 @@ pub fn settings() -> Settings {
 
 #[cfg(feature = "mutants")]
 pub fn set_mutant(mutant: Option<storage::Mutant>) {
-    *MUTANT.lock() = mutant;
+    MUTANT.set(mutant);
 }
 
 #[cfg(feature = "mutants")]
-static MUTANT: parking_lot::Mutex<Option<storage::Mutant>> = parking_lot::Mutex::new(None);
+thread_local! {
+    /// Other tests run in the same process at the same time.
+    static MUTANT: std::cell::Cell<Option<storage::Mutant>> = const { std::cell::Cell::new(None) };
+}
 
 #[cfg(feature = "mutants")]
 fn mutant() -> Option<storage::Mutant> {
-    *MUTANT.lock()
+    MUTANT.get()
 }
 
 pub fn enumerate(ops: &[Op], length: u32, bounds: &Bounds, report: &mut Report) {

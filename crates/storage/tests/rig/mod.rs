@@ -1,6 +1,5 @@
 //! One log directory on a simulated disk, whose workers are stepped by hand: every test decides which of them runs
 //! next, and so does the enumeration of crashes. Time moves only when nobody has anything to do.
-#![allow(dead_code)] // Each test binary uses its part.
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;

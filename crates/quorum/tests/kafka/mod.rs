@@ -4,15 +4,11 @@
 //! Needs a JDK, and Maven where Kafka's jars are not in `target/cache` yet. Without them the tests print `not run: reason`,
 //! and fail if `OTTLA_TEST_COMPLETE` is 1.
 
-#[path = "../kraft/follower.rs"]
-mod follower;
 #[allow(dead_code, reason = "storage's tests share it, and these use a part")]
 #[path = "../../../storage/tests/java/mod.rs"]
 mod java;
 mod jvm;
 mod node;
-#[path = "../kraft/server.rs"]
-mod server;
 
 use java::Directory;
 use jvm::{Kafka, free_port};

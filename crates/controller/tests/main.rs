@@ -1,0 +1,8 @@
+//! The integration tests of `controller`. They are one program, so that what they share is compiled and linked once.
+
+// Helpers.
+mod support;
+
+// Tests.
+mod kafka_answers;
+mod life;

@@ -1,0 +1,22 @@
+//! The integration tests of `node`. They are one program, so that what they share is compiled and linked once.
+
+// Helpers.
+mod home;
+mod wire;
+
+// Tests.
+mod access;
+mod configuration_page;
+mod every_door;
+mod every_version;
+mod failed_load;
+mod fuzz;
+mod kafka_configs;
+mod log_dirs;
+mod logins;
+mod monitoring_page;
+mod odd_requests;
+mod promises;
+mod slow_disk;
+mod strays;
+mod turn_over;
