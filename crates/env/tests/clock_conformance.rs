@@ -10,6 +10,8 @@ use env::Instant;
 use crate::both::on_both;
 
 const SHORT: Duration = Duration::from_millis(3);
+/// No busy machine delays a test by this much.
+const LONG: Duration = Duration::from_secs(600);
 
 #[test]
 fn time_never_goes_back() {
@@ -39,7 +41,7 @@ fn a_sleep_ends_at_its_time_and_not_before() {
 fn the_earlier_of_two_sleeps_ends_first_whichever_began_first() {
     on_both(|env| async move {
         let now = env.clock.now();
-        let mut late = env.clock.sleep_until(now + SHORT * 20);
+        let mut late = env.clock.sleep_until(now + LONG);
         let mut early = env.clock.sleep_until(now + SHORT);
         let mut never = env.clock.sleep_until(Instant::NEVER);
         poll_fn(|context| {
@@ -48,7 +50,7 @@ fn the_earlier_of_two_sleeps_ends_first_whichever_began_first() {
             early.as_mut().poll(context)
         })
         .await;
-        assert!(env.clock.now() < now + SHORT * 20);
+        assert!(env.clock.now() < now + LONG);
     });
 }
 

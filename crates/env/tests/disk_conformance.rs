@@ -186,22 +186,40 @@ fn a_direct_file_wants_whole_blocks() {
     });
 }
 
-#[test]
-fn fresh_pages_are_cached_and_a_read_beyond_the_end_is_too() {
-    on_both("cached", |disk, dir| {
-        let file = disk.open(&dir.join("a"), OpenOptions::CREATE_NEW).unwrap();
-        file.write_all_at(&[IoSlice::new(&[3; 2 * BLOCK])], 0).unwrap();
+/// Reads from the cache after a write, beyond the end, after the hint to drop the pages, and after a plain read. Returns
+/// whether each read found its bytes cached. A read that did must have the right bytes.
+fn cached_reads(disk: &dyn Disk, dir: &Path) -> [bool; 4] {
+    let file = disk.open(&dir.join("a"), OpenOptions::CREATE_NEW).unwrap();
+    file.write_all_at(&[IoSlice::new(&[3; 2 * BLOCK])], 0).unwrap();
+    let is_cached = |at: usize| {
         let mut bytes = vec![0; 3 * BLOCK];
-        assert_eq!(file.read_cached_at(&mut bytes, 10).unwrap(), Some(2 * BLOCK - 10));
-        assert_eq!(file.read_cached_at(&mut bytes, 1 << 20).unwrap(), Some(0));
-        file.start_writeback(0..2 * BLOCK as u64).unwrap();
-        file.sync_data().unwrap();
-        file.forget_cached(0..2 * BLOCK as u64).unwrap();
-        assert_eq!(file.read_cached_at(&mut bytes, 0).unwrap(), None);
-        assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 2 * BLOCK);
-        assert_eq!(file.read_cached_at(&mut bytes, 0).unwrap(), Some(2 * BLOCK));
-        assert!(bytes[..2 * BLOCK].iter().all(|byte| *byte == 3));
+        let read = file.read_cached_at(&mut bytes, at as u64).unwrap();
+        read.inspect(|read| assert_eq!(bytes[..*read], vec![3; (2 * BLOCK).saturating_sub(at)])).is_some()
+    };
+    let (written, beyond_the_end) = (is_cached(10), is_cached(1 << 20));
+    file.start_writeback(0..2 * BLOCK as u64).unwrap();
+    file.sync_data().unwrap();
+    file.forget_cached(0..2 * BLOCK as u64).unwrap();
+    let dropped = is_cached(0);
+    let mut bytes = vec![0; 3 * BLOCK];
+    assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 2 * BLOCK);
+    assert_eq!(bytes[..2 * BLOCK], [3; 2 * BLOCK]);
+    [written, beyond_the_end, dropped, is_cached(0)]
+}
+
+/// The kernel drops and keeps pages as it likes, and some file systems cannot tell what is cached.
+#[test]
+fn a_cached_read_returns_the_right_bytes_or_none() {
+    on_both("cached", |disk, dir| {
+        cached_reads(disk, dir);
     });
+}
+
+#[test]
+fn the_simulated_disk_caches_pages_until_they_are_dropped() {
+    let disk = env::sim::Disk::new(7);
+    Disk::create_dir(&disk, Path::new("/data")).unwrap();
+    assert_eq!(cached_reads(&disk, Path::new("/data")), [true, true, false, true]);
 }
 
 #[test]

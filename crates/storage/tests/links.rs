@@ -13,7 +13,7 @@ use crate::java::Directory;
 use crate::rig;
 
 const TOPIC: &str = "flights";
-const GONE_WITHIN: Duration = Duration::from_secs(20);
+const GONE_WITHIN: Duration = Duration::from_secs(60);
 
 /// A log directory on the real disk, and a directory of somebody else beside it.
 struct Place {

@@ -25,7 +25,7 @@ pub fn bootstrap() -> &'static str {
         Ok(bootstrap) => bootstrap,
         Err(_) => {
             let runtime = Box::leak(Box::new(Runtime::new(2).unwrap()));
-            let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("commands");
+            let home = unused_home();
             let _ = std::fs::remove_dir_all(&home);
             std::fs::create_dir_all(&home).unwrap();
             let mut config = node::config::Config::for_tests(home.to_str().unwrap(), 0);
@@ -38,6 +38,18 @@ pub fn bootstrap() -> &'static str {
             bootstrap
         }
     })
+}
+
+/// A directory that no other running process of these tests uses. It is locked until this process ends.
+fn unused_home() -> std::path::PathBuf {
+    let lock = |number: u32| {
+        let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("commands-{number}"));
+        let lock = std::fs::File::create(home.with_extension("lock")).unwrap();
+        lock.try_lock().ok()?;
+        std::mem::forget(lock);
+        Some(home)
+    };
+    (0..1000).find_map(lock).expect("a directory that can be locked")
 }
 
 pub struct Ran {

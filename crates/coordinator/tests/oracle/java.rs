@@ -3,7 +3,6 @@
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::Mutex;
 
 /// What a command brought about: answers by ticket, and records as key and value.
 #[derive(Debug, Default)]
@@ -138,13 +137,14 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 
 /// The folder of Kafka's jars that the tests of `protocol` use too, fetched by maven if they were not here before.
 fn find_jars() -> Result<PathBuf, String> {
-    // Tests of one process fetch to one folder.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _mine = ONE_AT_A_TIME.lock();
     run(Command::new("java").arg("-version"))?;
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let pom = crates.join("protocol/tests/oracle/pom.xml");
     let cache = crates.join("../target/cache/protocol-oracle");
+    // Two runs of Maven at a time may damage its repository. The client suites take the same lock.
+    std::fs::create_dir_all(&cache).expect("target/cache can be written");
+    let lock = std::fs::File::create(cache.join("../maven.lock")).expect("target/cache can be written");
+    lock.lock().expect("a file in target/cache can be locked");
     let jars = cache.join("jars");
     let wanted = std::fs::read(&pom).expect("the pom is in the repository");
     let are_there = || std::fs::read(jars.join("pom.xml")).is_ok_and(|made_from| made_from == wanted);

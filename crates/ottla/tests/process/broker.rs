@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, Once};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
@@ -15,8 +15,9 @@ pub use rustix::process::Signal;
 
 /// After this time a process counts as hanging.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// The longest time that a stop may take.
-pub const STOP_MAX: Duration = Duration::from_secs(2);
+/// The longest time that a stop may take on a busy machine. It is below the timeouts that a stop must not wait for. The
+/// broker enforces a shorter limit itself, and tells by its exit code if it has missed it.
+pub const STOP_MAX: Duration = Duration::from_secs(15);
 
 /// The directory of one test, which is removed after it.
 pub struct Home {
@@ -62,10 +63,20 @@ impl Drop for Home {
 
 /// `ottla` with these arguments in `home`, without the environment variables of the test.
 pub fn ottla(home: &Home, arguments: &[&str]) -> Command {
+    stop_ignoring_hangups();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.args(arguments).current_dir(home.path()).env_clear().env("TMPDIR", home.path());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
+}
+
+/// Under `nohup` the tests ignore SIGHUP. A child would inherit that, but it does not inherit a handler.
+fn stop_ignoring_hangups() {
+    static HANDLED: Once = Once::new();
+    HANDLED.call_once(|| {
+        let handle = async { tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).map(drop) };
+        env::real::Runtime::new(1).unwrap().block_on(handle).unwrap();
+    });
 }
 
 /// `ottla server` with these settings.
@@ -314,12 +325,17 @@ pub fn address_after(text: &str, what: &str) -> SocketAddr {
     behind[..end.unwrap_or(behind.len())].parse().unwrap_or_else(|error| panic!("{error}: {behind}"))
 }
 
+/// Many containers have no `[::1]`.
+pub fn has_ipv6() -> bool {
+    TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
+}
+
 /// A port that is free on both loopback addresses, and probably still free when it is used.
 pub fn free_port() -> u16 {
     for _ in 0..100 {
         let v4 = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = v4.local_addr().unwrap().port();
-        if TcpListener::bind((Ipv6Addr::LOCALHOST, port)).is_ok() {
+        if !has_ipv6() || TcpListener::bind((Ipv6Addr::LOCALHOST, port)).is_ok() {
             return port;
         }
     }

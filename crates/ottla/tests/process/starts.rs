@@ -3,7 +3,9 @@ use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 
-use crate::broker::{Broker, Home, QUIET, Signal, address_after, free_port, http, ottla, run};
+use crate::broker::{
+    Broker, Home, Listened, QUIET, Signal, address_after, ended, free_port, has_ipv6, http, ottla, run,
+};
 use crate::wire::{Wire, produce};
 
 const KAFKAS_OWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/tests/kafka/server.properties");
@@ -16,7 +18,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
     let broker = Broker::start_with(&home, &["--override", &listeners, "--override", "ottla.http.listener="]);
     let banner = broker.err.wait_for(&format!("bootstrap.servers=localhost:{port}\n"));
     assert!(banner.contains(&format!("Ottla is ready on localhost:{port}. Data: ./ottla-data (kept).")), "{banner}");
-    for ip in [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()] {
+    for ip in std::iter::once(Ipv4Addr::LOCALHOST.into()).chain(has_ipv6().then_some(Ipv6Addr::LOCALHOST.into())) {
         let mut wire = Wire::connect(SocketAddr::new(ip, port));
         let topics = protocol::metadata_request::MetadataRequest::default();
         assert_eq!(wire.ask(&topics, 12).unwrap().brokers[0].port, i32::from(port));
@@ -24,22 +26,26 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
 
     let lines: Vec<&str> = banner.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let [produce, consume] = lines[..] else { panic!("two lines to type: {banner}") };
-    typed(&home, produce);
-    // The command waits for more records. `timeout` ends it like Ctrl-C.
-    let read = typed(&home, &format!("timeout -s INT 3 {consume} || test $? = 124"));
-    assert_eq!(read, "hello\n");
-    let again = typed(&home, &format!("{consume} -n 1"));
-    assert_eq!(again, "hello\n");
+    run(typed(&home, produce)).with_code(0);
+    // The command waits for more records until Ctrl-C.
+    let mut consumer = typed(&home, &format!("exec {consume}")).spawn().unwrap();
+    let read = Listened::to(consumer.stdout.take().unwrap());
+    read.wait_for("hello\n");
+    assert!(consumer.try_wait().unwrap().is_none());
+    rustix::process::kill_process(rustix::process::Pid::from_child(&consumer), Signal::INT).unwrap();
+    ended(consumer);
+    assert_eq!(read.text(), "hello\n");
+    assert_eq!(run(typed(&home, &format!("{consume} -n 1"))).with_code(0).out, "hello\n");
     broker.stop(Signal::INT);
     assert_eq!(home.names(), ["ottla-data"]);
 }
 
-/// Runs a line in a shell. Returns its output.
-fn typed(home: &Home, line: &str) -> String {
+/// A shell that runs this line.
+fn typed(home: &Home, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home.path()).stdin(std::process::Stdio::null());
     shell.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
-    run(shell).with_code(0).out
+    shell
 }
 
 #[test]
@@ -84,12 +90,13 @@ fn a_start_that_fails_leaves_no_ephemeral_directory() {
 #[test]
 fn kafkas_own_server_properties_starts() {
     let home = Home::new("properties");
-    // Only the port and the directory change, since a broker of Kafka may use them on this machine.
-    let port = free_port();
-    let listeners = format!("listeners=PLAINTEXT://:{port},CONTROLLER://:9093");
-    let advertised = format!("advertised.listeners=PLAINTEXT://localhost:{port},CONTROLLER://localhost:9093");
+    // Only the ports and the directory change, since a broker of Kafka may use them on this machine.
+    let (port, controller) = (free_port(), free_port());
+    let quorum = format!("controller.quorum.bootstrap.servers=localhost:{controller}");
+    let listeners = format!("listeners=PLAINTEXT://:{port},CONTROLLER://:{controller}");
+    let advertised = format!("advertised.listeners=PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller}");
     let arguments = ["server", "--config", KAFKAS_OWN, "--strict"];
-    let moved = ["log.dirs=ottla-data", "ottla.http.listener=127.0.0.1:0", &listeners, &advertised];
+    let moved = ["log.dirs=ottla-data", "ottla.http.listener=127.0.0.1:0", &listeners, &advertised, &quorum];
     let overrides = moved.into_iter().flat_map(|setting| ["--override", setting]);
     let broker = Broker::start_with(&home, &arguments.into_iter().chain(overrides).collect::<Vec<_>>());
     let mut wire = Wire::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));

@@ -161,6 +161,10 @@ fn find_jars() -> Result<PathBuf, String> {
         run(Command::new("java").arg("-version"))?;
         let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracle/pom.xml");
         let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/cache/protocol-oracle");
+        // Two runs of Maven at a time may damage its repository. The client suites take the same lock.
+        std::fs::create_dir_all(&cache).expect("target/cache can be written");
+        let lock = std::fs::File::create(cache.join("../maven.lock")).expect("target/cache can be written");
+        lock.lock().expect("a file in target/cache can be locked");
         let jars = cache.join("jars");
         if !is_made_from(&jars, &pom) {
             fetch_jars(&pom, &jars, &cache.join(format!("jars.{}", std::process::id())))?;

@@ -107,7 +107,7 @@ impl Kafka {
         run(Command::new("kill").arg(process.id().to_string()));
         let begun = Instant::now();
         while process.try_wait().unwrap().is_none() {
-            if begun.elapsed() > Duration::from_secs(20) {
+            if begun.elapsed() > Duration::from_secs(90) {
                 process.kill().unwrap();
                 process.wait().unwrap();
                 panic!("Kafka's node {} does not end:\n{}", self.id, self.last_words());

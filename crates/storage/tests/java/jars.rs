@@ -1,7 +1,6 @@
 //! Kafka's jars, for tests of any crate that ask Kafka itself.
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 
 /// A folder of Kafka's jars: that of `tests-clients` or, if it has none, one of this crate's own, fetched by Maven.
 /// `jar` is how the name of one of them begins. `None` if they cannot be had, after saying so.
@@ -17,9 +16,6 @@ pub fn jars(what: &str, jar: &str) -> Option<PathBuf> {
 }
 
 fn find(what: &str, jar: &str) -> Result<PathBuf, String> {
-    // Tests of one process fetch into the same folder.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _mine = ONE_AT_A_TIME.lock();
     run(Command::new("javac").arg("-version"))?;
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let cache = root.join("target/cache");
@@ -32,6 +28,10 @@ fn find(what: &str, jar: &str) -> Result<PathBuf, String> {
     if cache.join(format!("kafka-{what}.stamp")).exists() && has_jar(&suites) {
         return Ok(suites);
     }
+    // Two runs of Maven at a time may damage its repository. The client suites take the same lock.
+    std::fs::create_dir_all(&cache).expect("target/cache can be written");
+    let lock = std::fs::File::create(cache.join("maven.lock")).expect("target/cache can be written");
+    lock.lock().expect("a file in target/cache can be locked");
     let own = cache.join(format!("storage-{what}"));
     if has_jar(&own) {
         return Ok(own);
