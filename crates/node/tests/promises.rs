@@ -24,13 +24,13 @@ const SETTLED: Duration = Duration::from_secs(5);
 const ACKS_ALL: i16 = -1;
 
 impl Home {
-    async fn start(&self) -> Node {
+    async fn start_node(&self) -> Node {
         self.start_with(&Config::for_tests_at("/data", "0.0.0.0", 9092)).await.expect("it starts")
     }
 
     /// Starts a broker, and creates one topic of each durability.
     async fn start_with_topics(&self) -> (Node, Wire) {
-        let node = self.start().await;
+        let node = self.start_node().await;
         let mut wire = self.connect().await;
         for name in [FLUSH, RELAXED] {
             wire.create(name, 1, &[("durability", name)]).await;
@@ -39,7 +39,7 @@ impl Home {
     }
 
     async fn again(&self) -> (Node, Wire) {
-        let node = self.start().await;
+        let node = self.start_node().await;
         (node, self.connect().await)
     }
 

@@ -1,4 +1,5 @@
 //! Starts controllers for tests, and speaks to them as brokers do.
+#![allow(dead_code)] // Each test uses a part.
 
 mod quorum;
 
