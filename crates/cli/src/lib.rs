@@ -14,6 +14,7 @@ mod format;
 mod group;
 mod log;
 mod login;
+mod partition;
 mod produce;
 mod security;
 mod table;
@@ -34,6 +35,7 @@ pub use consume::Consume;
 pub use failure::Exit;
 pub use group::GroupCommand;
 pub use log::LogCommand;
+pub use partition::PartitionCommand;
 pub use produce::Produce;
 pub use security::SecurityCommand;
 pub use topic::TopicCommand;
@@ -64,6 +66,9 @@ pub enum Command {
     /// Inspect the data directory of a stopped broker
     #[command(subcommand)]
     Log(LogCommand),
+    /// Elect leaders of partitions
+    #[command(subcommand)]
+    Partition(PartitionCommand),
     /// Write records from stdin
     Produce(Produce),
     /// Create certificates and settings for a secured cluster
@@ -88,6 +93,7 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Consume(consume) => consume::run(consume, env, &mut console).await,
         Command::Group(command) => group::run(command, env, &mut console).await,
         Command::Log(command) => log::run(command, env, &mut console).await,
+        Command::Partition(command) => partition::run(command, env, &mut console).await,
         Command::Produce(produce) => produce::run(produce, env, &mut console).await,
         Command::Security(command) => security::run(command, &env, &mut console),
         Command::Topic(command) => topic::run(command, env, &mut console).await,
