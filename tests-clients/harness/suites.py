@@ -799,6 +799,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += [
+    Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
 ]
 

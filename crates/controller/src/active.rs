@@ -81,6 +81,7 @@ impl Active {
             next_offset: log.next_offset(),
             heartbeats: Default::default(),
             attempts: Default::default(),
+            leaderless: Default::default(),
             options,
         };
         let mut active = Self {

@@ -1,6 +1,7 @@
 //! The state that decisions are made on: the image as it will be when all proposals are committed, and what this
 //! controller remembers beside it for as long as it leads.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use crate::answer::ApiError;
 use crate::decision::Note;
 use crate::log::Quorum;
 use crate::options::Options;
+use crate::partitions::Leaderless;
 use crate::sessions::Sessions;
 
 pub struct Machine {
@@ -31,6 +33,8 @@ pub struct Machine {
     pub heartbeats: BTreeMap<BrokerId, Heartbeat>,
     /// The epoch of a broker and the number of its last AlterPartition.
     pub attempts: BTreeMap<BrokerId, (i64, u64)>,
+    /// The reports of a heartbeat count in the decision on that very heartbeat, so deciding adds them here.
+    pub leaderless: RefCell<Leaderless>,
 }
 
 /// The offset of each broker's registration in the log. A broker serves only once it has read its own.
@@ -52,6 +56,8 @@ pub struct TopicRules {
     pub min_isr: usize,
     /// `unclean.leader.election.enable`
     pub is_unclean_allowed: bool,
+    /// `durability=relaxed`
+    pub is_relaxed: bool,
 }
 
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
@@ -107,6 +113,7 @@ impl Machine {
         Some(TopicRules {
             min_isr: usize::try_from(layers.number("min.insync.replicas")).unwrap_or(0),
             is_unclean_allowed: layers.boolean("unclean.leader.election.enable"),
+            is_relaxed: layers.value("durability").text() == "relaxed",
         })
     }
 

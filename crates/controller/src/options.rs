@@ -74,6 +74,8 @@ pub struct Times {
     /// `leader.imbalance.check.interval.seconds`: how often partitions are given back to their preferred leaders.
     /// `None`: only on request (`auto.leader.rebalance.enable`).
     pub rebalance_interval: Option<Duration>,
+    /// `ottla.leader.election.wait.ms`: how long a partition without a leader waits for absent replicas.
+    pub election_wait: Duration,
     /// `unclean.leader.election.interval.ms`
     pub unclean_election_interval: Duration,
     /// `delegation.token.expiry.check.interval.ms`
@@ -96,6 +98,7 @@ impl Default for Times {
             session_max: Duration::from_secs(9),
             idle_max: Some(Duration::from_millis(500)),
             rebalance_interval: Some(Duration::from_secs(300)),
+            election_wait: Duration::from_secs(15),
             unclean_election_interval: Duration::from_secs(300),
             token_check_interval: Duration::from_secs(3600),
         }

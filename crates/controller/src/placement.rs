@@ -220,6 +220,8 @@ mod tests {
                     cordoned: None,
                     fenced: *id < 0,
                     in_controlled_shutdown: false,
+                    journal_positions: Default::default(),
+                    has_lost_records: false,
                 };
                 let record = broker.to_record(MetadataVersion::NEWEST);
                 image.apply(record.into(), &mut Delta::default()).expect("a registration always fits");

@@ -14,8 +14,8 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, ProducerId, TopicId};
 
 use crate::{
-    Broker, Delta, Image, Limit, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart, Resource, ScramCredential,
-    ScramMechanism, own_configs,
+    Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart, Resource,
+    ScramCredential, ScramMechanism, own_configs,
 };
 
 /// Why a record that can be read does not fit the image. Nothing of the record has been applied.
@@ -127,6 +127,11 @@ impl Image {
             other => Err(ReplayError::Contradiction(format!("broker {id} cannot have {name} {other}"))),
         };
         let broker = self.registration(id, record.broker_epoch)?;
+        if let Some(positions) = JournalPositions::of_fields(&record.unknown_tagged_fields) {
+            // Such a record changes nothing else, and nobody acts on it: it is left out of the delta.
+            broker.journal_positions = positions;
+            return Ok(());
+        }
         let fenced = switch(record.fenced, broker.fenced, "fenced")?;
         let in_controlled_shutdown =
             switch(record.in_controlled_shutdown, broker.in_controlled_shutdown, "inControlledShutdown")?;

@@ -8,8 +8,9 @@ use protocol::Uuid;
 use protocol::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
 use record::BrokerId;
 
-use crate::MetadataVersion;
+use crate::private_fields::{self, HAS_LOST_RECORDS};
 use crate::tree::Tree;
+use crate::{JournalPositions, MetadataVersion, replica_log};
 
 /// Kafka's `BrokerRegistration`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -32,6 +33,11 @@ pub struct Broker {
     pub fenced: bool,
     /// The broker is about to stop, and gives away the partitions that it leads.
     pub in_controlled_shutdown: bool,
+    /// How far the journals of its log directories have certainly come. Kafka's controllers do not keep this.
+    pub journal_positions: JournalPositions,
+    /// The broker may have come back without records that it had. Set only in a cluster without the ELR feature, where
+    /// nothing else remembers that.
+    pub has_lost_records: bool,
 }
 
 impl Broker {
@@ -42,6 +48,11 @@ impl Broker {
     /// Whether the broker may lead and join in-sync sets (`ClusterControlManager.isActive`).
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
+    }
+
+    /// Whether the broker describes its logs of partitions that have no leader. Kafka and older releases do not.
+    pub fn reports_logs(&self) -> bool {
+        self.features.contains_key(replica_log::FEATURE)
     }
 
     /// Whether a replica in this directory can be served (`BrokerRegistration.hasOnlineDir`).
@@ -84,12 +95,20 @@ impl Broker {
             cordoned: record.cordoned_log_dirs.clone(),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
+            journal_positions: JournalPositions::of_fields(&record.unknown_tagged_fields).unwrap_or_default(),
+            has_lost_records: private_fields::read(&record.unknown_tagged_fields, HAS_LOST_RECORDS, |_| ()).is_some(),
         }
     }
 
     /// The registration as a record of this level.
     pub fn to_record(&self, version: MetadataVersion) -> RegisterBrokerRecord {
+        let mut unknown_tagged_fields = Vec::new();
+        self.journal_positions.add_to(&mut unknown_tagged_fields);
+        if self.has_lost_records {
+            private_fields::set(&mut unknown_tagged_fields, HAS_LOST_RECORDS, |_| ());
+        }
         RegisterBrokerRecord {
+            unknown_tagged_fields,
             broker_id: self.id.value(),
             incarnation_id: self.incarnation,
             broker_epoch: self.epoch,

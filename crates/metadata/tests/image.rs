@@ -53,6 +53,8 @@ fn broker(id: i32, epoch: i64) -> Broker {
         cordoned: Some(Vec::new()),
         fenced: false,
         in_controlled_shutdown: false,
+        journal_positions: Default::default(),
+        has_lost_records: false,
     }
 }
 

@@ -195,6 +195,7 @@ pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Opt
             session_max: config.cluster.session_max,
             idle_max: quorum.idle_max,
             rebalance_interval: config.cluster.rebalance_interval,
+            election_wait: config.settings.ms("ottla.leader.election.wait.ms"),
             unclean_election_interval: config.cluster.unclean_election_interval,
             token_check_interval: config.settings.ms("delegation.token.expiry.check.interval.ms"),
         },

@@ -17,6 +17,7 @@ mod key_set;
 mod lifecycle;
 mod lifelines;
 mod listeners;
+mod log_reports;
 mod memory;
 mod mere_controller;
 mod metadata_log;

@@ -13,11 +13,13 @@ use protocol::{ErrorCode, Uuid};
 use server::to_controller::{Purpose, ToController};
 use tokio::sync::Notify;
 
+use crate::log_reports::LogReports;
 use crate::start_error::StartError;
 
 pub(crate) struct Lifecycle {
     env: Env,
     registration: BrokerRegistrationRequest,
+    log_reports: Arc<LogReports>,
     times: Times,
     /// The epoch of the registration; -1 before there is one.
     epoch: AtomicI64,
@@ -57,7 +59,12 @@ const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 impl Lifecycle {
-    pub fn new(env: Env, registration: BrokerRegistrationRequest, times: Times) -> Arc<Self> {
+    pub fn new(
+        env: Env,
+        registration: BrokerRegistrationRequest,
+        log_reports: Arc<LogReports>,
+        times: Times,
+    ) -> Arc<Self> {
         let state = State {
             metadata_offset: -1,
             is_ready: false,
@@ -72,6 +79,7 @@ impl Lifecycle {
         Arc::new(Self {
             env,
             registration,
+            log_reports,
             times,
             epoch: AtomicI64::new(-1),
             state: Mutex::new(state),
@@ -144,7 +152,7 @@ impl Lifecycle {
     }
 
     async fn beat(&self, controller: &ToController) -> Option<BrokerHeartbeatResponse> {
-        let (request, offline_told) = {
+        let (mut request, offline_told) = {
             let state = self.state.lock();
             let request = BrokerHeartbeatRequest {
                 broker_id: self.registration.broker_id,
@@ -158,6 +166,7 @@ impl Lifecycle {
             };
             (request, state.offline_directories.len())
         };
+        let has_more_reports = self.log_reports.add_to(&mut request);
         let answer = match controller.call(Purpose::Heartbeat, &request).await {
             Ok(answer) => answer,
             Err(error) => {
@@ -176,6 +185,9 @@ impl Lifecycle {
                 state.offline_told = state.offline_told.max(offline_told);
                 drop(state);
                 self.answered.notify_waiters();
+                if has_more_reports {
+                    self.heartbeat_now();
+                }
                 Some(answer)
             }
             // The registration is gone: somebody has removed it, or another process has taken it.
@@ -209,6 +221,11 @@ impl Lifecycle {
         self.state.lock().is_ready = true;
         self.wake.notify_one();
         self.until(|state| !state.is_fenced && state.is_let_in).await;
+    }
+
+    /// Sends the next heartbeat without waiting for its time.
+    pub fn heartbeat_now(&self) {
+        self.wake.notify_one();
     }
 
     /// Tells the controller which log directories get no new replicas.

@@ -41,6 +41,7 @@ use crate::directories::{self, Directories, MetadataDir};
 use crate::failure::{Failure, Watch};
 use crate::lifecycle::{Lifecycle, Times};
 use crate::listeners::{advertised, listen};
+use crate::log_reports::LogReports;
 use crate::memory::Memory;
 use crate::metrics::Source;
 use crate::publisher::Publisher;
@@ -214,12 +215,13 @@ impl Node {
 
         let listeners = listen(&env, config, &config.listeners).await?;
         let endpoints = advertised(&config.advertised, &config.listeners, &listeners);
-        let registration = registration(&env, config, &cluster_id, endpoints, &directories.logs);
+        let mut registration = registration(&env, config, &cluster_id, endpoints, &directories.logs);
+        let log_reports = LogReports::new(env.clone(), replicas.clone(), &mut registration);
         let times = Times {
             heartbeat_interval: config.cluster.heartbeat_interval,
             registration_max: config.cluster.registration_max,
         };
-        let lifecycle = Lifecycle::new(env.clone(), registration, times);
+        let lifecycle = Lifecycle::new(env.clone(), registration, log_reports.clone(), times);
         let mut publisher = Publisher {
             node_id,
             replicas: replicas.clone(),
@@ -236,6 +238,9 @@ impl Node {
         };
         audience.join(Box::new(move |update: &metadata::Update| publisher.publish(update)));
         lifecycle.register(&to_controller).await?;
+        if let Some(written) = log_reports.note_epoch(lifecycle.epoch()) {
+            written.await;
+        }
         env.spawn.task("heartbeats", Box::pin(lifecycle.clone().run(to_controller.clone())));
         lifecycle.enter().await;
 

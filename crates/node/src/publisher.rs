@@ -67,6 +67,9 @@ impl Publisher {
         self.lifecycle.cordon(ids.map(|directory| Uuid(directory.id().0)).collect());
         self.replicas.placement().cordon(cordoned);
         self.replicas.apply(update);
+        if self.replicas.has_new_reports(update) {
+            self.lifecycle.heartbeat_now();
+        }
         self.groups.apply(update);
         self.share_partitions.apply(update);
         self.share_states.apply(update);

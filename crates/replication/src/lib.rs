@@ -6,6 +6,7 @@ mod config;
 mod fetcher;
 pub mod in_sync;
 pub mod leader;
+mod log_reports;
 mod mending;
 pub mod moving;
 pub mod partition;

@@ -36,13 +36,15 @@ pub struct Partition {
     pub(crate) future: Mutex<Option<FutureLog>>,
     /// Nothing is appended for the moment in which the copy becomes the replica. Changed under the lock of `role`.
     is_paused: AtomicBool,
+    /// This process has seen the replica in the ISR of a leader.
+    was_in_isr: AtomicBool,
     watch: Arc<Watch>,
     rules: ArcSwap<Rules>,
     turns: Arc<Turns>,
     traffic: Arc<Traffic>,
     role: Mutex<Role>,
-    /// Set while the replica is filled anew.
-    filling: Mutex<Option<Filling>>,
+    /// Set while the replica is copied from its leader to a new disk.
+    once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Told of every move of the high watermark: the group coordinator of an offsets partition.
     committed_listener: RwLock<Option<Arc<CommittedListener>>>,
     #[cfg(feature = "mutants")]
@@ -76,14 +78,6 @@ struct Follower {
     leads_after: Option<Box<Leadership>>,
 }
 
-/// A replica whose log is gone, and comes anew from its leader.
-struct Filling {
-    /// The end of the leader's log, and the leader's epoch when it was asked. Everything that was committed before lies
-    /// below.
-    leader_end: Option<(LeaderEpoch, Offset)>,
-    once_filled: Box<dyn FnOnce() + Send>,
-}
-
 /// What a leader needs to know beside its log.
 #[derive(Clone)]
 pub(crate) struct Leadership {
@@ -109,12 +103,13 @@ impl Partition {
             location: ArcSwap::from_pointee(Location { directory, log: log.clone() }),
             future: Mutex::default(),
             is_paused: AtomicBool::new(false),
+            was_in_isr: AtomicBool::new(false),
             watch: Arc::default(),
             rules: ArcSwap::from_pointee(rules),
             turns,
             traffic,
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
-            filling: Mutex::default(),
+            once_filled: Mutex::default(),
             committed_listener: RwLock::default(),
             #[cfg(feature = "mutants")]
             watermark_over_received: false.into(),
@@ -151,6 +146,10 @@ impl Partition {
     /// Whether the log directory has failed. Then nothing is served before the next start.
     pub fn is_offline(&self) -> bool {
         self.location.load().directory.is_offline()
+    }
+
+    pub(crate) fn was_in_isr(&self) -> bool {
+        self.was_in_isr.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_paused(&self) -> bool {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Env;
-use metadata::configs::{BrokerConfigs, TopicConfig};
+use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
 use metadata::{Image, Resource, Topic, Update};
 use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
@@ -56,6 +56,7 @@ pub struct Replicas {
     pub watermark_over_received: bool,
     /// Another process has this node's id, and the cluster means that one.
     is_replaced: AtomicBool,
+    has_had_relaxed_logs: AtomicBool,
 }
 
 /// How replicas of several brokers work together.
@@ -103,6 +104,7 @@ impl Replicas {
             turns: Arc::default(),
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
+            has_had_relaxed_logs: AtomicBool::new(false),
             moves: Moves::default(),
             cut_short: Mutex::default(),
             expects_logs: AtomicBool::new(true),
@@ -198,6 +200,11 @@ impl Replicas {
 
     pub fn broker_configs(&self) -> &BrokerConfigs {
         &self.broker_configs
+    }
+
+    /// Whether this process has served a topic with `durability=relaxed`.
+    pub fn has_had_relaxed_logs(&self) -> bool {
+        self.has_had_relaxed_logs.load(Ordering::Relaxed)
     }
 
     pub fn len(&self) -> usize {
@@ -349,6 +356,11 @@ impl Replicas {
         }
         let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
         let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
+        // Without the ELR feature a partition that has no leader keeps the last member of its ISR across restarts.
+        if wanted.isr.contains(&self.node_id) && wanted.leader.or(partition.leader(self.node_id).0).is_some() {
+            partition.note_in_isr();
+        }
+        self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
         match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);

@@ -6,6 +6,8 @@ use record::TopicPartition;
 pub(crate) const LOCK: &str = ".lock";
 pub(crate) const META: &str = "meta.properties";
 pub(crate) const CHECKPOINTS: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
+/// The epoch of the registration under which a broker last used the directory.
+pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
 /// Made by people: logs that may have lost their ends go on where they are known to end.
 pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
 /// Made by people: logs of which the metadata has never heard are deleted.

@@ -40,6 +40,8 @@ struct Inner {
     registry: Arc<Registry>,
     facts: MetaProperties,
     may_lack_logs: bool,
+    has_accepted_loss: bool,
+    recovered_journal_position: u64,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -58,6 +60,9 @@ impl LogDir {
         facts.was_clean = recovered.was_clean;
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
+        let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
+        // The recovery has written one commit of its own.
+        let recovered_journal_position = recovered.lane.next_number() - 1;
         let registry = Arc::new(recovered.registry);
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
         let committer = Committer::new(shared.clone(), recovered.lane);
@@ -77,7 +82,8 @@ impl LogDir {
             shared.want_checkpoint();
         }
         shared.wake_flusher();
-        Ok(LogDir { inner: Arc::new(Inner { shared, registry, facts, may_lack_logs }) })
+        let inner = Inner { shared, registry, facts, may_lack_logs, has_accepted_loss, recovered_journal_position };
+        Ok(LogDir { inner: Arc::new(inner) })
     }
 
     /// As [`Self::open`], on a thread of its own.
@@ -131,6 +137,16 @@ impl LogDir {
     /// new.
     pub fn may_lack_logs(&self) -> bool {
         self.inner.may_lack_logs
+    }
+
+    /// This start has found the file `accept-loss`.
+    pub fn has_accepted_loss(&self) -> bool {
+        self.inner.has_accepted_loss
+    }
+
+    /// [`Self::journal_position`] as this start has found it.
+    pub fn recovered_journal_position(&self) -> u64 {
+        self.inner.recovered_journal_position
     }
 
     /// How many damaged ranges all logs have together.

@@ -1,7 +1,7 @@
 //! BrokerHeartbeat: a broker says which state it wants, and hears which one it has
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
-use metadata::{Broker, PartitionId};
+use metadata::{Broker, JournalPositions, PartitionId, replica_log};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_change_record::BrokerRegistrationChangeRecord;
@@ -11,7 +11,7 @@ use record::BrokerId;
 use super::fence::fence;
 use crate::decision::{Decision, Draft, Note};
 use crate::machine::Machine;
-use crate::partitions::{Leaving, elect_leaderless, leave};
+use crate::partitions::{Leaving, elect_leaderless, leave, take_reports};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum State {
@@ -76,6 +76,12 @@ pub fn heartbeat(machine: &Machine, request: &BrokerHeartbeatRequest) -> Decisio
         }
         State::Unfenced => {}
     }
+    take_reports(machine, &mut draft, id, request.broker_epoch, replica_log::reports(request));
+    if let Some(positions) = new_journal_positions(machine, broker, request) {
+        let mut record = change();
+        positions.add_to(&mut record.unknown_tagged_fields);
+        draft.push(record);
+    }
     let answer = BrokerHeartbeatResponse {
         is_caught_up,
         is_fenced: matches!(next, State::Fenced | State::MayGo),
@@ -84,6 +90,20 @@ pub fn heartbeat(machine: &Machine, request: &BrokerHeartbeatRequest) -> Decisio
     };
     let (offset, is_leaving) = (request.current_metadata_offset, next == State::ControlledShutdown);
     Decision { draft, answer, note: Some(Note::Heartbeat { broker: id, offset, is_leaving }) }
+}
+
+/// The positions of the broker's journals, if the metadata is to keep them. A single broker has nothing to be compared
+/// with, and Kafka's brokers and older releases would do needless work for each of these records.
+fn new_journal_positions(
+    machine: &Machine,
+    broker: &Broker,
+    request: &BrokerHeartbeatRequest,
+) -> Option<JournalPositions> {
+    let positions = JournalPositions::of_fields(&request.unknown_tagged_fields)?;
+    let brokers = &machine.image.brokers;
+    let is_new =
+        positions != broker.journal_positions && positions.rolled_back_from(&broker.journal_positions).is_none();
+    (is_new && brokers.len() > 1 && brokers.unfenced().all(|broker| broker.reports_logs())).then_some(positions)
 }
 
 fn next_state(machine: &Machine, broker: &Broker, request: &BrokerHeartbeatRequest, is_caught_up: bool) -> State {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Broker, Endpoint, MetadataVersion, directory_id};
+use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id, replica_log};
 use protocol::ErrorCode;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 use protocol::broker_registration_response::BrokerRegistrationResponse;
@@ -42,11 +42,12 @@ pub fn register(
     let known = machine.image.brokers.find(id);
     let same = known.filter(|known| known.incarnation == request.incarnation_id);
     let mut draft = Draft::of(&machine.image);
+    let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
     if same.is_none() {
-        // After a clean stop the broker names its last epoch, if all its directories have noted it.
-        let is_whole = known.is_some_and(|known| known.epoch == request.previous_broker_epoch);
-        let leaving = if is_whole || !machine.keeps_eligible() { Leaving::Whole } else { Leaving::Lossy };
-        leave(machine, &mut draft, id, leaving, |_| true);
+        let leaving = known.map_or(Leaving::Lossy, |known| judge_last_run(known, &LastRun::of(request)));
+        let reports_logs = request.features.iter().any(|feature| feature.name == replica_log::FEATURE);
+        has_lost_records = leaving == Leaving::Lossy && !machine.keeps_eligible() && reports_logs;
+        leave(machine, &mut draft, id, if machine.keeps_eligible() { leaving } else { Leaving::Whole }, |_| true);
     }
     let broker = Broker {
         id,
@@ -73,12 +74,30 @@ pub fn register(
         cordoned: None,
         fenced: same.is_none_or(|same| same.fenced),
         in_controlled_shutdown: same.is_some_and(|same| same.in_controlled_shutdown),
+        journal_positions: same.map(|same| same.journal_positions.clone()).unwrap_or_default(),
+        has_lost_records,
     };
     // The registration comes last: if its partitions need several batches and not all are written, the broker registers again.
     draft.push(broker.to_record(machine.image.metadata_version()));
     let answer = BrokerRegistrationResponse { broker_epoch: broker.epoch, ..Default::default() };
     let note = same.is_none().then_some(Note::SessionEnded { broker: id });
     Decision { draft, answer, note }
+}
+
+/// Whether a broker still has all that it had under its `known` registration.
+fn judge_last_run(known: &Broker, last_run: &LastRun) -> Leaving {
+    if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions) {
+        tracing::warn!(
+            broker = %known.id, %directory,
+            "the broker has come back with an older copy of this log directory; its replicas must catch up before they lead"
+        );
+        return Leaving::Lossy;
+    }
+    match (last_run.broker_epoch == known.epoch, last_run.has_crashed) {
+        (false, _) => Leaving::Lossy,
+        (true, true) => Leaving::Crashed,
+        (true, false) => Leaving::Whole,
+    }
 }
 
 /// Checks a registration in Kafka's order.

@@ -55,5 +55,6 @@ pub fn machine(image: Image) -> Machine {
         next_offset: Offset(100),
         heartbeats: BTreeMap::new(),
         attempts: BTreeMap::new(),
+        leaderless: RefCell::default(),
     }
 }

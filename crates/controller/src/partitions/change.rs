@@ -6,6 +6,8 @@ use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
+use super::compare::{Comparison, Unclean, Winner};
+
 /// How to find a leader when the present one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Election {
@@ -16,10 +18,14 @@ pub enum Election {
     Preferred,
     /// Elects any replica, if none that has every acknowledged record can lead.
     Unclean,
+    /// Elects like `Unclean`, because an operator has asked for it.
+    UncleanOnRequest,
 }
 
 /// The rules that a change follows.
 pub struct Rules<'a> {
+    /// The logs of the replicas, for an election without a running member of the ISR. `None` if they cannot be compared.
+    pub comparison: &'a dyn Fn() -> Option<Comparison<'a>>,
     pub version: MetadataVersion,
     /// `eligible.leader.replicas.version` is 1 (KIP-966).
     pub keeps_eligible: bool,
@@ -44,6 +50,8 @@ pub struct Change<'a> {
     pub lost: Option<BrokerId>,
     /// This broker has moved its replica to that directory.
     pub moved: Option<(BrokerId, Uuid)>,
+    /// The new leader has reported its log in that directory, which the metadata may not know yet.
+    elected_in: Option<(BrokerId, Uuid)>,
 }
 
 impl<'a> Change<'a> {
@@ -59,6 +67,7 @@ impl<'a> Change<'a> {
             election: Election::Online,
             lost: None,
             moved: None,
+            elected_in: None,
         }
     }
 
@@ -67,7 +76,12 @@ impl<'a> Change<'a> {
         let before = self.before;
         self.complete_reassignment();
         let mut elr = self.eligible(rules);
-        let (leader, is_clean) = self.elect(&elr, rules);
+        // A restarted broker is in no ISR that has a leader, so these members have kept running.
+        let has_running_isr = before.leader.is_some() && self.isr.iter().any(|broker| (rules.can_lead)(*broker));
+        let (leader, is_clean) = match if has_running_isr { None } else { (rules.comparison)() } {
+            Some(comparison) => self.elect_by_logs(&comparison, &mut elr),
+            None => self.elect(&elr, rules),
+        };
         let elects = leader != before.leader;
         if let (true, Some(leader)) = (elects, leader) {
             if !is_clean {
@@ -75,7 +89,7 @@ impl<'a> Change<'a> {
                 self.is_recovering = true;
                 elr.clear();
                 self.isr = Replicas::from_slice(&[leader]);
-            } else if elr.contains(&leader) {
+            } else if !self.isr.contains(&leader) {
                 elr.retain(|eligible| *eligible != leader);
                 self.isr = Replicas::from_slice(&[leader]);
                 if self.is_safe(rules) {
@@ -165,7 +179,26 @@ impl<'a> Change<'a> {
         elr
     }
 
-    /// Returns the leader, and whether its election loses no record.
+    /// Returns the leader that the replicas' logs allow, and whether its election loses no record. Replicas that prove to
+    /// be rolled back leave the ELR, since the replica that shows it may stop again.
+    fn elect_by_logs(&mut self, comparison: &Comparison<'_>, elr: &mut Replicas) -> (Option<BrokerId>, bool) {
+        let rolled_back = comparison.rolled_back();
+        elr.retain(|eligible| !rolled_back.contains(eligible));
+        let winner = comparison.winner(match self.election {
+            Election::Online | Election::Preferred => Unclean::Forbidden,
+            Election::Unclean => Unclean::Allowed,
+            Election::UncleanOnRequest => Unclean::Requested,
+        });
+        // The reports are of the replicas before this change, which may remove one.
+        let Some(Winner { candidate, is_clean }) = winner.filter(|it| self.replicas.contains(&it.candidate.broker))
+        else {
+            return (None, true);
+        };
+        self.elected_in = Some((candidate.broker, candidate.log.directory));
+        (Some(candidate.broker), is_clean)
+    }
+
+    /// Returns the leader by the metadata alone, as Kafka elects it, and whether its election loses no record.
     fn elect(&self, elr: &Replicas, rules: &Rules<'_>) -> (Option<BrokerId>, bool) {
         let has_everything = |broker: &BrokerId| match self.isr.is_empty() {
             true => elr.contains(broker),
@@ -185,16 +218,17 @@ impl<'a> Change<'a> {
             return (Some(*last), false);
         }
         let any = self.replicas.iter().copied().find(|broker| (rules.can_lead)(*broker));
-        (any.filter(|_| self.election == Election::Unclean), false)
+        (any.filter(|_| matches!(self.election, Election::Unclean | Election::UncleanOnRequest)), false)
     }
 
     fn directories(&self, rules: &Rules<'_>) -> Directories {
         if !rules.version.has_directories() {
             return self.before.directories.clone();
         }
-        let directory = |broker: &BrokerId| match self.moved {
-            Some((moved, directory)) if moved == *broker => directory,
-            _ => self.before.directory_of(*broker).unwrap_or_else(|| (rules.default_directory)(*broker)),
+        let directory = |broker: &BrokerId| match self.moved.iter().chain(&self.elected_in).find(|(it, _)| it == broker)
+        {
+            Some((_, directory)) => *directory,
+            None => self.before.directory_of(*broker).unwrap_or_else(|| (rules.default_directory)(*broker)),
         };
         self.replicas.iter().map(directory).collect()
     }

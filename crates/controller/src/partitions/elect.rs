@@ -50,7 +50,7 @@ pub fn elect(machine: &Machine, request: &ElectLeadersRequest) -> Decision<Elect
     }
     let election = match request.election_type {
         0 => Election::Preferred,
-        1 => Election::Unclean,
+        1 => Election::UncleanOnRequest,
         other => {
             let error = ApiError::new(ErrorCode::InvalidRequest, format!("Unknown election type {other}"));
             return Decision::nothing(refused(request, &error));
@@ -120,14 +120,17 @@ impl Electing<'_> {
         }
         let election = self.election;
         let changed = self.changing.change(&mut self.draft, id, |change, _| change.election = election);
-        changed.map(drop).ok_or_else(|| match election {
-            Election::Preferred => {
-                ApiError::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.")
+        // A record that only takes a rolled-back replica out of the ELR is no election.
+        changed.filter(|record| election == Election::Preferred || record.leader >= 0).map(drop).ok_or_else(|| {
+            match election {
+                Election::Preferred => {
+                    ApiError::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.")
+                }
+                _ => ApiError::new(
+                    ErrorCode::EligibleLeadersNotAvailable,
+                    "Eligible topic partition leaders are not available.",
+                ),
             }
-            _ => ApiError::new(
-                ErrorCode::EligibleLeadersNotAvailable,
-                "Eligible topic partition leaders are not available.",
-            ),
         })
     }
 }

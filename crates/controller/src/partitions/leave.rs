@@ -17,6 +17,8 @@ pub enum Leaving {
     Whole,
     /// The broker may lack records that it had, and is no longer eligible anywhere.
     Lossy,
+    /// The broker has crashed: it is `Lossy` for topics with `durability=relaxed`, and `Whole` for all others.
+    Crashed,
 }
 
 /// Removes a broker from every in-sync set, and has others lead its partitions. `concerns` selects the partitions.
@@ -36,7 +38,8 @@ pub fn leave(
     for id in held {
         changing.change(draft, id, |change, rules| {
             change.isr.retain(|member| *member != broker);
-            change.lost = Some(broker).filter(|_| leaving == Leaving::Lossy);
+            let is_lossy = leaving == Leaving::Lossy || leaving == Leaving::Crashed && rules.is_relaxed;
+            change.lost = is_lossy.then_some(broker);
             change.election = rules.election();
         });
     }

@@ -4,7 +4,9 @@
 mod alter;
 mod assign;
 mod change;
+mod compare;
 mod elect;
+mod leaderless;
 mod leave;
 mod reassign;
 
@@ -17,6 +19,7 @@ pub use self::alter::{alter, alter_refused, attempt, set_attempt};
 pub use self::assign::{assign, assign_refused};
 use self::change::{Change, Election, Rules};
 pub use self::elect::{elect, elect_refused, elect_uncleanly, lead_as_preferred};
+pub use self::leaderless::{Leaderless, take_reports};
 pub use self::leave::{Leaving, elect_leaderless, leave};
 pub use self::reassign::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
 use crate::decision::Draft;
@@ -46,7 +49,9 @@ impl<'m> Changing<'m> {
         let partition = draft.image().topics.partition(id)?.clone();
         let topic = self.rules.of(self.machine, id)?;
         let image = draft.image();
+        let leaderless = self.machine.leaderless.borrow();
         let rules = Rules {
+            comparison: &|| leaderless.comparison(self.machine, image, id, &partition, self.gone),
             version: self.machine.image.metadata_version(),
             keeps_eligible: self.machine.keeps_eligible(),
             min_isr: topic.min_isr,

@@ -68,6 +68,8 @@ fn read_fields(kind: u16, reader: &mut Reader<'_>) -> Result<Option<Record>, Dec
             features: BTreeMap::new(),
             cordoned: None,
             in_controlled_shutdown: false,
+            journal_positions: Default::default(),
+            has_lost_records: false,
         }),
         kind::BROKER_DIRECTORIES => Record::BrokerDirectories {
             broker: BrokerId(reader.i32()?),

@@ -53,14 +53,7 @@ impl Fetcher {
                         diverging.push((key, partition, *asked, end));
                     }
                     Some(ErrorCode::None) => match self.append(&partition, asked, &data, response).await {
-                        Ok(()) => {
-                            self.hasten(key);
-                            if partition.must_know_leader_end(asked.leader_epoch)
-                                && let Some(end) = self.offset_at(connection, &partition, asked, LATEST).await?
-                            {
-                                partition.fill_to(asked.leader_epoch, end);
-                            }
-                        }
+                        Ok(()) => self.hasten(key),
                         Err(error) => self.failed(key, &partition, asked, &error),
                     },
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push((key, partition, *asked)),

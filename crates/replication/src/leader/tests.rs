@@ -25,6 +25,8 @@ fn brokers(fenced: &[BrokerId]) -> Arc<LiveBrokers> {
             cordoned: None,
             fenced: fenced.contains(&id),
             in_controlled_shutdown: false,
+            journal_positions: Default::default(),
+            has_lost_records: false,
         };
         let record = broker.to_record(metadata::MetadataVersion::NEWEST).into();
         image.apply(record, &mut metadata::Delta::default()).expect("it fits");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use record::{LeaderEpoch, Offset, Timestamp};
 use storage::{Log, TruncateError};
 
-use super::{AppendError, Filling, Follower, Partition, Role};
+use super::{AppendError, Follower, Partition, Role};
 
 /// Where a follower goes on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -89,32 +89,22 @@ impl Partition {
         }
     }
 
-    /// Calls `once_filled` when everything that was committed is here and durable, and only once.
+    /// Calls `once_filled` when this replica has joined the ISR, and only once.
     pub(crate) fn refill(&self, once_filled: Box<dyn FnOnce() + Send>) {
-        *self.filling.lock() = Some(Filling { leader_end: None, once_filled });
+        *self.once_filled.lock() = Some(once_filled);
     }
 
-    /// Whether the leader of this epoch is to be asked where its log ends, for `fill_to`.
-    pub(crate) fn must_know_leader_end(&self, epoch: LeaderEpoch) -> bool {
-        let filling = self.filling.lock();
-        filling.as_ref().is_some_and(|filling| filling.leader_end.is_none_or(|(asked, _)| asked != epoch))
-    }
-
-    pub(crate) fn fill_to(&self, epoch: LeaderEpoch, leader_end: Offset) {
-        if let Some(filling) = &mut *self.filling.lock() {
-            filling.leader_end = Some((epoch, leader_end));
+    /// The metadata has this replica in the ISR, so it has everything that was committed. The leader's responses need
+    /// not show that: a fetch session leaves out a partition that has no news.
+    pub(crate) fn note_in_isr(&self) {
+        self.was_in_isr.store(true, std::sync::atomic::Ordering::Relaxed);
+        if let Some(once_filled) = self.once_filled.lock().take() {
+            once_filled();
         }
     }
 
     /// Takes note of what the leader has committed, and of where its log begins.
     pub(crate) fn learn_from_leader(&self, asked: &Position, high_watermark: Offset, log_start: Offset) {
-        // A follower asks only for what lies behind its durable records, so everything below `from` is safe.
-        let is_filled = |filling: &mut Filling| {
-            filling.leader_end.is_some_and(|(epoch, end)| epoch == asked.leader_epoch && asked.from >= end)
-        };
-        if let Some(filling) = self.filling.lock().take_if(is_filled) {
-            (filling.once_filled)();
-        }
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else { return };
         if follower.epoch != asked.leader_epoch {

@@ -11,7 +11,8 @@ use crate::recovery::io_error;
 use crate::recovery::map::Maps;
 
 /// Names that may lie in a log directory, or beside the one log of the metadata log.
-const KNOWN: [&str; 14] = [
+const KNOWN: [&str; 15] = [
+    layout::BROKER_EPOCH,
     layout::LOCK,
     layout::META,
     layout::CHECKPOINTS[0],

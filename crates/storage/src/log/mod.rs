@@ -155,7 +155,7 @@ impl Log {
         state.epochs.end_offset_for(epoch, state.ends().log_end)
     }
 
-    pub(crate) fn epochs(&self) -> LeaderEpochs {
+    pub fn epochs(&self) -> LeaderEpochs {
         self.state().epochs.clone()
     }
 

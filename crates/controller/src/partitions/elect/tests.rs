@@ -24,6 +24,8 @@ fn image(leader: Option<i32>, isr: &[i32], active: &[i32]) -> Image {
         cordoned: None,
         fenced: !active.contains(&id),
         in_controlled_shutdown: false,
+        journal_positions: Default::default(),
+        has_lost_records: false,
     };
     let partition = Partition {
         replicas: ids(&[1, 2]),
