@@ -6,13 +6,14 @@ Uses only Python's standard library. The exit code is 0 if no suite failed, and 
 
 import argparse
 import json
+import os
 import shutil
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from harness import canaries
+from harness import canaries, tiers
 from harness.broker import Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache, NotHere
 from harness.cluster import Cluster, MixedCluster
@@ -22,27 +23,30 @@ from harness.suite import Run
 from harness.suites import SUITES, port_for
 
 ROOT = HERE.parent
-# How many suites that mostly wait run at a time, beside the others, which run one after the other.
-SIDE_BY_SIDE_MAX = 2
+CORES = len(os.sched_getaffinity(0))
+# How many suites run at a time: those that keep a client and a broker busy, and beside them those that mostly wait.
+BUSY_MAX, WAITING_MAX = max(1, CORES // 2), CORES + 1
 NAMES = [suite.name for suite in SUITES]
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--broker", choices=["kafka", "ottla"], required=True)
+    parser.add_argument("--broker", choices=["kafka", "ottla"], default="ottla")
     parser.add_argument("--ottla-binary", type=Path, default=ROOT / "target/release/ottla")
-    parser.add_argument("--only", metavar="NAME,..", help=f"run only these suites: {', '.join(NAMES)}; `named` stands for all that run only when they are named")
+    parser.add_argument("--tier", choices=tiers.TIERS, help="run the suites of this tier; by default those of `test` and `ci`")
+    parser.add_argument("--only", metavar="NAME,..", help="run these suites instead; `operations` stands for all of that kind")
+    parser.add_argument("--list", action="store_true", help="name each suite with its tier, and fail if one is in none")
     parser.add_argument("--complete", action="store_true", help="a check that is not run counts as a failure")
     parser.add_argument("--full", action="store_true", help="all three million flights, not a slice")
     parser.add_argument("--prepare", action="store_true", help="only fill the cache")
     parser.add_argument("--summary", type=Path, metavar="FILE.json")
     parser.add_argument("--write-docs", action="store_true", help="render docs/clients.md")
     given = parser.parse_args()
-    named = [suite.name for suite in SUITES if suite.runs_when_named]
-    given.only = given.only.split(",") if given.only else [name for name in NAMES if name not in named]
-    if "named" in given.only:
-        given.only += named
-        given.only.remove("named")
+    if given.only:
+        operations = [name for name in NAMES if name.startswith("operations-")]
+        given.only = [name for word in given.only.split(",") for name in (operations if word == "operations" else [word])]
+    else:
+        given.only = [suite.name for suite in SUITES if tiers.tier_of(suite) in ([given.tier] if given.tier else ["test", "ci"])]
     if unknown := set(given.only) - set(NAMES):
         parser.error(f"no such suite: {', '.join(sorted(unknown))}")
     return given
@@ -71,12 +75,13 @@ def run_suite(suite, given, cache, work):
     started = time.monotonic()
     result = Result(suite.name)
     home = work / suite.name
-    shutil.rmtree(home, ignore_errors=True)
-    home.mkdir(parents=True)
     try:
         suite.prepare(cache)
         if given.prepare:
             return result
+        print(f"{suite.name} ...\n", end="", flush=True)
+        shutil.rmtree(home, ignore_errors=True)
+        home.mkdir(parents=True)
         excused = NotApplicable(HERE / "not_applicable.toml", given.broker, suite.name)
         broker = make_broker(given, cache, home, suite)
         suite.furnish(broker, cache)
@@ -104,12 +109,20 @@ def run_suite(suite, given, cache, work):
     return result
 
 
+def list_suites():
+    for suite in SUITES:
+        print(f"{tiers.tier_of(suite):<5} {suite.name}")
+    return "\n".join(tiers.problems(SUITES)) or 0
+
+
 def main():
     given = arguments()
+    if given.list:
+        return list_suites()
     cache = Cache(ROOT / "target/cache")
     work = ROOT / "target/tests-clients" / given.broker
     chosen = [suite for suite in SUITES if suite.name in given.only]
-    with ThreadPoolExecutor(1) as busy, ThreadPoolExecutor(SIDE_BY_SIDE_MAX) as waiting:
+    with ThreadPoolExecutor(BUSY_MAX) as busy, ThreadPoolExecutor(WAITING_MAX) as waiting:
         running = [(waiting if suite.waits_mostly else busy).submit(run_suite, suite, given, cache, work)
                    for suite in chosen]
         for ended in as_completed(running):

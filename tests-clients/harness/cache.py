@@ -4,6 +4,7 @@ Each thing is fetched once, by the ordinary client of its registry, into `target
 its inputs, so a warm cache costs milliseconds. A missing runtime raises `NotHere`; it is never downloaded.
 """
 
+import fcntl
 import hashlib
 import json
 import os
@@ -12,8 +13,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
-import threading
-from collections import defaultdict
+from contextlib import contextmanager
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent.parent
@@ -45,9 +45,6 @@ class Cache:
         self.node = root / "node"
         self.go = root / "go"
         self.kafka_python = root / "kafka-python"
-        # `making` has a lock for each thing that is made; `choosing` protects `making`.
-        self.making = defaultdict(threading.Lock)
-        self.choosing = threading.Lock()
         root.mkdir(parents=True, exist_ok=True)
 
     def jars(self, what):
@@ -64,7 +61,9 @@ class Cache:
 
         def make():
             shutil.rmtree(folder, ignore_errors=True)
-            run([maven, "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"])
+            # Two runs of Maven at a time may damage its repository. The Rust tests take the same lock.
+            with self.locked("maven"):
+                run([maven, "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"])
         self.once(f"kafka-{what}", [pom], make)
         return folder
 
@@ -261,14 +260,19 @@ class Cache:
         found = next(package for package in metadata["packages"] if package["name"] == name)
         return Path(found["manifest_path"]).parent
 
+    @contextmanager
+    def locked(self, name):
+        """Keeps out other threads and other processes."""
+        with open(self.root / f"{name}.lock", "w") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            yield
+
     def once(self, name, inputs, make):
         """Runs `make` unless it has run with the same `inputs` before (the content of files, or a version)."""
         content = (given.read_bytes() if isinstance(given, Path) else given.encode() for given in inputs)
         digest = hashlib.sha256(b"\0".join(content)).hexdigest()
         stamp = self.root / f"{name}.stamp"
-        with self.choosing:
-            making = self.making[name]
-        with making:
+        with self.locked(name):
             if stamp.exists() and stamp.read_text() == digest:
                 return
             print(f"preparing {name} ...", flush=True)

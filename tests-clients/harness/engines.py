@@ -44,7 +44,6 @@ class ConnectExactlyOnce(Connect):
 
 class ConnectExactlyOnceOverCluster(ConnectExactlyOnce):
     name = "connect-exactly-once-cluster"
-    runs_when_named = True
     is_for_clusters = True
     exercises = "the same on three brokers, each of which is killed in turn"
     seconds_max = 600
@@ -81,7 +80,6 @@ class Streams(OurProgram):
 
 class StreamsOverCluster(Streams):
     name = "streams-cluster"
-    runs_when_named = True
     is_for_clusters = True
     exercises = "the same on three brokers, each of which is killed in turn"
     properties = Streams.properties | {"transaction.state.log.min.isr": "2", "transaction.state.log.replication.factor": "3"}
@@ -93,7 +91,6 @@ class Flink(OurProgram):
     client = "Flink's connector for Kafka"
     version = "5.0.0 for Flink 2.2.1"
     language = "Java"
-    runs_when_named = True
     exercises = "a job with an exactly-once sink, while the broker is killed and the job itself fails: each record is copied once"
     # With fewer partitions a killed broker has less to recover.
     properties = {"transaction.state.log.num.partitions": "4"}

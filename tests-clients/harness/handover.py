@@ -10,7 +10,6 @@ class Handover(OurProgram):
     client = "kafka-clients, Kafka Streams and confluent-kafka together"
     version = "as above"
     language = "Java, Python (librdkafka)"
-    runs_when_named = True
     products = ("kafka", "ottla")
     exercises = ("a broker of Ottla beside one of Apache Kafka, whose controller decides for both: it gets every coordinator of groups, "
                  "transactions, share groups and streams groups, is killed, and Kafka's broker takes over, while programs of each kind go on")

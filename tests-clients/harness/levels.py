@@ -40,7 +40,6 @@ class NewLevels(OurProgram):
 
 class NewLevelsOfFormatted(NewLevels):
     name = "new-levels-formatted"
-    runs_when_named = True
     exercises = "the same of a data directory that `kafka-storage.sh format` has made for Kafka 3.9"
     properties = Streams.properties
 

@@ -64,8 +64,6 @@ class Suite:
     waits_mostly = False
     # The suite gets three brokers, and each kill or restart hits the next of them.
     is_for_clusters = False
-    # The suite is too long for every run, and runs only when it is named.
-    runs_when_named = False
     # The product of each broker, where Ottla is tested beside Apache Kafka. The first broker is the controller.
     products = ()
 

@@ -3,6 +3,7 @@
 import json
 import runpy
 import shutil
+import threading
 
 from . import librdkafka, results
 from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
@@ -61,6 +62,16 @@ class ConfluentKafka(OurProgram):
 
     def command(self, run):
         return [run.cache.with_python(), HERE / "python" / "confluent_checks.py"]
+
+
+class ConfluentKafkaOverCluster(ConfluentKafka):
+    name = "confluent-kafka-cluster"
+    is_for_clusters = True
+    waits_mostly = True
+    exercises = "three brokers, each of which is killed in turn: an idempotent producer goes on, and a group reads each record once, in order"
+
+    def command(self, run):
+        return [run.cache.with_python(), HERE / "python" / "cluster_checks.py"]
 
 
 class KafkaPython(OurProgram):
@@ -196,14 +207,12 @@ class ShareGroups(JavaClient):
 
 class ShareGroupsOverCluster(ShareGroups):
     name = "share-groups-cluster"
-    runs_when_named = True
     is_for_clusters = True
     exercises = "the same on three brokers, each of which is killed in turn"
 
 
 class RollingRestart(JavaClient):
     name = "rolling-restart"
-    runs_when_named = True
     exercises = ("members of a group, static ones too, are restarted one by one in the consumer protocol and then back in the classic one, "
                  "while records flow: each is consumed once")
     # Members of the consumer protocol learn of a change with a heartbeat.
@@ -341,8 +350,8 @@ class OttlaCommands(Suite):
         runtime("cargo", "cargo")
 
     def checks(self, run):
-        # The whole workspace is named, as when all tests run. Otherwise packages would be built once more, with fewer features.
-        text, code = run.output(["cargo", "test", "-q", "--workspace", "--test", "commands", "--", "--format", "pretty"],
+        # This is the build of `cargo xtask test`. With another profile or fewer packages, everything would be built once more.
+        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty"],
                                 seconds_max=self.seconds_max, cwd=HERE.parent, OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
         checks = results.of_cargo_test("commands", text)
         if not checks or (code != 0 and all(check.outcome != FAILED for check in checks)):
@@ -371,9 +380,13 @@ def limit_properties(name="PROPERTIES"):
     return found[name]
 
 
-def make_login_certificates():
+def make_login_certificates(lock=threading.Lock(), made=threading.Event()):
+    """Makes the certificates once in a run, because suites that run side by side share them."""
     runtime("openssl", "openssl")
-    runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](LOGIN_KEYS)
+    with lock:
+        if not made.is_set():
+            runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](LOGIN_KEYS)
+            made.set()
 
 
 class Wire(OurProgram):
@@ -525,8 +538,6 @@ class Flights(OurProgram):
 class FlightsOverCluster(Flights):
     name = "flights-cluster"
     is_for_clusters = True
-    # `flights-secured` does the same on a cluster with TLS and logins, and runs each time.
-    runs_when_named = True
     exercises = "the same on three brokers, each of which is killed in turn, the active controller too"
 
     def command(self, run):
@@ -537,7 +548,6 @@ class FlightsSecured(FlightsOverCluster):
     """Only the harness uses the plain listener. Brokers and controllers connect to each other by TLS and a login, as clients do."""
 
     name = "flights-secured"
-    runs_when_named = False
     exercises = "the same over TLS and with passwords, between the brokers too"
     keys = LOGIN_KEYS
     properties = {
@@ -786,7 +796,8 @@ class FlightsBesideKafka(FlightsSecured):
     exercises = "the same on two brokers of Ottla beside one of Apache Kafka, whose controller decides for all three; all of it locked"
 
 
-SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCluster, KafkaTools, ConfluentKafka, RdkafkaOwn, RskafkaOwn,
+SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCluster, KafkaTools, ConfluentKafka, ConfluentKafkaOverCluster,
+                                RdkafkaOwn, RskafkaOwn,
                                 KafkaPython, KafkaPythonOwn,
                                 KafkaJs, Platformatic, FranzGo, Sarama, Monitors, SchemaRegistry, Karapace, Connect,
                                 ConnectExactlyOnce, ConnectExactlyOnceOverCluster,

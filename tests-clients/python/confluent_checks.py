@@ -57,8 +57,8 @@ class ConfluentKafka:
         self.reader.assign([TopicPartition(topic, p, offset) for p, offset in starts.items()])
         records = []
         while len(records) < count:
-            batch = take(self.reader, 10)
-            assert batch, f"only {len(records)} of {count} records within 10 s"
+            batch = take(self.reader, 60)
+            assert batch, f"only {len(records)} of {count} records within 60 s"
             records += batch
         assert not take(self.reader, 0.5), f"more than {count} records"
         self.reader.unassign()

@@ -1,35 +1,56 @@
 //! The project's own commands: `cargo xtask` lists them. They run on a developer's machine and in `.ci/run`, never in
 //! the broker.
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::{Command, ExitCode, Stdio};
 
+use tiers::Tier;
+
+mod layout;
 mod licences;
-mod long;
+mod outcome;
+mod python;
+mod runner;
+mod rust_tests;
 mod schema;
-mod test;
 mod tidy;
+mod tiers;
 
 const USAGE: &str = "\
 cargo xtask COMMAND
 
-  test [--complete] [--only STEP,..]   run everything: style, unit tests, simulation, real clients (README)
-  long [--only STEP,..] [--seeds COUNT] [--from SEED] [--progress FILE]
-                                       run long simulations: 1,000 seeds, every planted bug in 20 seeds
-  schema JAR..                         rewrite crates/protocol/schema from Kafka's jars
-  tidy                                 check floors, banned names and file headers
-  licences                             check the licences of all dependencies
+  test           format, tidy, Rust tests, some seeds, and a real client against one and three brokers
+  ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
+  long           everything else: the optimised builds, new seeds, the clients' own test suites
+  schema JAR..   rewrite crates/protocol/schema from Kafka's jars
+  tidy           check layers, banned names, file headers, and that every test file is compiled
+  licences       check the licences of all dependencies
+
+Options of test, ci and long:
+
+  --list              name the steps, and run none
+  --only STEP,..      run only these steps
+  --tests WORD,..     of the Rust tests, run only those whose names contain one of these words
+  --suites NAME,..    run these client suites instead of those of the step
+  --complete          fail if a test is skipped, as OTTLA_TEST_COMPLETE=1 does
+
+Options of long:
+
+  --seeds COUNT       simulate this many seeds of one broker (1000), and a fifth as many clusters of each kind
+  --from SEED         begin with this seed instead of a new one
+  --progress FILE     keep the progress of the step `seeds` in this file, and resume from it
 ";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let root = root();
     let outcome = match arguments.first().map(String::as_str) {
+        Some("test") => return runner::run(&root, Tier::Test, &arguments[1..]),
+        Some("ci") => return runner::run(&root, Tier::Ci, &arguments[1..]),
+        Some("long") => return runner::run(&root, Tier::Long, &arguments[1..]),
         Some("licences") => licences::run(&root),
-        Some("long") => long::run(&root, &arguments[1..]),
         Some("schema") => {
             schema::run(&arguments[1..]).map(|()| "schema: written".to_owned()).map_err(|error| format!("{error}\n"))
         }
-        Some("test") => test::run(&root, &arguments[1..]),
         Some("tidy") => tidy::run(&root),
         _ => Err(USAGE.into()),
     };
@@ -50,25 +71,54 @@ fn root() -> PathBuf {
     xtask.parent().expect("xtask is a folder of the workspace").to_owned()
 }
 
-/// The command that builds the simulator with its own profile and runs it.
-fn simulator(root: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new("cargo");
-    command.current_dir(root).args(["run", "--quiet", "--profile", "sim", "--package", "sim", "--"]).args(arguments);
-    // The simulator soon needs again the memory that it frees. Returning it to the system would cost 8 % of the time.
-    command.env("MIMALLOC_PURGE_DELAY", "-1");
+fn target_directory(root: &Path) -> PathBuf {
+    root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()))
+}
+
+/// A command that runs in the root of the workspace, without input.
+fn command(root: &Path, program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(root).stdin(Stdio::null());
+    // `cargo run` has described xtask in these variables. Some build scripts watch them, and would run again whenever
+    // cargo is started once by hand and once by xtask.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
     command
+}
+
+/// The command as it would be typed.
+fn command_line(command: &Command) -> String {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
+}
+
+/// Prints the command, and runs it with its output shown.
+fn execute(command: &mut Command) -> Result<(), String> {
+    let line = command_line(command);
+    println!("$ {line}");
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("{line}: {status}")),
+        Err(error) => Err(format!("{line}: {error}")),
+    }
+}
+
+/// Runs the command, and returns its standard output. Its errors are shown.
+fn output_of(command: &mut Command) -> Result<String, String> {
+    let line = command_line(command);
+    match command.stderr(Stdio::inherit()).output() {
+        Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        Ok(output) => Err(format!("{line}: {}\n", output.status)),
+        Err(error) => Err(format!("{line}: {error}\n")),
+    }
 }
 
 /// Cargo's description of the workspace and its dependencies.
 fn cargo_metadata(root: &Path, arguments: &[&str]) -> Result<serde_json::Value, String> {
-    let output = Command::new("cargo")
-        .args(["metadata", "--format-version", "1"])
-        .args(arguments)
-        .current_dir(root)
-        .output()
-        .map_err(|error| format!("cargo metadata: {error}\n"))?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
-    }
-    serde_json::from_slice(&output.stdout).map_err(|error| format!("cargo metadata: {error}\n"))
+    let text =
+        output_of(command(root, "cargo").args(["metadata", "--quiet", "--format-version", "1"]).args(arguments))?;
+    serde_json::from_str(&text).map_err(|error| format!("cargo metadata: {error}\n"))
 }

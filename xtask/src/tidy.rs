@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cargo_metadata;
+use crate::{cargo_metadata, layout};
 
 /// The floors, bottom up. A crate may use only crates of lower floors (ARCHITECTURE.md).
 const FLOORS: &[&[&str]] = &[
@@ -55,7 +55,11 @@ const BANNED: &[(&str, &str)] = &[
 
 pub fn run(root: &Path) -> Result<String, String> {
     let mut findings = String::new();
-    let packages = check_floors(root, &mut findings)?;
+    let metadata = cargo_metadata(root, &["--no-deps"])?;
+    let packages = check_floors(&metadata, &mut findings);
+    for package in metadata["packages"].as_array().into_iter().flatten() {
+        layout::check(root, package, &mut findings)?;
+    }
     let mut files = 0;
     for (name, floor) in &packages {
         for path in rust_files(&root.join("crates").join(name).join("src"))? {
@@ -69,9 +73,8 @@ pub fn run(root: &Path) -> Result<String, String> {
 }
 
 /// Returns the crates with their floors.
-fn check_floors(root: &Path, findings: &mut String) -> Result<Vec<(String, usize)>, String> {
+fn check_floors(metadata: &serde_json::Value, findings: &mut String) -> Vec<(String, usize)> {
     let floor_of = |name: &str| FLOORS.iter().position(|floor| floor.contains(&name));
-    let metadata = cargo_metadata(root, &["--no-deps"])?;
     let mut packages = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let name = package["name"].as_str().unwrap_or_default();
@@ -98,19 +101,18 @@ fn check_floors(root: &Path, findings: &mut String) -> Result<Vec<(String, usize
         }
     }
     packages.sort();
-    Ok(packages)
+    packages
 }
 
 fn check_file(place: &Path, package: &str, floor: usize, text: &str, findings: &mut String) {
-    // Unit tests stand at the end of a file, or in a file of their own, and may name anything.
+    // Unit tests may name anything.
     if place.file_name().is_some_and(|name| name == "tests.rs")
         || place.components().any(|part| part.as_os_str() == "tests")
     {
         return;
     }
-    let code = text.split("#[cfg(test)]").next().unwrap_or_default();
     let sees_async = !SYNCHRONOUS_FLOORS.contains(&floor) || ASYNC_ALLOWED.contains(&package);
-    let lines: Vec<&str> = code.lines().collect();
+    let lines = without_tests(text);
     for (index, line) in lines.iter().enumerate() {
         let line = line.split("//").next().unwrap_or_default();
         let mut find = |what: &str, instead: &str| {
@@ -143,6 +145,27 @@ fn check_file(place: &Path, package: &str, floor: usize, text: &str, findings: &
     }
 }
 
+/// The lines of a file, of which those of `#[cfg(test)]` items are made empty. rustfmt ends an item on a line that has the
+/// indentation of its attribute.
+fn without_tests(text: &str) -> Vec<&str> {
+    let mut test_indentation = None;
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        let code = line.split("//").next().unwrap_or_default().trim();
+        let indentation = line.len() - line.trim_start().len();
+        if test_indentation.is_none() && code == "#[cfg(test)]" {
+            test_indentation = Some(indentation);
+        }
+        lines.push(if test_indentation.is_some() { "" } else { line });
+        // Only a field or a variant ends with a comma, and neither is at the top level.
+        let ends_item = code.ends_with([';', '}']) || (indentation > 0 && code.ends_with(','));
+        if test_indentation == Some(indentation) && ends_item {
+            test_indentation = None;
+        }
+    }
+    lines
+}
+
 /// Whether `what` occurs in `line` with no letter, digit or underscore right before it (nor after it, if it ends in one).
 fn names(line: &str, what: &str) -> bool {
     let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
@@ -159,7 +182,7 @@ fn names(line: &str, what: &str) -> bool {
     })
 }
 
-fn rust_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
+pub fn rust_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let mut files = Vec::new();
     let mut directories = vec![directory.to_owned()];
     while let Some(directory) = directories.pop() {
@@ -199,6 +222,17 @@ mod tests {
     fn comments_tests_and_env_may_name_anything() {
         assert_eq!(findings("server", 5, "//! X.\n// not Instant::now\n#[cfg(test)]\nuse std::fs;\n"), "");
         assert_eq!(findings("env", 0, "//! X.\nuse std::fs;\n"), "");
+    }
+
+    #[test]
+    fn code_after_a_test_item_is_checked() {
+        for item in ["mod tests;", "#[path = \"t.rs\"]\nmod t; // Why.", "fn f() {\n    a();\n    std::fs::read();\n}"]
+        {
+            let text = format!("//! X.\n#[cfg(test)]\n{item}\nuse std::fs;\n");
+            let found = findings("server", 5, &text);
+            assert_eq!(found.lines().count(), 1, "{found}");
+            assert!(found.contains(&format!("x.rs:{}:", text.lines().count())), "{found}");
+        }
     }
 
     #[test]

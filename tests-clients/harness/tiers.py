@@ -1,0 +1,51 @@
+"""Says which command runs each suite: `cargo xtask test`, `ci` or `long`. A suite that is not named here runs in `ci`."""
+
+from .cache import HERE
+from .suite import Suite
+
+TIERS = ("test", "ci", "long")
+
+# These need only Python.
+TEST = {"confluent-kafka", "confluent-kafka-cluster"}
+
+LONG = {
+    # The clients' own tests are long, and most must be compiled first.
+    "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",
+    # These fetch hundreds of megabytes.
+    "flink", "spark",
+    # These measure memory or need a fast broker.
+    "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile",
+    # These are variants of suites that `ci` runs.
+    "connect-exactly-once", "connect-exactly-once-cluster", "karapace", "monitors", "platformatic", "rolling-restart",
+    "schema-registry", "share-groups-cluster", "streams-cluster", "tokens-beside-kafka", "transactions-cluster",
+    # The step `unit` runs the same tests against a broker in their own process.
+    "ottla-commands",
+    # These are upgrades and migrations.
+    "handover", "handover-to-kafka", "new-levels", "new-levels-formatted",
+}
+
+
+def tier_of(suite):
+    if suite.name in TEST:
+        return "test"
+    return "long" if suite.name in LONG or suite.name == "operations-upgrade" else "ci"
+
+
+def subclasses(base):
+    for subclass in base.__subclasses__():
+        yield subclass
+        yield from subclasses(subclass)
+
+
+def problems(suites):
+    """Names the suites that no tier runs, and the names in the tiers that are wrong."""
+    names = [suite.name for suite in suites]
+    for name in sorted({name for name in names if names.count(name) > 1} | (TEST & LONG)):
+        yield f"the suite {name} is listed twice"
+    for name in sorted((TEST | LONG) - set(names)):
+        yield f"harness/tiers.py names the suite {name}, which does not exist"
+    for name in sorted({kind.name for kind in subclasses(Suite) if kind.name} - set(names)):
+        yield f"the suite {name} is in no tier; add it to SUITES in harness/suites.py"
+    for script in sorted((HERE / "operations").glob("*.py")):
+        if '\nif __name__ == "__main__":' in script.read_text() and f"operations-{script.stem}" not in names:
+            yield f"operations/{script.name} is in no tier; add a suite for it to harness/suites.py"

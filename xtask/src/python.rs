@@ -1,0 +1,127 @@
+//! The steps that need Python: the client suites of `tests-clients/run.py`, and the linters of Python files.
+use std::fs;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+
+use crate::outcome::Outcome;
+use crate::tiers::Tier;
+use crate::{command, execute, output_of, target_directory};
+
+const LINTERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+
+fn harness(root: &Path) -> Command {
+    let mut harness = command(root, "python3");
+    harness.arg("tests-clients/run.py");
+    harness
+}
+
+/// Fills the cache of a tier's suites while the earlier steps run. It is silent: a suite fetches what is still missing
+/// itself, and reports the error.
+pub struct Prefetch(Child);
+
+impl Prefetch {
+    pub fn start(root: &Path, tier: Tier) -> Option<Self> {
+        let mut harness = harness(root);
+        harness.args(["--broker", "ottla", "--tier", tier.name(), "--prepare"]);
+        harness.stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok().map(Self)
+    }
+
+    pub fn wait(mut self) {
+        if let Ok(None) = self.0.try_wait() {
+            println!("waiting for the downloads and builds of the clients");
+        }
+        let _ = self.0.wait();
+    }
+}
+
+impl Drop for Prefetch {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+pub fn check_tiers(root: &Path) -> Result<String, String> {
+    let output = output_of(harness(root).arg("--list"));
+    let list = output.map_err(|problem| format!("{problem}The client suites need Python 3.11 or later, with venv."))?;
+    Ok(format!("{} client suites, each in one tier", list.lines().count()))
+}
+
+/// Runs the harness with these arguments. `suites` replaces their choice of suites.
+pub fn clients(root: &Path, arguments: &str, suites: Option<&str>, broker: &Path) -> Result<Outcome, String> {
+    let file = target_directory(root).join(format!("clients-{}.json", std::process::id()));
+    let mut harness = harness(root);
+    harness.args(arguments.split(' ')).args(suites.into_iter().flat_map(|suites| ["--only", suites]));
+    let ended = execute(harness.arg("--ottla-binary").arg(broker).arg("--summary").arg(&file));
+    let summary = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let _ = fs::remove_file(&file); // It is missing if the harness has crashed.
+    let outcome = outcome_of(&summary.unwrap_or_default());
+    match ended {
+        Err(problem) if outcome.failed.is_empty() => Err(problem),
+        _ if outcome.times.is_empty() => Err(format!("tests-clients/run.py {arguments} has run no suite")),
+        _ => Ok(outcome),
+    }
+}
+
+fn outcome_of(summary: &Value) -> Outcome {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mut outcome = Outcome::default();
+    for suite in summary["suites"].as_array().into_iter().flatten() {
+        let name = text(&suite["name"]);
+        let seconds = suite["seconds"].as_f64().unwrap_or_default().round() as u64;
+        outcome.times.push((seconds, format!("{name} against {}", text(&summary["broker"]))));
+        if suite["not run"] != "" {
+            outcome.skipped.push(format!("{name}: {}", text(&suite["not run"])));
+        }
+        for check in suite["checks"].as_array().into_iter().flatten() {
+            let described = || format!("{name}/{}: {}", text(&check["name"]), text(&check["reason"]));
+            match check["outcome"].as_str() {
+                Some("passed") => outcome.passed += 1,
+                Some("not applicable") => {}
+                Some("not run") => outcome.skipped.push(described()),
+                _ => outcome.failed.push(described()),
+            }
+        }
+    }
+    outcome
+}
+
+/// Runs ruff on the files that `ruff.toml` does not exclude, and mypy on those of them that are not tests.
+pub fn lint(root: &Path) -> Result<String, String> {
+    let environment = root.join("target/cache/linters");
+    let tool = |name: &str| command(root, environment.join("bin").join(name));
+    if !environment.join("bin/pip").exists() {
+        execute(command(root, "python3").args(["-m", "venv"]).arg(&environment))?;
+    }
+    execute(tool("pip").args(["install", "--quiet", "--disable-pip-version-check"]).args(LINTERS))?;
+    execute(tool("ruff").args(["check", "--no-cache"]))?;
+    let listed = output_of(tool("ruff").args(["check", "--show-files"]))?;
+    let files: Vec<&str> = listed.lines().filter(|file| file.ends_with(".py")).collect();
+    let sources: Vec<&&str> = files.iter().filter(|file| !file.contains("/tests-clients/")).collect();
+    if !sources.is_empty() {
+        let options = ["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir=target/mypy"];
+        execute(tool("mypy").env("MYPYPATH", "tests-clients").args(options).args(&sources))?;
+    }
+    Ok(format!("ruff has checked {} files, and mypy {}", files.len(), sources.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_and_skipped_checks_are_named_with_their_suite() {
+        let check = |outcome: &str| serde_json::json!({"name": "acks", "outcome": outcome, "reason": "why"});
+        let outcome = outcome_of(&serde_json::json!({"broker": "ottla", "suites": [
+            {"name": "java", "not run": "no java", "seconds": 0.0, "checks": []},
+            {"name": "kcat", "not run": "", "seconds": 2.6,
+             "checks": [check("passed"), check("failed"), check("not applicable"), check("not run")]},
+        ]}));
+        assert_eq!(outcome.passed, 1);
+        assert_eq!(outcome.failed, ["kcat/acks: why"]);
+        assert_eq!(outcome.skipped, ["java: no java", "kcat/acks: why"]);
+        assert_eq!(outcome.times[1], (3, "kcat against ottla".to_owned()));
+    }
+}

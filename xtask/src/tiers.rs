@@ -1,0 +1,153 @@
+//! What `cargo xtask test`, `ci` and `long` run. This file has only tables; `runner.rs` runs them, and
+//! `tests-clients/harness/tiers.py` has the tier of each client suite.
+use std::path::Path;
+
+use crate::{licences, python, tidy};
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Tier {
+    /// The README's command. It needs only Rust, a C compiler and Python, and takes 15 minutes on two cores.
+    Test,
+    /// The rest of the 40 minutes of `.ci/run`. It uses the build of `Test`.
+    Ci,
+    /// Everything else. It uses the optimised builds.
+    Long,
+}
+
+impl Tier {
+    pub fn name(self) -> &'static str {
+        match self {
+            Tier::Test => "test",
+            Tier::Ci => "ci",
+            Tier::Long => "long",
+        }
+    }
+
+    pub fn steps(self) -> &'static [Step] {
+        match self {
+            Tier::Test => TEST,
+            Tier::Ci => CI,
+            Tier::Long => LONG,
+        }
+    }
+}
+
+/// A name, a description, and what the step does.
+pub struct Step(pub &'static str, pub &'static str, pub &'static [Action]);
+
+pub enum Action {
+    Check(fn(&Path) -> Result<String, String>),
+    Cargo(&'static str),
+    /// Builds the tests, the broker and the simulator. Every action that needs them builds them too.
+    Build,
+    RustTests(Group),
+    /// Runs once more the Rust tests whose names contain one of the words, with a variable that makes them longer.
+    LongerRustTests(&'static [&'static str], (&'static str, &'static str)),
+    /// Arguments of `sim`. `{seeds}`, `{clusters}`, `{from}` and `{progress}` stand for the options of `long`.
+    Simulate(&'static str),
+    /// Arguments of `sim` that plant a bug. At least one seed must fail.
+    FindBug(&'static str),
+    /// Arguments of `tests-clients/run.py`.
+    Clients(&'static str),
+    Instructions,
+}
+
+use Action::{Build, Cargo, Check, Clients, FindBug, Instructions, LongerRustTests, RustTests, Simulate};
+
+#[rustfmt::skip]
+const TEST: &[Step] = &[
+    Step("format", "rustfmt changes nothing", &[Cargo("fmt --all --check")]),
+    Step("tidy", "layers, banned names, and every test is in a tier", &[Check(tidy::run), Check(python::check_tiers)]),
+    Step("build", "the tests, the broker and the simulator", &[Build]),
+    Step("unit", "Rust tests that need no other program", &[RustTests(Group::Unit)]),
+    Step("simulation", "brokers and clusters that are killed and lose power", &[
+        Simulate("seeds --count 4"),
+        Simulate("clusters --count 2 --transactions --share-groups --streams-groups"),
+    ]),
+    Step("clients", "librdkafka against one broker and against three", &[Clients("--broker ottla --tier test")]),
+];
+
+#[rustfmt::skip]
+const CI: &[Step] = &[
+    Step("licences", "all licences are permissive", &[Check(licences::run)]),
+    Step("python", "ruff and mypy find nothing", &[Check(python::lint)]),
+    Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
+    Step("system", "Rust tests that need strace or mount namespaces", &[RustTests(Group::System)]),
+    Step("oracle", "Apache Kafka gives the same results", &[
+        RustTests(Group::Oracle),
+        Clients("--broker kafka --only ottla-commands"),
+    ]),
+    Step("bugs", "the tests find every planted bug", &[RustTests(Group::PlantedBugs)]),
+    Step("simulation", "more brokers and clusters", &[
+        Simulate("seeds --from 5 --count 6"),
+        Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
+        Simulate("clusters --from 3 --count 2 --transactions"),
+    ]),
+    Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
+];
+
+#[rustfmt::skip]
+const LONG: &[Step] = &[
+    Step("seeds", "new seeds of one broker", &[Simulate("seeds --from {from} --count {seeds} {progress}")]),
+    Step("clusters", "new seeds of clusters", &[
+        Simulate("clusters --from {from} --count {clusters}"),
+        Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
+        Simulate("clusters --from {from} --count {clusters} --transactions"),
+    ]),
+    Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")]),
+    Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
+        FindBug("clusters --count 40 --share-groups --group-bug AcknowledgedUnwritten"),
+        FindBug("clusters --count 40 --share-groups --group-bug AcquiredIsFree"),
+        FindBug("clusters --count 40 --share-groups --group-bug HolesArePassed"),
+        FindBug("clusters --count 40 --share-groups --group-bug ReleaseForgetsDelivery"),
+        FindBug("clusters --count 40 --streams-groups --group-bug TargetFreesTasks"),
+    ]),
+    Step("fuzz", "half a minute for each parser of files", &[
+        LongerRustTests(&[" fuzz::", "metadata image::"], ("OTTLA_FUZZ_SECONDS", "30")),
+    ]),
+    Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),
+    Step("clients", "the remaining suites, against the release binary", &[Clients("--broker ottla --tier long")]),
+    Step("operations", "the long variants of the operations", &[Clients("--broker ottla --only operations --full")]),
+];
+
+/// Each Rust test is in one group, and one step runs each group.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Group {
+    Unit,
+    System,
+    Oracle,
+    PlantedBugs,
+}
+
+/// A test, named `CRATE MODULE::FUNCTION`, is in the group of the first of these words that its name contains, and otherwise
+/// in `Unit`. A word that matches no test is an error.
+pub const GROUPS: &[(&str, Group)] = &[
+    ("ottla odd_kernels::", Group::System),
+    ("ottla small_machines::", Group::System),
+    ("controller tests::random::kafka_decides", Group::Oracle),
+    ("_oracle::", Group::Oracle),
+    ("quorum kafka::", Group::Oracle),
+    ("storage dump_log_segments::", Group::Oracle),
+    ("storage kafka_", Group::Oracle),
+    ("planted_bug", Group::PlantedBugs),
+    ("quorum kraft::machine::tests::attacks::", Group::PlantedBugs),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_one_step_runs_each_group_and_each_tier_of_suites() {
+        let actions = || [TEST, CI, LONG].into_iter().flatten().flat_map(|step| step.2);
+        for group in GROUPS.iter().map(|(_, group)| *group).chain([Group::Unit]) {
+            let runs = actions().filter(|action| matches!(action, RustTests(run) if *run == group));
+            assert_eq!(runs.count(), 1, "{group:?}");
+        }
+        for tier in [Tier::Test, Tier::Ci, Tier::Long] {
+            let wanted = format!("--broker ottla --tier {}", tier.name());
+            let runs = actions().filter(|action| matches!(action, Clients(arguments) if *arguments == wanted));
+            assert_eq!(runs.count(), 1, "{wanted}");
+        }
+    }
+}
