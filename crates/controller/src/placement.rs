@@ -17,7 +17,8 @@ use crate::options::Placement;
 /// Replicas for these partitions, the leader first.
 pub fn place(machine: &Machine, partitions: Range<usize>, replication_factor: i16) -> Result<Vec<Replicas>, ApiError> {
     let brokers = machine.image.brokers.iter().map(|broker| &**broker);
-    let usable = brokers.filter(|broker| !broker.in_controlled_shutdown && broker.takes_replicas());
+    // A broker keeps the mark of a controlled shutdown after it has stopped. From then on it counts like any fenced broker.
+    let usable = brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.takes_replicas());
     let usable: Vec<&Broker> = usable.collect();
     match machine.options.placement {
         Placement::RackAware => place_in_racks(&usable, partitions.len(), replication_factor, &*machine.rng),

@@ -37,7 +37,9 @@ pub fn sweep(machine: &Machine) -> Decision<Outcome> {
         None => Decision::nothing(Outcome::Done),
         Some((_, end)) if machine.now < end => Decision::nothing(Outcome::At(end)),
         Some((broker, _)) => {
-            tracing::warn!(%broker, "the broker is fenced: its session has timed out");
+            if machine.image.brokers.find(broker).is_some_and(|known| !known.fenced) {
+                tracing::warn!(%broker, "the broker is fenced: its session has timed out");
+            }
             end_session(machine, broker)
         }
     }

@@ -89,7 +89,12 @@ pub fn heartbeat(machine: &Machine, request: &BrokerHeartbeatRequest) -> Decisio
         ..Default::default()
     };
     let (offset, is_leaving) = (request.current_metadata_offset, next == State::ControlledShutdown);
-    Decision { draft, answer, note: Some(Note::Heartbeat { broker: id, offset, is_leaving }) }
+    let note = match next {
+        // The broker's next process must not wait for this session to time out.
+        State::MayGo => Note::SessionEnded { broker: id },
+        _ => Note::Heartbeat { broker: id, offset, is_leaving },
+    };
+    Decision { draft, answer, note: Some(note) }
 }
 
 /// The positions of the broker's journals, if the metadata is to keep them. A single broker has nothing to be compared

@@ -7,4 +7,5 @@ mod invariants;
 mod jars;
 mod kafka;
 mod random;
+mod shutdown;
 pub mod world;
