@@ -26,6 +26,8 @@ pub struct Listening {
     pub receive_buffer_bytes: Option<usize>,
     /// The send buffer of each accepted connection. `None` lets the system adjust it.
     pub send_buffer_bytes: Option<usize>,
+    /// The socket is only bound, and refuses connections until [`Listener::open`].
+    pub is_deferred: bool,
 }
 
 impl Listening {
@@ -35,6 +37,9 @@ impl Listening {
 }
 
 pub trait Listener: std::marker::Send + Unpin {
+    /// Begins to listen, if that was deferred. This fails if another socket has begun to listen on the port meanwhile.
+    fn open(&mut self) -> io::Result<()>;
+    /// Must not be called before the socket listens.
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Connection>>;
     fn local_address(&self) -> SocketAddr;
 }

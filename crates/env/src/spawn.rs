@@ -8,8 +8,13 @@ use crate::BoxFuture;
 use crate::clock::Instant;
 
 pub trait Spawn: Send + Sync {
-    /// Runs a future until it ends or the node does.
+    /// Runs a future until it ends or the node does. If it panics, the process ends.
     fn task(&self, name: &'static str, future: BoxFuture<()>);
+    /// Runs a future that serves one accepted connection. If it panics, only that connection ends, so that no request
+    /// can end the process. In the simulator every panic fails the run.
+    fn connection(&self, future: BoxFuture<()>) {
+        self.task("connection", future);
+    }
     /// Runs a worker until it answers [`Next::Stop`] or the node ends. Its first step comes at once.
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle;
     /// How busy the threads of tasks have been. `None` in the simulator, which has no threads.

@@ -232,3 +232,18 @@ fn names_are_resolved() {
         assert!(env.net.resolve("no.such.host.invalid", 80).await.is_err());
     });
 }
+
+#[test]
+fn a_deferred_listener_refuses_connections_until_it_is_opened() {
+    on_both(|env| async move {
+        let deferred = Listening { is_deferred: true, ..Listening::with_backlog(16) };
+        let mut listener = env.net.listen(ANY_PORT.parse().unwrap(), deferred).unwrap();
+        let address = listener.local_address();
+        assert_eq!(env.net.connect(address).await.err().map(|error| error.kind()), Some(ErrorKind::ConnectionRefused));
+        listener.open().unwrap();
+        let connecting = env.net.connect(address).await.unwrap();
+        assert_eq!(listener.accept().await.unwrap().peer, connecting.local);
+        let second = env.net.listen(address, deferred);
+        assert_eq!(second.err().map(|error| error.kind()), Some(ErrorKind::AddrInUse), "binding finds a port in use");
+    });
+}

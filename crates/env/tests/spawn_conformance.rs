@@ -160,3 +160,34 @@ fn a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told() {
     let status = child.stderr(std::fs::File::create("/dev/full").unwrap()).status().unwrap();
     assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(6), "{status}: it aborts");
 }
+
+#[test]
+fn a_task_that_panics_ends_the_process() {
+    const IS_CHILD: &str = "OTTLA_TEST_PANICS";
+    if std::env::var_os(IS_CHILD).is_some() {
+        let runtime = env::real::Runtime::new(1).unwrap();
+        runtime.env().spawn.task("heartbeats", Box::pin(async { panic!("as heartbeats never should") }));
+        std::thread::sleep(Duration::from_secs(30));
+        return;
+    }
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    child.args(["--exact", "spawn_conformance::a_task_that_panics_ends_the_process", "--nocapture"]).env(IS_CHILD, "1");
+    let output = child.output().unwrap();
+    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&output.status), Some(6), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the task `heartbeats` panicked"), "{output:?}");
+}
+
+#[test]
+fn the_task_of_a_connection_panics_alone() {
+    // With one thread, the second task runs after the panic of the first has been dealt with.
+    let runtime = env::real::Runtime::new(1).unwrap();
+    let (socket, closed) = tokio::sync::oneshot::channel::<()>();
+    runtime.env().spawn.connection(Box::pin(async move {
+        let _socket = socket;
+        panic!("a request has found a bug");
+    }));
+    assert!(runtime.block_on(closed).is_err());
+    let (done, is_done) = tokio::sync::oneshot::channel();
+    runtime.env().spawn.task("another", Box::pin(async move { done.send(()).unwrap() }));
+    runtime.block_on(is_done).unwrap();
+}

@@ -100,8 +100,7 @@ pub async fn accept<S: Service>(
             Admission::Given(place) => place,
             Admission::HeldBack(silence) => {
                 tracing::debug!(%peer, ?silence, "a connection is closed after a while: its address is over its quota of connections");
-                env.spawn
-                    .task("connection", Box::pin(close_after(connection, silence, env.clock.clone(), closing.clone())));
+                env.spawn.connection(Box::pin(close_after(connection, silence, env.clock.clone(), closing.clone())));
                 continue;
             }
             Admission::Refused => {
@@ -127,7 +126,7 @@ pub async fn accept<S: Service>(
             }
             drop(place);
         };
-        env.spawn.task("connection", Box::pin(serve));
+        env.spawn.connection(Box::pin(serve));
     }
 }
 

@@ -21,6 +21,8 @@ use crate::Env;
 
 /// Threads that run tasks. Dropping it ends the tasks, but not the workers, which stop themselves.
 pub struct Runtime {
+    /// This field comes first, so that it is dropped before the tasks are.
+    shutdown: spawn::ShutdownGuard,
     tokio: tokio::runtime::Runtime,
 }
 
@@ -33,11 +35,12 @@ impl Runtime {
             .thread_name("tasks")
             .enable_all()
             .build()?;
-        Ok(Self { tokio })
+        Ok(Self { shutdown: spawn::ShutdownGuard::default(), tokio })
     }
 
     pub fn env(&self) -> Env {
-        env_of(self.tokio.handle().clone())
+        let handle = self.tokio.handle();
+        Env { spawn: Arc::new(Spawn::guarded(handle.clone(), &self.shutdown)), ..env_of(handle.clone()) }
     }
 
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
@@ -46,6 +49,7 @@ impl Runtime {
 
     /// Ends without waiting for threads that are blocked in the kernel, such as by the look-up of a name.
     pub fn leave(self) {
+        drop(self.shutdown);
         self.tokio.shutdown_background();
     }
 }

@@ -45,11 +45,14 @@ impl crate::Net for Net {
         // Buffers are sized before the socket listens: accepted connections inherit them, and the first packet fixes the window.
         wanted.receive_buffer_bytes.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
         wanted.send_buffer_bytes.map_or(Ok(()), |bytes| socket.set_send_buffer_size(bytes))?;
-        socket.listen(i32::try_from(wanted.backlog).unwrap_or(i32::MAX))?;
-        let _entered = self.tokio.enter();
-        let listener = TcpListener::from_std(socket.into())?;
-        let local = listener.local_addr()?;
-        Ok(Box::new(Listener { listener, local }))
+        let local = socket.local_addr()?.as_socket().expect("the socket is of an IP family");
+        let bound =
+            Bound { socket, backlog: i32::try_from(wanted.backlog).unwrap_or(i32::MAX), tokio: self.tokio.clone() };
+        let mut listener: Box<dyn crate::Listener> = Box::new(Listener { bound: Some(bound), listener: None, local });
+        if !wanted.is_deferred {
+            listener.open()?;
+        }
+        Ok(listener)
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>> {
@@ -63,14 +66,31 @@ impl crate::Net for Net {
 }
 
 struct Listener {
-    listener: TcpListener,
+    /// The socket until it listens. Tokio gets it only then, since epoll reports a socket that is only bound as hung up.
+    bound: Option<Bound>,
+    listener: Option<TcpListener>,
     local: SocketAddr,
 }
 
+struct Bound {
+    socket: Socket,
+    backlog: i32,
+    tokio: Handle,
+}
+
 impl crate::Listener for Listener {
+    fn open(&mut self) -> io::Result<()> {
+        let Some(Bound { socket, backlog, tokio }) = self.bound.take() else { return Ok(()) };
+        socket.listen(backlog)?;
+        let _entered = tokio.enter();
+        self.listener = Some(TcpListener::from_std(socket.into())?);
+        Ok(())
+    }
+
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Connection>> {
+        let listener = self.listener.as_ref().expect("a listener is opened before it accepts");
         loop {
-            let accepted = match ready!(self.listener.poll_accept(context)) {
+            let accepted = match ready!(listener.poll_accept(context)) {
                 Ok((stream, _)) => connection(stream),
                 Err(error) => Err(error),
             };

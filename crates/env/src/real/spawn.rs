@@ -1,10 +1,10 @@
-//! Tasks on tokio, each worker on a thread of its own. A task that panics dies alone; a worker that panics takes the
-//! process with it, since a broker whose committer is dead must not look alive.
+//! Tasks on tokio, each worker on a thread of its own. A panic in either ends the process, since a broker whose
+//! controller, heartbeats or committer are dead must not look alive. Only the task of a connection dies alone.
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::Wake;
+use std::task::{Poll, Wake};
 use std::thread::{self, Thread};
 
 use tokio::runtime::Handle;
@@ -16,19 +16,47 @@ use crate::{BoxFuture, Clock as _};
 #[derive(Clone, Debug)]
 pub struct Spawn {
     tokio: Handle,
+    is_shutting_down: Arc<AtomicBool>,
+}
+
+/// Dropping this tells the tasks that their runtime shuts down. It then drops them in any order, so a task that panics
+/// because another one is gone must not turn a normal exit into an abort.
+#[derive(Default)]
+pub(super) struct ShutdownGuard(Arc<AtomicBool>);
+
+impl Drop for ShutdownGuard {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Release);
+    }
 }
 
 impl Spawn {
     pub fn new(tokio: Handle) -> Self {
-        Self { tokio }
+        Self { tokio, is_shutting_down: Arc::default() }
+    }
+
+    pub(super) fn guarded(tokio: Handle, guard: &ShutdownGuard) -> Self {
+        Self { tokio, is_shutting_down: guard.0.clone() }
     }
 }
 
 impl crate::Spawn for Spawn {
     fn task(&self, name: &'static str, future: BoxFuture<()>) {
+        let is_shutting_down = self.is_shutting_down.clone();
         self.tokio.spawn(async move {
-            let _told = TellOfPanic { name };
-            future.await;
+            if panics(future).await && !is_shutting_down.load(Ordering::Acquire) {
+                abort("task", name);
+            }
+        });
+    }
+
+    fn connection(&self, future: BoxFuture<()>) {
+        self.tokio.spawn(async move {
+            if panics(future).await {
+                tell(format_args!(
+                    "the task of a connection panicked; that connection is closed, and the others go on"
+                ));
+            }
         });
     }
 
@@ -39,9 +67,7 @@ impl crate::Spawn for Spawn {
             doorbell.thread.get_or_init(thread::current);
             // Nothing of the worker is used after a panic: the process ends.
             if catch_unwind(AssertUnwindSafe(|| run(worker, &doorbell))).is_err() {
-                let text = "panicked; the process ends, since it cannot keep its promises";
-                tell(format_args!("the worker `{name}` {text}"));
-                std::process::abort();
+                abort("worker", name);
             }
             stopped();
         };
@@ -109,14 +135,16 @@ fn tell(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stderr(), "ottla: {text}");
 }
 
-struct TellOfPanic {
-    name: &'static str,
+fn abort(kind: &str, name: &str) -> ! {
+    tell(format_args!("the {kind} `{name}` panicked; the process ends, since it cannot keep its promises"));
+    std::process::abort()
 }
 
-impl Drop for TellOfPanic {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            tell(format_args!("the task `{}` panicked and is gone; the others go on", self.name));
-        }
-    }
+/// Runs the future to its end, and returns whether it has panicked. It is not polled again after a panic.
+async fn panics(mut future: BoxFuture<()>) -> bool {
+    std::future::poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
+        Ok(poll) => poll.map(|()| false),
+        Err(_) => Poll::Ready(true),
+    })
+    .await
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 
@@ -42,6 +43,8 @@ struct State {
 type Place = (usize, u16, IpAddr);
 
 struct Backlog {
+    /// Whether the socket listens, and is not only bound.
+    is_open: AtomicBool,
     accepting: Mutex<Accepting>,
     connections_max: usize,
 }
@@ -128,7 +131,7 @@ impl Network {
         listeners.values().for_each(|backlog| backlog.empty());
     }
 
-    fn listen(&self, boot: &Arc<Boot>, address: SocketAddr, backlog: u32) -> io::Result<Listener> {
+    fn listen(&self, boot: &Arc<Boot>, address: SocketAddr, wanted: Listening) -> io::Result<Listener> {
         let machine = boot.machine.id;
         let ip = address.ip();
         if !ip.is_unspecified() && !ip.is_loopback() && ip != boot.machine.ip() {
@@ -139,7 +142,11 @@ impl Network {
         if state.listeners_at(machine, port).any(|(bound, _)| covers(bound, ip) || covers(ip, bound)) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        let backlog = Arc::new(Backlog { accepting: Mutex::default(), connections_max: backlog.max(1) as usize });
+        let backlog = Arc::new(Backlog {
+            is_open: AtomicBool::new(!wanted.is_deferred),
+            accepting: Mutex::default(),
+            connections_max: wanted.backlog.max(1) as usize,
+        });
         let place = (machine, port, ip);
         state.listeners.insert(place, backlog.clone());
         Ok(Listener { boot: boot.clone(), place, backlog, local: SocketAddr::new(ip, port) })
@@ -161,6 +168,7 @@ impl Network {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let found = state.listeners_at(target.id, to.port()).find(|(bound, _)| covers(*bound, to.ip()));
+        let found = found.filter(|(_, backlog)| backlog.is_open.load(Ordering::Relaxed));
         let backlog = found.ok_or(io::ErrorKind::ConnectionRefused)?.1.clone();
         let from_ip = if to.ip().is_loopback() { to.ip() } else { boot.machine.ip() };
         let from = SocketAddr::new(from_ip, state.free_port(own));
@@ -230,7 +238,7 @@ impl crate::Net for Net {
         if !self.boot.can_act() {
             return Err(io::ErrorKind::NetworkDown.into());
         }
-        Ok(Box::new(self.boot.core().network.listen(&self.boot, address, wanted.backlog)?))
+        Ok(Box::new(self.boot.core().network.listen(&self.boot, address, wanted)?))
     }
 
     fn connect(&self, to: SocketAddr) -> BoxFuture<io::Result<Connection>> {
@@ -282,6 +290,11 @@ struct Listener {
 }
 
 impl crate::Listener for Listener {
+    fn open(&mut self) -> io::Result<()> {
+        self.backlog.is_open.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Connection>> {
         let mut accepting = lock(&self.backlog.accepting);
         match accepting.waiting.pop_front() {
