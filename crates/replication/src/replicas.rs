@@ -233,8 +233,8 @@ impl Replicas {
         if lost > 0 {
             tracing::error!(
                 partitions = lost,
-                "partitions have no leader, since their log directory is not in log.dirs any more. Put it back, or \
-                 delete their topics"
+                "partitions have no leader, since their log directory is not in log.dirs any more. Put it back. If it \
+                 is lost, other replicas may have the records: start their brokers, and see `ottla cluster health`"
             );
         }
     }

@@ -109,6 +109,11 @@ impl Fetcher {
             | FollowError::Truncate(storage::TruncateError::Paused) => {
                 self.delay(key, asked.leader_epoch);
             }
+            // The directory closes because the broker stops, or it has failed and has logged that itself.
+            FollowError::Append(storage::AppendError::Offline)
+            | FollowError::Truncate(storage::TruncateError::Offline) => {
+                self.delay(key, asked.leader_epoch);
+            }
             error => {
                 tracing::error!(
                     partition = %partition.name(), leader = self.leader.0, leader_epoch = asked.leader_epoch.0, %error,
