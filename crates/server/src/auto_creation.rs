@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Instant;
+use env::{Clock, Instant};
 use metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use parking_lot::Mutex;
 use protocol::ErrorCode;
@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::broker::Broker;
 use crate::controller_api::Asker;
+use crate::log_limit::LogLimit;
 use crate::to_controller::ToController;
 
 /// The most topics that are created at a time. Clients ask again for others.
@@ -21,21 +22,28 @@ const NAMES_MAX: usize = 10_000;
 /// The most topics for which a refusal is kept, as in Kafka.
 const REFUSALS_MAX: usize = 1_000;
 
+/// How long after the beginning of its creation requests wait for an internal topic. Kafka does not wait at all, and its
+/// clients ask again.
+pub(crate) const INTERNAL_TOPIC_WAIT: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub struct AutoCreation {
-    names: Mutex<BTreeSet<String>>,
+    /// The topics that are being created, and since when.
+    names: Mutex<BTreeMap<String, Instant>>,
     has_ended: Notify,
     /// Why topics could not be made, and until when clients are told so instead of a new attempt.
     refusals: Mutex<BTreeMap<String, (Instant, String)>>,
+    warnings: LogLimit,
 }
 
 impl AutoCreation {
     /// Returns the names that are to be created now. `ended` must be called with them afterwards.
-    pub fn begin<'n>(&self, names: impl Iterator<Item = &'n str>) -> Vec<String> {
+    pub fn begin<'n>(&self, names: impl Iterator<Item = &'n str>, now: Instant) -> Vec<String> {
         let mut under_way = self.names.lock();
         let mut begun = Vec::new();
         for name in names {
-            if under_way.len() < NAMES_MAX && under_way.insert(name.to_owned()) {
+            if under_way.len() < NAMES_MAX && !under_way.contains_key(name) {
+                under_way.insert(name.to_owned(), now);
                 begun.push(name.to_owned());
             }
         }
@@ -60,7 +68,7 @@ impl AutoCreation {
 
     pub fn is_making(&self, names: &BTreeSet<&str>) -> bool {
         let under_way = self.names.lock();
-        !under_way.is_empty() && names.iter().any(|name| under_way.contains(*name))
+        !under_way.is_empty() && names.iter().any(|name| under_way.contains_key(*name))
     }
 
     pub fn ended(&self, names: &[String]) {
@@ -104,21 +112,32 @@ pub struct InternalTopics {
 const VERSION: i16 = 5;
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Asks the controller for topics, in the name of a client or of this node. Topics that could not be made are logged.
-pub async fn create(broker: &Broker, names: &[String], client_id: Option<&str>, asker: &Asker) {
-    create_by(&broker.to_controller, &broker.settings.internal_topics, names, client_id, asker).await;
+/// Asks the controller for topics in the background, in the name of a client or of this node. `names` come from
+/// [`AutoCreation::begin`].
+pub fn spawn(broker: &Arc<Broker>, names: Vec<String>, client_id: Option<String>, asker: Asker) {
+    let around = broker.clone();
+    let create = async move {
+        Creator::of(&around).create(&names, client_id.as_deref(), &asker).await;
+        around.auto_creation.ended(&names);
+    };
+    broker.env.spawn.task("auto-creation", Box::pin(create));
 }
 
-/// Asks the controller for topics. Needs no `Broker`.
-pub async fn create_by(
-    to_controller: &ToController,
-    internal: &InternalTopics,
-    names: &[String],
-    client_id: Option<&str>,
-    asker: &Asker,
-) {
-    let topics = names.iter().map(|name| wanted(internal, name)).collect();
-    create_these(to_controller, topics, client_id, asker).await;
+/// Creates a coordinator's topic in this node's own name, so the client needs no permission. Waits only briefly, and not at
+/// all without a controller: the other requests of the connection wait behind this one.
+pub async fn create_internal(broker: &Arc<Broker>, name: &str) {
+    let (creation, clock) = (&broker.auto_creation, &broker.env.clock);
+    let begun = creation.begin([name].into_iter(), clock.now());
+    if !begun.is_empty() {
+        spawn(broker, begun, None, Asker::here());
+    }
+    let since = creation.names.lock().get(name).copied();
+    let Some(since) = since.filter(|_| broker.to_controller.knows_active()) else { return };
+    let names = BTreeSet::from([name]);
+    tokio::select! { biased;
+        () = creation.until_ended(&names) => {}
+        () = clock.sleep_until(since + INTERNAL_TOPIC_WAIT) => {}
+    }
 }
 
 /// Creates the internal topics of a Kafka Streams application. Nobody waits for them: members hear of the outcome with
@@ -133,14 +152,14 @@ pub fn create_for_streams(
     let now = broker.env.clock.now();
     let names = topics.iter().map(|topic| topic.name.as_str());
     let refused = broker.auto_creation.refusals(names.clone(), now);
-    let begun = broker.auto_creation.begin(names.filter(|name| !refused.contains_key(name)));
+    let begun = broker.auto_creation.begin(names.filter(|name| !refused.contains_key(name)), now);
     if begun.is_empty() {
         return;
     }
     let topics: Vec<CreatableTopic> = topics.iter().filter(|topic| begun.contains(&topic.name)).cloned().collect();
     let (around, client_id) = (broker.clone(), client_id.to_owned());
     let create = async move {
-        for (name, why) in create_these(&around.to_controller, topics, Some(&client_id), &asker).await {
+        for (name, why) in Creator::of(&around).create_these(topics, Some(&client_id), &asker).await {
             let now = around.env.clock.now();
             around.auto_creation.refused(&name, why, now + told_for, now);
         }
@@ -149,32 +168,58 @@ pub fn create_for_streams(
     broker.env.spawn.task("internal topics of streams", Box::pin(create));
 }
 
-/// Creates topics. Returns those that failed, with the reason.
-async fn create_these(
-    to_controller: &ToController,
-    topics: Vec<CreatableTopic>,
-    client_id: Option<&str>,
-    asker: &Asker,
-) -> Vec<(String, String)> {
-    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
-    let response = match to_controller.ask(&request, VERSION, client_id, asker).await {
-        Ok((response, _)) => response,
-        Err(error) => {
-            tracing::warn!(?names, %error, "topics could not be created automatically");
-            return names.into_iter().map(|name| (name, error.to_string())).collect();
+/// What is needed to ask the controller for topics. Topics that could not be created are logged.
+pub(crate) struct Creator<'a> {
+    pub to_controller: &'a ToController,
+    pub internal: &'a InternalTopics,
+    pub clock: &'a dyn Clock,
+    pub warnings: &'a LogLimit,
+}
+
+impl<'a> Creator<'a> {
+    fn of(broker: &'a Broker) -> Self {
+        Self {
+            to_controller: &broker.to_controller,
+            internal: &broker.settings.internal_topics,
+            clock: &*broker.env.clock,
+            warnings: &broker.auto_creation.warnings,
         }
-    };
-    let mut refused = Vec::new();
-    for topic in response.topics.into_iter().filter(|topic| topic.error_code != 0) {
-        let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        if error != ErrorCode::TopicAlreadyExists {
-            tracing::warn!(topic = topic.name, ?error, "a topic could not be created automatically");
-        }
-        let why = topic.error_message.filter(|message| !message.is_empty());
-        refused.push((topic.name, why.unwrap_or_else(|| error.to_string())));
     }
-    refused
+
+    pub async fn create(&self, names: &[String], client_id: Option<&str>, asker: &Asker) {
+        let topics = names.iter().map(|name| wanted(self.internal, name)).collect();
+        self.create_these(topics, client_id, asker).await;
+    }
+
+    /// Returns the topics that failed, with the reason.
+    async fn create_these(
+        &self,
+        topics: Vec<CreatableTopic>,
+        client_id: Option<&str>,
+        asker: &Asker,
+    ) -> Vec<(String, String)> {
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let failed: Vec<(String, ErrorCode, Option<String>)> =
+            match self.to_controller.ask(&request, VERSION, client_id, asker).await {
+                Ok((response, _)) => {
+                    let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+                    let failed = response.topics.into_iter().filter(|topic| topic.error_code != 0);
+                    failed.map(|topic| (topic.name, code(topic.error_code), topic.error_message)).collect()
+                }
+                Err(error) => request.topics.into_iter().map(|topic| (topic.name, error, None)).collect(),
+            };
+        let mut refused = Vec::new();
+        for (topic, error, message) in failed {
+            let reason = message.filter(|message| !message.is_empty()).unwrap_or_else(|| error.to_string());
+            if error != ErrorCode::TopicAlreadyExists
+                && let Some(suppressed) = self.warnings.allow(self.clock.now())
+            {
+                tracing::warn!(topic, ?error, reason, suppressed, "a topic could not be created automatically");
+            }
+            refused.push((topic, reason));
+        }
+        refused
+    }
 }
 
 /// Kafka's `DefaultAutoTopicCreationManager.creatableTopic`.

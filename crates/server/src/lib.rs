@@ -19,6 +19,7 @@ pub mod frame;
 pub mod groups;
 pub mod latest_offsets;
 pub mod listener;
+pub mod log_limit;
 pub mod loggers;
 pub mod login;
 pub mod memory;

@@ -66,7 +66,22 @@ impl ToController {
     /// Sends a request of this node's own. An error of the whole answer is in the answer; a `CallError` says that there
     /// is no answer.
     pub async fn call<R: Request>(&self, purpose: Purpose, request: &R) -> Result<R::Response, CallError> {
-        self.call_at(purpose, request, R::KEY.stable_versions()).await
+        self.call_within(purpose, request, self.timeout).await
+    }
+
+    /// As [`Self::call`], with a timeout that may be shorter. After a timeout the next request takes a new connection.
+    pub async fn call_within<R: Request>(
+        &self,
+        purpose: Purpose,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, CallError> {
+        self.call_at(purpose, request, R::KEY.stable_versions(), timeout.min(self.timeout)).await
+    }
+
+    /// Whether this node knows of an active controller. That controller may have died since.
+    pub fn knows_active(&self) -> bool {
+        (self.find_active)().is_some()
     }
 
     async fn call_at<R: Request>(
@@ -74,6 +89,7 @@ impl ToController {
         purpose: Purpose,
         request: &R,
         versions: RangeInclusive<i16>,
+        timeout: Duration,
     ) -> Result<R::Response, CallError> {
         let unknown =
             || CallError::Closed { peer: "the active controller".to_owned(), reason: "nobody leads".to_owned() };
@@ -81,9 +97,12 @@ impl ToController {
         match &self.here {
             Some(here) if id == self.node_id => self.call_here(here, request, *versions.end()).await,
             _ => {
-                let connection = self.connect(purpose, id, address.ok_or_else(unknown)?).await?;
+                let call = async {
+                    let connection = self.connect(purpose, id, address.ok_or_else(unknown)?, timeout).await?;
+                    connection.call_within(request, versions, timeout).await
+                };
                 tokio::select! { biased;
-                    answer = connection.call_within(request, versions, self.timeout) => answer,
+                    answer = call => answer,
                     () = self.until_another_leads(id) => {
                         Err(CallError::Closed { peer: format!("node {id}"), reason: "another node leads by now".to_owned() })
                     }
@@ -169,7 +188,7 @@ impl ToController {
     async fn ask_for_itself<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
         let give_up_at = self.env.clock.now() + RETRY_MAX;
         while self.env.clock.now() < give_up_at {
-            if let Ok(response) = self.call_at(Purpose::Forwarding, request, version..=version).await {
+            if let Ok(response) = self.call_at(Purpose::Forwarding, request, version..=version, self.timeout).await {
                 let mut is_of_no_controller = false;
                 let not_controller = ErrorCode::NotController.code();
                 response.each_error_code(version, &mut |code| is_of_no_controller |= code == not_controller);
@@ -205,7 +224,7 @@ impl ToController {
             },
             ..Default::default()
         };
-        let connection = self.connect(Purpose::Forwarding, id, address).await.ok()?;
+        let connection = self.connect(Purpose::Forwarding, id, address, self.timeout).await.ok()?;
         let response = match connection.call_within(&request, 0..=0, self.timeout).await {
             Ok(response) => response,
             Err(error) => {
@@ -224,7 +243,13 @@ impl ToController {
         }
     }
 
-    async fn connect(&self, purpose: Purpose, id: BrokerId, address: Address) -> Result<Connection, CallError> {
+    async fn connect(
+        &self,
+        purpose: Purpose,
+        id: BrokerId,
+        address: Address,
+        timeout: Duration,
+    ) -> Result<Connection, CallError> {
         let mut slot = self.connections[purpose as usize].lock().await;
         if let Some((to, connection)) = &*slot
             && *to == id
@@ -234,7 +259,7 @@ impl ToController {
         }
         let options = ConnectionOptions {
             client_id: format!("broker-{}-{}", self.node_id, purpose.name()),
-            request_timeout: self.timeout,
+            request_timeout: timeout,
             ..ConnectionOptions::default()
         };
         let connection = Connection::open(&self.env, &address, &options).await?;

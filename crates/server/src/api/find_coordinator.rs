@@ -9,7 +9,6 @@ use record::BrokerId;
 
 use super::{Call, RequestResult};
 use crate::auto_creation;
-use crate::controller_api::Asker;
 use crate::groups::OFFSETS_TOPIC;
 use crate::rights::{self, On};
 
@@ -78,8 +77,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Coordinator {
         _ => call.broker.transactions.partition_of(&name),
     };
     if partition_of().is_none() {
-        // The broker creates the topic in its own name: the client needs no right to that.
-        auto_creation::create(&call.broker, &[topic.to_owned()], None, &Asker::here()).await;
+        auto_creation::create_internal(&call.broker, topic).await;
     }
     let leader_in = |image: &Image| image.topics.by_name(topic)?.partitions.find(partition_of()?)?.leader;
     let is_led = |image: &Image, is_doubted: &dyn Fn(BrokerId) -> bool| leader_in(image).is_some_and(is_doubted);

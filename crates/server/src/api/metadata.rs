@@ -166,17 +166,12 @@ fn create_missing(call: &Call, request: &MetadataRequestView<'_>, image: &Image,
         return false;
     }
     let is_missing = |name: &&str| image.topics.by_name(name).is_none() && metadata::check_topic_name(name).is_ok();
-    let missing = call.broker.auto_creation.begin(names.iter().copied().filter(is_missing));
+    let missing =
+        call.broker.auto_creation.begin(names.iter().copied().filter(is_missing), call.broker.env.clock.now());
     if missing.is_empty() {
         return call.broker.auto_creation.is_making(names);
     }
-    let broker = call.broker.clone();
-    let (client_id, asker) = (call.client_id().to_owned(), call.peer.asker());
-    let create = async move {
-        auto_creation::create(&broker, &missing, Some(&client_id), &asker).await;
-        broker.auto_creation.ended(&missing);
-    };
-    call.broker.env.spawn.task("auto-creation", Box::pin(create));
+    auto_creation::spawn(&call.broker, missing, Some(call.client_id().to_owned()), call.peer.asker());
     true
 }
 

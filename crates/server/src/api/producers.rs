@@ -19,7 +19,6 @@ use record::{ProducerEpoch, ProducerId};
 
 use super::{Call, RequestResult};
 use crate::auto_creation;
-use crate::controller_api::Asker;
 use crate::groups::OFFSETS_TOPIC;
 use crate::rights::On;
 use crate::together::{Waits, together};
@@ -201,7 +200,7 @@ async fn add_group(call: &Call, request: &AddOffsetsToTxnRequestView<'_>) -> Err
 /// The partition for the offsets of a group, which need not have any yet.
 async fn offsets_partition(call: &Call, group_id: &str) -> Option<i32> {
     if call.broker.groups.partition_of(group_id).is_none() {
-        auto_creation::create(&call.broker, &[OFFSETS_TOPIC.to_owned()], None, &Asker::here()).await;
+        auto_creation::create_internal(&call.broker, OFFSETS_TOPIC).await;
     }
     call.broker.groups.partition_of(group_id)
 }

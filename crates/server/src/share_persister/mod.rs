@@ -16,9 +16,10 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset, TopicId};
 use tokio::sync::Mutex;
 
-use crate::auto_creation::{self, InternalTopics};
+use crate::auto_creation::{Creator, INTERNAL_TOPIC_WAIT, InternalTopics};
 use crate::batches::Batches;
 use crate::controller_api::Asker;
+use crate::log_limit::LogLimit;
 use crate::share_states::ShareStates;
 use crate::to_brokers::ToBrokers;
 use crate::to_controller::ToController;
@@ -28,8 +29,8 @@ use crate::to_controller::ToController;
 pub struct SharePersister {
     parts: Arc<Parts>,
     elsewhere: Arc<Batches<ShareStateRequest, ShareStateAnswer>>,
-    /// Held by the task that creates the topic.
-    creation: Arc<Mutex<()>>,
+    /// Held by the task that creates the topic. It limits the warnings about that.
+    creation: Arc<Mutex<LogLimit>>,
 }
 
 /// What is needed to find the share coordinators.
@@ -129,7 +130,11 @@ impl SharePersister {
         let parts = &self.parts;
         let name = request.share.to_string();
         if parts.states.partition_of(&name).is_none() {
-            self.create_topic(&name).await;
+            let clock = &parts.env.clock;
+            tokio::select! { biased;
+                () = self.create_topic(&name) => {}
+                () = clock.sleep_until(clock.now() + INTERNAL_TOPIC_WAIT) => {}
+            }
         }
         let image = parts.controller.image();
         let index = parts.states.partition_of(&name);
@@ -151,11 +156,12 @@ impl SharePersister {
     /// Creates the topic. The first caller does it, and the others wait.
     async fn create_topic(&self, name: &str) {
         let parts = &self.parts;
-        let _creation = self.creation.lock().await;
+        let warnings = self.creation.lock().await;
         if parts.states.partition_of(name).is_none() {
             let names = [SHARE_GROUP_STATE_TOPIC.to_owned()];
             let (to_controller, internal) = (&parts.to_controller, &parts.internal_topics);
-            auto_creation::create_by(to_controller, internal, &names, None, &Asker::here()).await;
+            let creator = Creator { to_controller, internal, clock: &*parts.env.clock, warnings: &warnings };
+            creator.create(&names, None, &Asker::here()).await;
         }
     }
 }
