@@ -37,6 +37,8 @@ pub struct Health {
     pub not_ready: Option<String>,
     /// A problem that the operator should know, though the broker serves.
     pub notice: Option<String>,
+    /// What the broker has yet to catch up with. It serves meanwhile, but no other broker should be stopped.
+    pub out_of_sync: Option<String>,
 }
 
 /// Serves until the process ends. `login` is `name:password`, which all requests except those for the node's health need.
@@ -89,16 +91,22 @@ async fn live(State(status): State<Arc<dyn Status>>) -> impl IntoResponse {
     }
 }
 
-async fn ready(State(status): State<Arc<dyn Status>>) -> impl IntoResponse {
-    match status.health() {
-        Health { live: true, not_ready: None, notice: None } => (StatusCode::OK, "ready\n".to_owned()),
-        Health { live: true, not_ready: None, notice: Some(notice) } => {
-            (StatusCode::OK, format!("ready, but {notice}\n"))
-        }
-        Health { live: true, not_ready: Some(why), .. } => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
-        }
-        Health { live: false, .. } => (StatusCode::SERVICE_UNAVAILABLE, "not live\n".to_owned()),
+async fn ready(State(status): State<Arc<dyn Status>>, RawQuery(query): RawQuery) -> impl IntoResponse {
+    readiness(status.health(), &query.unwrap_or_default())
+}
+
+fn readiness(health: Health, query: &str) -> (StatusCode, String) {
+    let Health { live, not_ready, notice, out_of_sync } = health;
+    if !live {
+        return (StatusCode::SERVICE_UNAVAILABLE, "not live\n".to_owned());
+    }
+    let must_be_in_sync = query::values(query).iter().any(|(name, value)| name == "in-sync" && value != "false");
+    if let Some(why) = not_ready.or_else(|| out_of_sync.clone().filter(|_| must_be_in_sync)) {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
+    }
+    match notice.into_iter().chain(out_of_sync).collect::<Vec<_>>().join("; ") {
+        notices if notices.is_empty() => (StatusCode::OK, "ready\n".to_owned()),
+        notices => (StatusCode::OK, format!("ready, but {notices}\n")),
     }
 }
 
@@ -141,5 +149,24 @@ impl axum::serve::Listener for Sockets {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.listener.local_address())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_catches_up_is_ready_unless_it_must_be_in_sync() {
+        let in_sync = Health { live: true, not_ready: None, notice: None, out_of_sync: None };
+        let behind = Health { out_of_sync: Some("it is behind".to_owned()), ..in_sync.clone() };
+        assert_eq!(readiness(in_sync, "in-sync"), (StatusCode::OK, "ready\n".to_owned()));
+        for query in ["", "in-sync=false"] {
+            assert_eq!(readiness(behind.clone(), query), (StatusCode::OK, "ready, but it is behind\n".to_owned()));
+        }
+        for query in ["in-sync", "in-sync=true"] {
+            let refusal = (StatusCode::SERVICE_UNAVAILABLE, "not ready: it is behind\n".to_owned());
+            assert_eq!(readiness(behind.clone(), query), refusal);
+        }
     }
 }

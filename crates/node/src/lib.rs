@@ -6,6 +6,7 @@ mod certificates;
 mod cluster_metadata;
 pub mod config;
 mod connection_limits;
+mod controller_contact;
 mod controller_link;
 mod controller_registration;
 mod directories;

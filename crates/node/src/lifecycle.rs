@@ -5,14 +5,17 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use env::{Env, Instant};
+use metadata::Image;
 use parking_lot::Mutex;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 use protocol::{ErrorCode, Uuid};
+use record::BrokerId;
 use server::to_controller::{Purpose, ToController};
 use tokio::sync::Notify;
 
+use crate::controller_contact::{ControllerContact, ELECTION_MAX, cause_of_failure, cause_of_refusal};
 use crate::log_reports::LogReports;
 use crate::start_error::StartError;
 
@@ -24,6 +27,7 @@ pub(crate) struct Lifecycle {
     /// The epoch of the registration; -1 before there is one.
     epoch: AtomicI64,
     state: Mutex<State>,
+    contact: Mutex<ControllerContact>,
     /// Wakes the task that sends heartbeats, when the next one must not wait.
     wake: Notify,
     /// Notified when the controller has answered a heartbeat, or the metadata has unfenced or fenced this broker.
@@ -34,6 +38,7 @@ pub(crate) struct Lifecycle {
 pub(crate) struct Times {
     pub heartbeat_interval: Duration,
     pub registration_max: Duration,
+    pub session_max: Duration,
 }
 
 struct State {
@@ -45,7 +50,8 @@ struct State {
     is_let_in: bool,
     wants_shutdown: bool,
     offline_directories: Vec<Uuid>,
-    cordoned_directories: Vec<Uuid>,
+    /// `None` while `metadata.version` has no cordoned directories: older controllers do not know the field.
+    cordoned_directories: Option<Vec<Uuid>>,
     /// Whether this broker was fenced in the controller's last answer.
     is_fenced: bool,
     /// Whether this broker might stop, by the controller's last answer.
@@ -57,6 +63,11 @@ struct State {
 /// The first pause after the controller could not be reached, or did not accept this broker. Each further pause is twice as long.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
+/// As in Kafka, a heartbeat times out after `broker.heartbeat.interval.ms`. With a very short interval it gets this long,
+/// since its response may wait for a commit.
+const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// How often a broker that shuts down checks whether it still has a controller.
+const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Lifecycle {
     pub fn new(
@@ -71,7 +82,7 @@ impl Lifecycle {
             is_let_in: false,
             wants_shutdown: false,
             offline_directories: Vec::new(),
-            cordoned_directories: Vec::new(),
+            cordoned_directories: None,
             is_fenced: true,
             may_shut_down: false,
             offline_told: 0,
@@ -83,6 +94,7 @@ impl Lifecycle {
             times,
             epoch: AtomicI64::new(-1),
             state: Mutex::new(state),
+            contact: Mutex::default(),
             wake: Notify::new(),
             answered: Notify::new(),
         })
@@ -103,32 +115,50 @@ impl Lifecycle {
         let give_up_at = clock.now() + self.times.registration_max;
         let mut pause = RETRY_MIN;
         loop {
-            let reason = match controller.call(Purpose::Heartbeat, &self.registration).await {
-                Ok(answer) => match ErrorCode::from_code(answer.error_code) {
-                    Some(ErrorCode::None) => {
-                        self.epoch.store(answer.broker_epoch, Ordering::Release);
-                        return Ok(());
-                    }
-                    Some(error) if !may_pass(error) => return Err(refused(error)),
-                    error => format!("{error:?}"),
-                },
-                Err(error) => error.to_string(),
+            let reason = match self.register_once(controller).await {
+                Ok(()) => return Ok(()),
+                Err((Some(error), reason)) if !may_pass(error) => {
+                    return Err(StartError(format!("the controller does not take this broker: {reason}")));
+                }
+                Err((_, reason)) => reason,
             };
             if clock.now() >= give_up_at {
                 let seconds = self.times.registration_max.as_secs();
                 return Err(StartError(format!("no controller has taken this broker within {seconds} s: {reason}")));
             }
-            tracing::debug!(reason, "the controller has not taken this broker yet");
             clock.sleep_until(clock.now() + pause).await;
             pause = (pause * 2).min(RETRY_MAX);
         }
     }
 
-    /// Sends heartbeats for as long as the node lives.
+    /// An error has the controller's code, if it has responded, and the cause in words.
+    async fn register_once(&self, controller: &ToController) -> Result<(), (Option<ErrorCode>, String)> {
+        self.contact.lock().sending(self.env.clock.now());
+        let (error, cause) = match controller.call(Purpose::Heartbeat, &self.registration).await {
+            Ok(answer) => match error_of(answer.error_code) {
+                ErrorCode::None => {
+                    self.epoch.store(answer.broker_epoch, Ordering::Release);
+                    self.contact.lock().accepted();
+                    return Ok(());
+                }
+                error => (Some(error), cause_of_refusal(error)),
+            },
+            Err(error) => (None, cause_of_failure(&error, controller.knows_active())),
+        };
+        self.failed(cause.clone());
+        Err((error, cause))
+    }
+
+    fn failed(&self, cause: String) {
+        self.contact.lock().failed(cause, self.env.clock.now());
+    }
+
+    /// Sends heartbeats until the controller lets this broker stop. A later one could only disturb the next process.
     pub async fn run(self: Arc<Self>, controller: Arc<ToController>) {
         let mut pause = RETRY_MIN;
         loop {
             let next = match self.beat(&controller).await {
+                _ if self.state.lock().may_shut_down => return,
                 Some(answer) if answer.is_fenced && self.state.lock().is_ready => {
                     // The controller waits until this broker has applied more of the metadata.
                     pause = (pause * 2).min(self.times.heartbeat_interval);
@@ -161,21 +191,24 @@ impl Lifecycle {
                 want_fence: !state.is_ready,
                 want_shut_down: state.wants_shutdown,
                 offline_log_dirs: state.offline_directories.clone(),
-                cordoned_log_dirs: Some(state.cordoned_directories.clone()),
+                cordoned_log_dirs: state.cordoned_directories.clone(),
                 ..Default::default()
             };
             (request, state.offline_directories.len())
         };
         let has_more_reports = self.log_reports.add_to(&mut request);
-        let answer = match controller.call(Purpose::Heartbeat, &request).await {
+        self.contact.lock().sending(self.env.clock.now());
+        let timeout = self.times.heartbeat_interval.max(HEARTBEAT_TIMEOUT_MIN);
+        let answer = match controller.call_within(Purpose::Heartbeat, &request, timeout).await {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::debug!(%error, "the controller has not answered a heartbeat");
+                self.failed(cause_of_failure(&error, controller.knows_active()));
                 return None;
             }
         };
-        match ErrorCode::from_code(answer.error_code) {
-            Some(ErrorCode::None) => {
+        match error_of(answer.error_code) {
+            ErrorCode::None => {
+                self.contact.lock().accepted();
                 let mut state = self.state.lock();
                 if state.is_fenced != answer.is_fenced && !state.wants_shutdown {
                     tracing::info!(is_fenced = answer.is_fenced, "the controller has fenced or unfenced this broker");
@@ -191,15 +224,49 @@ impl Lifecycle {
                 Some(answer)
             }
             // The registration is gone: somebody has removed it, or another process has taken it.
-            Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
-                let _ = self.register(controller).await;
+            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
+                // Without a registration the broker leads nothing, so it has nothing to hand over.
+                self.state.lock().may_shut_down = request.want_shut_down;
+                self.answered.notify_waiters();
+                if !request.want_shut_down {
+                    // A failure has been noted, and the next heartbeat leads to another attempt.
+                    let _ = self.register_once(controller).await;
+                }
                 None
             }
             error => {
-                tracing::debug!(?error, "the controller has refused a heartbeat");
+                self.failed(cause_of_refusal(error));
                 None
             }
         }
+    }
+
+    /// Why this broker must not count as ready, as far as its place in the cluster goes.
+    pub fn not_ready(&self, image: &Image) -> Option<String> {
+        let (wants_shutdown, is_fenced) = {
+            let state = self.state.lock();
+            (state.wants_shutdown, state.is_fenced || !state.is_let_in)
+        };
+        let registered = image.brokers.find(BrokerId(self.registration.broker_id));
+        // A broker that is cut off from the controllers is fenced after its session, and cannot learn of it.
+        let is_cut_off = self.contact.lock().problem(self.env.clock.now(), self.times.session_max).is_some();
+        let reason = if wants_shutdown {
+            "the broker is stopping"
+        } else if registered.is_some_and(|registered| registered.incarnation != self.incarnation()) {
+            "another process has registered with this node.id, and has replaced this broker"
+        } else if is_fenced {
+            "the broker is fenced"
+        } else if is_cut_off {
+            "the broker's session has timed out, so it is fenced unless the cluster has no active controller"
+        } else {
+            return None;
+        };
+        Some(self.contact_problem().map_or(reason.to_owned(), |problem| format!("{reason}; {problem}")))
+    }
+
+    /// Why no controller accepts this broker, if that has lasted longer than an election does.
+    pub fn contact_problem(&self) -> Option<String> {
+        self.contact.lock().problem(self.env.clock.now(), ELECTION_MAX.min(self.times.session_max))
     }
 
     /// Notes that the metadata is applied up to this record, and whether this broker is unfenced there.
@@ -229,7 +296,7 @@ impl Lifecycle {
     }
 
     /// Tells the controller which log directories get no new replicas.
-    pub fn cordon(&self, directories: Vec<Uuid>) {
+    pub fn cordon(&self, directories: Option<Vec<Uuid>>) {
         let mut state = self.state.lock();
         if state.cordoned_directories != directories {
             state.cordoned_directories = directories;
@@ -249,11 +316,23 @@ impl Lifecycle {
         self.until(|state| state.offline_told >= told).await;
     }
 
-    /// Asks the controller to give this broker's leaderships to others. Waits until the broker may stop.
-    pub async fn leave(&self) {
+    /// Asks the controller to give this broker's leaderships to others. Waits until the broker may stop, for `timeout` at
+    /// most, and only as long as there is a controller to ask. An error says why the wait was given up.
+    pub async fn leave(&self, timeout: Duration) -> Result<(), String> {
         self.state.lock().wants_shutdown = true;
         self.wake.notify_one();
-        self.until(|state| state.may_shut_down).await;
+        let clock = &self.env.clock;
+        let give_up_at = clock.now() + timeout;
+        while clock.now() < give_up_at {
+            tokio::select! { biased;
+                () = self.until(|state| state.may_shut_down) => return Ok(()),
+                () = clock.sleep_until(clock.now() + CONTACT_CHECK_INTERVAL) => {}
+            }
+            if let Some(problem) = self.contact.lock().problem(clock.now(), ELECTION_MAX) {
+                return Err(problem);
+            }
+        }
+        Err(format!("the controller has not let it stop within {} s", timeout.as_secs()))
     }
 
     async fn until(&self, holds: impl Fn(&State) -> bool) {
@@ -279,14 +358,6 @@ fn may_pass(error: ErrorCode) -> bool {
     )
 }
 
-fn refused(error: ErrorCode) -> StartError {
-    let reason = match error {
-        ErrorCode::InconsistentClusterId => "it belongs to another cluster".to_owned(),
-        ErrorCode::InvalidRegistration => "another broker has the same log directories, or the same id".to_owned(),
-        ErrorCode::UnsupportedVersion => {
-            "the cluster uses features that this version of Ottla does not have".to_owned()
-        }
-        other => format!("{other}"),
-    };
-    StartError(format!("the controller does not take this broker: {reason}"))
+fn error_of(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }

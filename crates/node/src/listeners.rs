@@ -4,30 +4,45 @@ use std::net::SocketAddr;
 use env::{Env, Listener, Listening};
 
 use crate::config::{self, Config, Endpoint};
+use crate::reception::Listeners;
 use crate::start_error::StartError;
 
-/// Binds every listener at every address that its host has.
-pub async fn listen(
-    env: &Env,
-    config: &Config,
-    all: &[config::Listener],
-) -> Result<Vec<(String, Box<dyn Listener>)>, StartError> {
+/// Binds every listener at every address that its host has, and listens at once.
+pub async fn listen(env: &Env, config: &Config, all: &[config::Listener]) -> Result<Listeners, StartError> {
+    let mut listeners = bind(env, config, all).await?;
+    open(&mut listeners)?;
+    Ok(listeners)
+}
+
+/// Lets bound sockets accept connections.
+pub fn open(listeners: &mut Listeners) -> Result<(), StartError> {
+    listeners.iter_mut().try_for_each(|(name, listener)| {
+        listener.open().map_err(|error| cannot_listen(&format!("{name}://{}", listener.local_address()), &error))
+    })
+}
+
+fn cannot_listen(listener: &str, error: &std::io::Error) -> StartError {
+    let remedy = match error.kind() {
+        std::io::ErrorKind::AddrInUse => "another program uses this port; stop it, or choose another port",
+        std::io::ErrorKind::PermissionDenied => "this port is reserved; choose one above 1023",
+        _ => "see listeners",
+    };
+    StartError(format!("cannot listen on {listener}: {error}; {remedy}"))
+}
+
+/// Binds every listener at every address that its host has. The sockets refuse connections until [`open`], so that
+/// clients turn to another broker instead of waiting for this one.
+pub async fn bind(env: &Env, config: &Config, all: &[config::Listener]) -> Result<Listeners, StartError> {
     let mut listeners = Vec::new();
     let listening = Listening {
         backlog: config.network.backlog,
         receive_buffer_bytes: config.network.receive_buffer_bytes,
         send_buffer_bytes: config.network.send_buffer_bytes,
+        is_deferred: true,
     };
     for wanted in all {
         let shown = format!("{}://{}:{}", wanted.name, wanted.host.as_deref().unwrap_or(""), wanted.port);
-        let failed = |error: std::io::Error| {
-            let remedy = match error.kind() {
-                std::io::ErrorKind::AddrInUse => "another program uses this port; stop it, or choose another port",
-                std::io::ErrorKind::PermissionDenied => "this port is reserved; choose one above 1023",
-                _ => "see listeners",
-            };
-            StartError(format!("cannot listen on {shown}: {error}; {remedy}"))
-        };
+        let failed = |error: std::io::Error| cannot_listen(&shown, &error);
         let addresses = match &wanted.host {
             Some(host) if host == "localhost" => loopback(env, wanted.port),
             Some(host) => env.net.resolve(host, wanted.port).await.map_err(failed)?,

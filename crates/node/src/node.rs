@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use controller::Handle;
@@ -40,7 +41,7 @@ use crate::controller_link::ControllerLink;
 use crate::directories::{self, Directories, MetadataDir};
 use crate::failure::{Failure, Watch};
 use crate::lifecycle::{Lifecycle, Times};
-use crate::listeners::{advertised, listen};
+use crate::listeners::{self, advertised};
 use crate::log_reports::LogReports;
 use crate::memory::Memory;
 use crate::metrics::Source;
@@ -61,7 +62,8 @@ pub struct Node {
     reception: Reception,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
-    gives_leadership_away: bool,
+    /// Whether a controlled shutdown is wanted, and has not been tried yet.
+    gives_leadership_away: AtomicBool,
 }
 
 /// The parts of a node that exist before its broker.
@@ -213,15 +215,17 @@ impl Node {
         let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
         replicas.start(Arc::new(ControllerLink::new(to_controller.clone())));
 
-        let listeners = listen(&env, config, &config.listeners).await?;
+        let mut listeners = listeners::bind(&env, config, &config.listeners).await?;
         let endpoints = advertised(&config.advertised, &config.listeners, &listeners);
         let mut registration = registration(&env, config, &cluster_id, endpoints, &directories.logs);
         let log_reports = LogReports::new(env.clone(), replicas.clone(), &mut registration);
         let times = Times {
             heartbeat_interval: config.cluster.heartbeat_interval,
             registration_max: config.cluster.registration_max,
+            session_max: config.cluster.session_max,
         };
         let lifecycle = Lifecycle::new(env.clone(), registration, log_reports.clone(), times);
+        pages.follow(lifecycle.clone());
         let mut publisher = Publisher {
             node_id,
             replicas: replicas.clone(),
@@ -243,6 +247,7 @@ impl Node {
         }
         env.spawn.task("heartbeats", Box::pin(lifecycle.clone().run(to_controller.clone())));
         lifecycle.enter().await;
+        listeners::open(&mut listeners)?;
 
         let failure = Failure::default();
         let watch = Watch {
@@ -310,11 +315,11 @@ impl Node {
             closing: reception.limits.closing.clone(),
             started_ms: env.clock.wall_ms(),
         };
-        pages.show(status::of_broker(&env, config, source));
+        pages.show(status::of_broker(&env, config, source, lifecycle.clone()));
         let http = pages.address();
         reception.connection_limits.refresh(&broker.image());
         reception.serve_clients(&broker, listeners, &by_name);
-        let gives_leadership_away = config.cluster.gives_leadership_away;
+        let gives_leadership_away = AtomicBool::new(config.cluster.gives_leadership_away);
         Ok(Node {
             env,
             directories,
@@ -374,19 +379,16 @@ impl Node {
         directories::close(self.directories()).await;
     }
 
-    /// Controlled shutdown: waits until others lead this broker's partitions, or until that has taken too long.
+    /// Controlled shutdown: waits until others lead this broker's partitions, or until that has taken too long. Only
+    /// the first call does anything.
     pub async fn leave(&self) {
         let node_id = self.broker.node_id;
         let others = self.broker.image().brokers.iter().any(|broker| broker.id != node_id && broker.is_active());
-        if !self.gives_leadership_away || !others {
+        if !self.gives_leadership_away.swap(false, Ordering::Relaxed) || !others {
             return;
         }
-        let until = self.env.clock.now() + LEAVE_MAX;
-        tokio::select! { biased;
-            () = self.lifecycle.leave() => {}
-            () = self.env.clock.sleep_until(until) => {
-                tracing::warn!("others do not lead this broker's partitions yet; it stops all the same");
-            }
+        if let Err(reason) = self.lifecycle.leave(LEAVE_MAX).await {
+            tracing::warn!("the broker stops without handing over its partitions: {reason}");
         }
     }
 }

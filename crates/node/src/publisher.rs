@@ -64,7 +64,8 @@ impl Publisher {
         let cordoned = self.configs.cordoned_log_dirs(&update.image);
         let directories = self.replicas.directories();
         let ids = cordoned.iter().filter_map(|path| directories.find(path.to_str()?)?.online());
-        self.lifecycle.cordon(ids.map(|directory| Uuid(directory.id().0)).collect());
+        let can_cordon = update.image.metadata_version().has_cordoned_directories();
+        self.lifecycle.cordon(can_cordon.then(|| ids.map(|directory| Uuid(directory.id().0)).collect()));
         self.replicas.placement().cordon(cordoned);
         self.replicas.apply(update);
         if self.replicas.has_new_reports(update) {

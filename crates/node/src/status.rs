@@ -4,11 +4,14 @@ use std::sync::{Arc, OnceLock};
 
 use admin::{Health, Status, Writing};
 use env::{Env, Listening};
+use metadata::Image;
 use quorum::kraft::Quorum;
+use record::BrokerId;
 use storage::LogDir;
 
 use crate::cluster_metadata::Missing;
 use crate::config::Config;
+use crate::lifecycle::Lifecycle;
 use crate::metrics::{Metrics, Source};
 use crate::start_error::StartError;
 
@@ -21,6 +24,7 @@ pub(crate) struct Pages {
 /// The status of a node that starts, and afterwards that of the running node.
 struct StartingStatus {
     quorum: Quorum,
+    lifecycle: OnceLock<Arc<Lifecycle>>,
     started: OnceLock<Arc<dyn Status>>,
 }
 
@@ -28,6 +32,11 @@ impl Pages {
     /// The address of the HTTP listener, if the configuration has one.
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
+    }
+
+    /// From now on the pages say why no controller accepts the starting broker.
+    pub fn follow(&self, lifecycle: Arc<Lifecycle>) {
+        drop(self.status.lifecycle.set(lifecycle));
     }
 
     /// From now on `status` answers.
@@ -42,10 +51,13 @@ impl Status for StartingStatus {
             return started.health();
         }
         let waits = match self.quorum.cluster_id() {
-            Some(_) => "the node is starting".to_owned(),
+            Some(_) => match self.lifecycle.get().and_then(|lifecycle| lifecycle.contact_problem()) {
+                Some(problem) => format!("the node is starting; {problem}"),
+                None => "the node is starting".to_owned(),
+            },
             None => format!("the node waits for its cluster: {}", Missing(self.quorum.waiting())),
         };
-        Health { live: true, not_ready: Some(waits), notice: None }
+        Health { live: true, not_ready: Some(waits), notice: None, out_of_sync: None }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
@@ -58,7 +70,8 @@ impl Status for StartingStatus {
 
 /// Binds the HTTP listener, if one is configured, and serves it from now on.
 pub(crate) async fn begin(env: &Env, config: &Config, quorum: &Quorum) -> Result<Pages, StartError> {
-    let status = Arc::new(StartingStatus { quorum: quorum.clone(), started: OnceLock::new() });
+    let status =
+        Arc::new(StartingStatus { quorum: quorum.clone(), lifecycle: OnceLock::new(), started: OnceLock::new() });
     let Some(wanted) = &config.http else { return Ok(Pages { address: None, status }) };
     let failed = |error: std::io::Error| {
         let place = format!("{}:{}", wanted.host, wanted.port);
@@ -79,14 +92,15 @@ pub(crate) async fn begin(env: &Env, config: &Config, quorum: &Quorum) -> Result
 }
 
 /// The status of a broker that serves.
-pub(crate) fn of_broker(env: &Env, config: &Config, source: Source) -> Arc<dyn Status> {
+pub(crate) fn of_broker(env: &Env, config: &Config, source: Source, lifecycle: Arc<Lifecycle>) -> Arc<dyn Status> {
     let metrics = Arc::new(Metrics::new(source, config.metrics.clone()));
     env.spawn.task("recent metrics", Box::pin(Metrics::keep_recent(Arc::downgrade(&metrics), env.clone())));
-    Arc::new(NodeStatus { metrics })
+    Arc::new(NodeStatus { metrics, lifecycle })
 }
 
 struct NodeStatus {
     metrics: Arc<Metrics>,
+    lifecycle: Arc<Lifecycle>,
 }
 
 impl Status for NodeStatus {
@@ -99,7 +113,7 @@ impl Status for NodeStatus {
             (true, _, _) => Some("every log directory is offline".to_owned()),
             (_, true, _) => Some("the broker is stopping".to_owned()),
             (_, _, true) => Some("the disk is full".to_owned()),
-            _ => None,
+            _ => self.lifecycle.not_ready(&source.broker.image()),
         };
         let offline = match directories.offline_count() {
             0 => None,
@@ -122,12 +136,32 @@ impl Status for NodeStatus {
                 Some(format!("{count} partitions have no leader: their log directory is not in log.dirs any more"))
             }
         };
-        let notices: Vec<String> = offline.into_iter().chain(faulty).chain(strays).chain(lost).collect();
+        let mut notices: Vec<String> = offline.into_iter().chain(faulty).chain(strays).chain(lost).collect();
+        notices.extend(self.lifecycle.contact_problem());
         let notice = (!notices.is_empty()).then(|| notices.join("; "));
-        Health { live: !has_none, not_ready, notice }
+        let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
+        Health { live: !has_none, not_ready, notice, out_of_sync }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
         self.metrics.writing(query)
     }
+}
+
+/// Describes the broker's replicas that are not in their ISR. A replica that a reassignment adds does not count, since
+/// its partition is complete without it.
+fn out_of_sync(image: &Image, broker: BrokerId) -> Option<String> {
+    let mut behind = image.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter().filter(|(_, partition)| {
+            partition.replicas.contains(&broker)
+                && !partition.isr.contains(&broker)
+                && !partition.adding.contains(&broker)
+        });
+        partitions.map(|(index, _)| (&topic.name, index))
+    });
+    let (topic, index) = behind.next()?;
+    Some(match behind.count() {
+        0 => format!("its replica of {topic}-{index} is not in sync yet"),
+        more => format!("its replicas of {topic}-{index} and {more} more partitions are not in sync yet"),
+    })
 }

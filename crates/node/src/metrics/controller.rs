@@ -45,7 +45,7 @@ impl Status for ControllerStatus {
     fn health(&self) -> Health {
         let has_leader = self.quorum.role().leader_id.is_some();
         let not_ready = (!has_leader).then(|| "nobody leads the controllers".to_owned());
-        Health { live: true, not_ready, notice: None }
+        Health { live: true, not_ready, notice: None, out_of_sync: None }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
