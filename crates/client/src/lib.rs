@@ -6,6 +6,7 @@ mod address;
 mod cluster;
 mod connection;
 mod error;
+pub mod known_voters;
 mod negotiate;
 mod reach;
 mod secured;

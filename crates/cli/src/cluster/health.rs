@@ -1,10 +1,14 @@
-//! `ottla cluster health` reports problems of brokers, controllers and replicas.
+//! `ottla cluster health` reports problems of brokers, controllers and replicas. Each kind of problem is one
+//! [`Problem`] in the list that `run` makes.
+mod majority;
+
 use clap::Args;
 use client::Topics;
 use env::Env;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{Broker, Quorum, brokers, quorum};
+use self::majority::Controllers;
+use super::{Broker, Quorum, brokers};
 use crate::connect::Connect;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -27,7 +31,8 @@ impl Health {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
         let cluster = session.client.metadata(Topics::All).await?;
-        let (brokers, quorum) = (brokers(&session).await?, quorum(&session).await?);
+        let brokers = brokers(&session).await?;
+        let controllers = Controllers::check(&session, &brokers).await?;
         let partitions = || {
             cluster.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| (format!("{}-{}", topic.name, partition.index), partition))
@@ -36,29 +41,36 @@ impl Health {
         let named = |is: &dyn Fn(&client::Partition) -> bool| -> Vec<String> {
             partitions().filter(|(_, partition)| is(partition)).map(|(name, _)| name).collect()
         };
-        let found = Found {
-            fenced: brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.id).collect(),
-            late_controllers: quorum.as_ref().map(|quorum| quorum.away.clone()).unwrap_or_default(),
-            leaderless: named(&|partition| partition.leader < 0),
-            out_of_sync: named(&|partition| partition.leader >= 0 && partition.isr.len() < partition.replicas.len()),
+        let is_away = |broker: &&Broker| broker.is_fenced || controllers.unreachable_brokers.contains(&broker.id);
+        let is_led = |partition: &client::Partition| {
+            partition.leader >= 0 && !controllers.unreachable_brokers.contains(&partition.leader)
         };
+        let problems = [
+            controllers.missing_majority(),
+            Problem::list("brokers_away", "brokers away", brokers.iter().filter(is_away).map(|broker| broker.id)),
+            Problem::list("controllers_away", "controllers away", controllers.away()),
+            Problem::list(
+                "partitions_leaderless",
+                "partitions without a leader",
+                named(&|partition| !is_led(partition)),
+            ),
+            Problem::list(
+                "partitions_out_of_sync",
+                "partitions with a replica out of sync",
+                named(&|partition| is_led(partition) && partition.isr.len() < partition.replicas.len()),
+            ),
+        ];
+        let is_healthy = problems.iter().all(|problem| problem.count == 0);
         match self.output {
-            Output::Json => console.print(&found.to_json().to_string())?,
-            Output::Table if found.is_healthy() => {
-                let all = partitions().count();
-                console.print(&format!(
-                    "healthy: {}, {all} partitions, all replicas in sync",
-                    members(&brokers, quorum.as_ref())
-                ))?;
+            Output::Json => console.print(&to_json(is_healthy, &problems).to_string())?,
+            Output::Table if is_healthy => {
+                let (members, all) = (members(&brokers, controllers.quorum.as_ref()), partitions().count());
+                console.print(&format!("healthy: {members}, {all} partitions, all replicas in sync"))?;
             }
-            Output::Table => {
-                let mut table = Table::new(&["COUNT", "PROBLEM", "WHICH"]);
-                found.lines().into_iter().for_each(|line| table.row(line));
-                table.print(Output::Table, console)?;
-            }
+            Output::Table => print(&problems, console)?,
         }
         console.flush()?;
-        match found.is_healthy() {
+        match is_healthy {
             true => Ok(()),
             // The output has named the problems.
             false => Err(Failure { exit: Exit::Unhealthy, silent: true, ..Failure::new("the cluster is not healthy") }),
@@ -71,49 +83,41 @@ fn members(brokers: &[Broker], quorum: Option<&Quorum>) -> String {
     format!("{} brokers{controllers}", brokers.len())
 }
 
-/// The problems that were found.
-struct Found {
-    /// Brokers that are registered but serve nothing.
-    fenced: Vec<i32>,
-    /// Voters that the leader of the quorum has not heard from lately.
-    late_controllers: Vec<i32>,
-    /// Partitions that nobody leads.
-    leaderless: Vec<String>,
-    /// Partitions that have a leader, and fewer replicas in sync than they should.
-    out_of_sync: Vec<String>,
+/// One kind of problem. JSON always has its key, and the table has a row for it if `count` is not 0.
+struct Problem {
+    key: &'static str,
+    json: Value,
+    count: usize,
+    title: &'static str,
+    which: String,
+    /// What the operator can do. It is printed below the table.
+    remedy: Option<String>,
 }
 
-impl Found {
-    fn is_healthy(&self) -> bool {
-        self.fenced.is_empty()
-            && self.late_controllers.is_empty()
-            && self.leaderless.is_empty()
-            && self.out_of_sync.is_empty()
+impl Problem {
+    /// A problem of the listed brokers or partitions.
+    fn list<T: Into<Value> + ToString>(
+        key: &'static str,
+        title: &'static str,
+        items: impl IntoIterator<Item = T>,
+    ) -> Problem {
+        let items: Vec<T> = items.into_iter().collect();
+        let more = if items.len() > NAMED_MAX { " …" } else { "" };
+        let which = items.iter().take(NAMED_MAX).map(T::to_string).collect::<Vec<_>>().join(" ") + more;
+        Problem { key, count: items.len(), json: items.into(), title, which, remedy: None }
     }
+}
 
-    fn lines(&self) -> Vec<Vec<Value>> {
-        let texts = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>();
-        let kinds = [
-            ("brokers away", texts(&self.fenced)),
-            ("controllers away", texts(&self.late_controllers)),
-            ("partitions without a leader", self.leaderless.clone()),
-            ("partitions with a replica out of sync", self.out_of_sync.clone()),
-        ];
-        let line = |(what, which): (&str, Vec<String>)| {
-            let more = if which.len() > NAMED_MAX { " …" } else { "" };
-            let named = which.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(" ");
-            vec![json!(which.len()), json!(what), json!(named + more)]
-        };
-        kinds.into_iter().filter(|(_, which)| !which.is_empty()).map(line).collect()
-    }
+fn print(problems: &[Problem], console: &mut Console) -> Result<(), Failure> {
+    let found = || problems.iter().filter(|problem| problem.count > 0);
+    let mut table = Table::new(&["COUNT", "PROBLEM", "WHICH"]);
+    found().for_each(|problem| table.row(vec![json!(problem.count), json!(problem.title), json!(problem.which)]));
+    table.print(Output::Table, console)?;
+    found().filter_map(|problem| problem.remedy.as_ref()).try_for_each(|remedy| console.print(&format!("\n{remedy}")))
+}
 
-    fn to_json(&self) -> Value {
-        json!({
-            "healthy": self.is_healthy(),
-            "brokers_away": self.fenced,
-            "controllers_away": self.late_controllers,
-            "partitions_leaderless": self.leaderless,
-            "partitions_out_of_sync": self.out_of_sync,
-        })
-    }
+fn to_json(is_healthy: bool, problems: &[Problem]) -> Value {
+    let mut object = Map::from_iter([("healthy".to_owned(), json!(is_healthy))]);
+    object.extend(problems.iter().map(|problem| (problem.key.to_owned(), problem.json.clone())));
+    Value::Object(object)
 }

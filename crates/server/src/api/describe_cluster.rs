@@ -1,4 +1,5 @@
 //! DescribeCluster tells admin clients which nodes there are (KIP-700).
+use client::known_voters;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
@@ -38,7 +39,10 @@ fn cluster(call: &Call, request: &DescribeClusterRequestView<'_>) -> DescribeClu
             ..Default::default()
         })
     });
+    let wants_voters = known_voters::find(&request.unknown_tagged_fields.to_fields(&[])).is_some();
+    let voters = || known_voters::response(call.broker.quorum.voters().iter().map(|voter| voter.key.id.0));
     DescribeClusterResponse {
+        unknown_tagged_fields: wants_voters.then(voters).into_iter().collect(),
         cluster_id: call.broker.cluster_id.clone(),
         controller_id: call.broker.node_id.0,
         brokers: brokers.collect(),
