@@ -1,17 +1,187 @@
 """What a node and `ottla cluster health` report, and how a node stops and starts, while parts of the cluster are missing."""
 
-from nodes import expect_equal, run, wait_until
+import signal
+import socket
+import struct
+import threading
+import time
+from contextlib import suppress
+
+from confluent_kafka.admin import NewTopic
+from nodes import (
+    CLIENT_PORT,
+    CONTROLLER_PORT,
+    TIMEOUT_SECONDS,
+    expect,
+    expect_equal,
+    run,
+    wait_until,
+)
+
+# With this session no scenario can pass by waiting until it has timed out.
+ENDLESS_SESSION = {"broker.session.timeout.ms": 600_000}
+IN_SYNC = "/health/ready?in-sync"
+FIND_COORDINATOR, BROKER_HEARTBEAT, COORDINATOR_NOT_AVAILABLE = 10, 63, 15
 
 
-def cluster_health_names_a_dead_node(cluster):
-    cluster.start_all()
-    cluster.create_topic("letters", [[1, 2, 3]])
+def wait_for_readiness(node, status, words):
+    def holds():
+        found, text = node.get()
+        return found == status and words in text
+
+    wait_until(holds, f"/health/ready of node {node.id} is {status} and says '{words}'")
+
+
+def find_coordinator(node, group):
+    """Sends FindCoordinator v0, and returns its error code."""
+    request = struct.pack(">hhihh", FIND_COORDINATOR, 0, 1, -1, len(group)) + group
+    with socket.create_connection((node.host, CLIENT_PORT), timeout=30) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        return struct.unpack(">iih", connection.recv(10, socket.MSG_WAITALL))[2]
+
+
+def a_stopped_broker_is_not_waited_for(cluster):
+    cluster.start_all(ENDLESS_SESSION)
+    cluster.create_topic("letters", [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
+    stopped = cluster[cluster.active_controller() % 3 + 1]
     written = cluster.produce("letters", 100)
-    dead = cluster.active_controller()
-    cluster.kill(dead)
-    wait_until(lambda: cluster.health().get("brokers_away") == [dead], f"cluster health names broker {dead}")
+    expect_equal(stopped.stop(), 0, "the exit code")
+    expect("ERROR" not in stopped.log(), f"a clean stop has logged an error: {stopped.log()[-400:]}")
+    admin = cluster.admin()
+    admin.create_topics([NewTopic("meanwhile", 3, 3)])["meanwhile"].result(TIMEOUT_SECONDS)
+    stopped.start().wait_until_ready(IN_SYNC)
+    cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")
 
 
+def a_broker_says_that_it_catches_up(cluster):
+    """The leader is paused, so that the follower cannot catch up before the test has looked."""
+    cluster.voters = [1]
+    cluster.start_all(ENDLESS_SESSION)
+    cluster.start(2, 3)
+    cluster.wait_until_healthy()
+    cluster.create_topic("letters", [[2, 3]], {"min.insync.replicas": "1"})
+    cluster[3].stop()
+    cluster.produce("letters", 10)
+    cluster[2].signal(signal.SIGSTOP)
+    cluster[3].start().wait_until_ready()
+    expect_equal(cluster[3].get(), (200, "ready, but its replica of letters-0 is not in sync yet"), "/health/ready")
+    expect_equal(cluster[3].get(IN_SYNC)[0], 503, IN_SYNC)
+    cluster[2].signal(signal.SIGCONT)
+    cluster[3].wait_until_ready(IN_SYNC)
+    expect_equal(cluster[3].get(), (200, "ready"), "/health/ready")
+
+
+def a_node_without_a_majority_responds_and_stops_cleanly(cluster):
+    cluster.start_all()
+    cluster.create_topic("letters", [[1, 2, 3], [2, 3, 1]])
+    written = cluster.produce("letters", 100)
+    # Both are paused first, so that neither can help to fence the other.
+    for node_id in (2, 3):
+        cluster[node_id].signal(signal.SIGSTOP)
+    cluster.kill(2, 3)
+    expect_equal(find_coordinator(cluster[1], b"readers"), COORDINATOR_NOT_AVAILABLE, "the error of FindCoordinator")
+    wait_for_readiness(cluster[1], 503, "a majority of the controllers must run")
+    expect_equal(cluster.consume("letters"), written, "the records")
+
+    health = cluster.health()
+    expect_equal((health["healthy"], health["majority_missing"]), (False, True), "healthy and majority_missing")
+    expect_equal((health["brokers_away"], health["controllers_away"]), ([2, 3], [2, 3]), "the nodes that are away")
+    expect_equal(health["partitions_leaderless"], ["letters-1"], "the partitions without a leader")
+    table = cluster.ottla("cluster", "health")
+    expect(table.returncode == 10 and "2 of 3 must run" in table.stdout, f"cluster health gave {table}")
+    expect_equal(cluster[1].log().count("no controller has accepted this broker"), 1, "the warnings about heartbeats")
+
+    began = time.monotonic()
+    expect_equal(cluster[1].stop(), 0, "the exit code")
+    expect(time.monotonic() - began < 15, "the stop has waited for a controller that is known to be missing")
+
+    cluster[1].start()
+    wait_for_readiness(cluster[1], 503, "the node")
+    cluster.start(2, 3)
+    cluster.wait_until_healthy()
+    wait_until(lambda: "nothing had to be recovered" in cluster[1].log(), "node 1 says that it had stopped cleanly")
+    wait_until(lambda: find_coordinator(cluster[1], b"readers") == 0, "the group has a coordinator")
+
+
+def a_second_broker_with_an_id_in_use_says_so_and_accepts_no_connection(cluster):
+    cluster.voters = [1]
+    cluster.start_all(ENDLESS_SESSION)
+    cluster[2].start().wait_until_ready()
+    second = cluster[3].start({"node.id": 2, "initial.broker.registration.timeout.ms": 600_000})
+    wait_for_readiness(second, 503, "another process has its node.id")
+    wait_until(lambda: "give each broker an id of its own" in second.log(), "the second broker logs the remedy")
+    with socket.socket() as probe:
+        expect(probe.connect_ex((second.host, CLIENT_PORT)) != 0, "a broker that cannot serve has accepted a connection")
+    expect_equal(cluster[2].get(), (200, "ready"), "/health/ready of the first broker")
+
+
+def a_replaced_broker_is_not_ready(cluster):
+    cluster.voters = [1]
+    cluster.start_all({"broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500})
+    cluster[2].start().wait_until_ready()
+    cluster[2].signal(signal.SIGSTOP)
+    cluster[3].start({"node.id": 2}).wait_until_ready()
+    cluster[2].signal(signal.SIGCONT)
+    wait_for_readiness(cluster[2], 503, "has replaced this broker")
+    expect_equal(cluster[2].stop(), 0, "the exit code of the replaced broker")
+    cluster[3].wait_until_ready()
+
+
+class Relay:
+    """Passes connections on to a controller. It can swallow heartbeats, as a firewall does that has lost their connection."""
+
+    def __init__(self, host, target):
+        self.target, self.server = target, socket.create_server((host, CONTROLLER_PORT))
+        # How many connections have had a heartbeat, and how many of the first ones are swallowed.
+        self.heartbeat_connections, self.swallowed = 0, 0
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            threading.Thread(target=self.pass_requests, args=(self.server.accept()[0],), daemon=True).start()
+
+    def pass_requests(self, client):
+        number = None
+        with suppress(OSError), client, socket.create_connection(self.target) as controller:
+            threading.Thread(target=self.pass_responses, args=(controller, client), daemon=True).start()
+            while len(length := client.recv(4, socket.MSG_WAITALL)) == 4:
+                request = client.recv(int.from_bytes(length), socket.MSG_WAITALL)
+                if number is None and int.from_bytes(request[:2]) == BROKER_HEARTBEAT:
+                    number = self.heartbeat_connections = self.heartbeat_connections + 1
+                if number is None or number > self.swallowed:
+                    controller.sendall(length + request)
+
+    @staticmethod
+    def pass_responses(controller, client):
+        with suppress(OSError):
+            while data := controller.recv(65536):
+                client.sendall(data)
+
+
+def a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready(cluster):
+    cluster.voters = [1]
+    controller, relay_address = cluster[1], f"{cluster.host(9)}:{CONTROLLER_PORT}"
+    relay = Relay(cluster.host(9), (controller.host, CONTROLLER_PORT))
+    controller.keys["advertised.listeners"] = f"PLAINTEXT://{controller.address},CONTROLLER://{relay_address}"
+    # Only a timeout of the heartbeat's own can end the wait for its response.
+    cluster.start_all({"controller.quorum.voters": f"1@{relay_address}", "controller.socket.timeout.ms": 600_000,
+                       "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6000})
+    cluster[2].start().wait_until_ready()
+    relay.swallowed = relay.heartbeat_connections
+    wait_until(lambda: relay.heartbeat_connections > relay.swallowed, "heartbeats come on a new connection")
+
+    relay.swallowed = float("inf")
+    wait_for_readiness(cluster[2], 503, "the broker is fenced; no controller has accepted this broker")
+    wait_until(lambda: "did not answer BrokerHeartbeat" in cluster[2].log(), "the broker warns of its heartbeats")
+    relay.swallowed = 0
+    cluster.wait_until_healthy()
+
+
 if __name__ == "__main__":
-    run(cluster_health_names_a_dead_node)
+    run(a_node_without_a_majority_responds_and_stops_cleanly,
+        a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready,
+        a_second_broker_with_an_id_in_use_says_so_and_accepts_no_connection,
+        a_replaced_broker_is_not_ready,
+        a_stopped_broker_is_not_waited_for,
+        a_broker_says_that_it_catches_up)

@@ -415,4 +415,5 @@ def run(*scenarios, side_by_side=3):
             signal.signal(number, interrupt)
         results = list(pool.map(passes, chosen))
     print("all checks done", flush=True)
-    sys.exit(0 if all(results) else 1)
+    # The threads of a failed scenario may still wait for its cluster.
+    os._exit(0 if all(results) else 1)
