@@ -1,6 +1,11 @@
 """The suites of `operations/`, in which an operator does something to a cluster of Ottla's nodes."""
 
-from .cache import HERE
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from .cache import HERE, NotHere, run, runtime
 from .results import NOT_APPLICABLE, Check
 from .suite import OurProgram
 
@@ -30,3 +35,39 @@ class Operations(OurProgram):
         if run.broker.name != "ottla":
             return [Check(self.name, NOT_APPLICABLE, "it uses the commands and HTTP routes of Ottla")]
         return super().checks(run)
+
+
+class Upgrade(Operations):
+    """Upgrades from `release`. Its binary is built from the repository's history once, unless the variable OTTLA_OLD names one."""
+
+    release = "c9a428c"
+    runs_when_named = True
+    seconds_max = 1800
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        self.old_binary(cache)
+
+    def command(self, run):
+        return ["env", f"OTTLA_OLD={self.old_binary(run.cache)}", *super().command(run)]
+
+    def old_binary(self, cache):
+        if given := os.environ.get("OTTLA_OLD"):
+            return Path(given).resolve()
+        git = [runtime("git", "git"), "-C", HERE.parent]
+        cargo = runtime("cargo", "rustup, see rust-toolchain.toml")
+        binary, source = cache.root / f"ottla-{self.release}", cache.root / f"ottla-{self.release}-source"
+
+        def make():
+            if subprocess.run([*git, "cat-file", "-e", self.release], capture_output=True, check=False).returncode != 0:
+                raise NotHere(f"this clone lacks commit {self.release}: run `git fetch --unshallow`, or set OTTLA_OLD to its binary")
+            shutil.rmtree(source, ignore_errors=True)
+            source.mkdir()
+            run([*git, "archive", "-o", source / "source.tar", self.release])
+            run(["tar", "-xf", "source.tar"], cwd=source)
+            run([cargo, "build", "--locked", "-p", "ottla", "--target-dir", "target"], cwd=source)
+            shutil.copy(source / "target/debug/ottla", binary)
+            shutil.rmtree(source)
+
+        cache.once(binary.name, [self.release], make)
+        return binary

@@ -12,7 +12,7 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Operations
+from .operations import Operations, Upgrade
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
 
@@ -812,6 +812,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
 SUITES += [
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
+    Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]
 
 
