@@ -80,7 +80,8 @@ impl fmt::Display for Remedy {
             }
             Remedy::AcceptLoss => {
                 "bring the file back from a copy; or, to go on without what may be lost, make a file named \
-                 accept-loss in the directory and start the broker"
+                 accept-loss in the directory and start the broker. If other brokers have replicas, let them lead \
+                 first: then nothing is lost"
             }
             Remedy::Refused => "the broker does not start on it: bring the file back from a copy",
         })

@@ -86,8 +86,9 @@ pub(super) fn repair_all(
         if map.is_suspect {
             tracing::error!(
                 log = %map.name, end = %repaired.end.offset,
-                "acknowledged records may be lost behind the end of this log: it refuses appends; to go on without them, \
-                 make a file named accept-loss in the log directory and start again"
+                "acknowledged records may be lost behind the end of this log: it refuses appends. If another broker has \
+                 a replica, let that one lead first, so that nothing is lost. Then, or to go on without them, make a file \
+                 named accept-loss in the log directory and start again"
             );
         }
         for range in &repaired.faulty {
