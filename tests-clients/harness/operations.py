@@ -41,7 +41,6 @@ class Upgrade(Operations):
     """Upgrades from `release`. Its binary is built from the repository's history once, unless the variable OTTLA_OLD names one."""
 
     release = "c9a428c"
-    runs_when_named = True
     seconds_max = 1800
 
     def prepare(self, cache):

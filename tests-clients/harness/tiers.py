@@ -21,14 +21,14 @@ LONG = {
     # The step `unit` runs the same tests against a broker in their own process.
     "ottla-commands",
     # These are upgrades and migrations.
-    "handover", "handover-to-kafka", "new-levels", "new-levels-formatted",
+    "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade",
 }
 
 
 def tier_of(suite):
     if suite.name in TEST:
         return "test"
-    return "long" if suite.name in LONG or suite.name == "operations-upgrade" else "ci"
+    return "long" if suite.name in LONG else "ci"
 
 
 def subclasses(base):
