@@ -264,3 +264,23 @@ fn a_stalled_disk_holds_up_who_syncs_and_nobody_else() {
         assert!(synced.iter().any(|at| *at < stalled_at) && synced.iter().any(|at| *at > stalled_at + ms(5_000)));
     });
 }
+
+#[test]
+fn a_frozen_disk_holds_who_syncs_until_the_thaw_and_a_slow_one_delays_each_sync() {
+    simulate(Settings::seed(9), |world| async move {
+        let machine = world.machine("m");
+        write(&machine.env(), "/file");
+        let synced = Arc::<Mutex<Vec<Instant>>>::default();
+        let syncs = || synced.lock().unwrap().len();
+        machine.freeze_disk();
+        let worker = machine.env().spawn.worker("syncer", Box::new(Syncer(machine.env(), synced.clone())));
+        world.sleep(ms(5_000)).await;
+        worker.wake();
+        world.sleep(ms(5_000)).await;
+        assert_eq!(syncs(), 1);
+        machine.slow_down_disk(ms(1_000));
+        machine.thaw_disk();
+        world.sleep(ms(3_500)).await;
+        assert_eq!(syncs(), 5);
+    });
+}

@@ -30,6 +30,10 @@ pub struct MachineCore {
     pub name: String,
     wall_jump_ms: AtomicI64,
     disk_stalls_until: AtomicU64,
+    /// How much longer than usual each sync takes.
+    sync_delay_ns: AtomicU64,
+    /// While the disk is frozen, the workers that wait for it.
+    frozen: Mutex<Option<Vec<Arc<Thread>>>>,
     state: Mutex<State>,
 }
 
@@ -60,6 +64,9 @@ pub struct Boot {
     paused: Mutex<Option<Vec<Arc<Thread>>>>,
 }
 
+/// The time that work takes on a frozen disk.
+pub const FROZEN: u64 = u64::MAX;
+
 const UP: u8 = 0;
 const KILLED: u8 = 1;
 const WITHOUT_POWER: u8 = 2;
@@ -77,6 +84,8 @@ impl MachineCore {
             name: name.to_owned(),
             wall_jump_ms: AtomicI64::new(0),
             disk_stalls_until: AtomicU64::new(0),
+            sync_delay_ns: AtomicU64::new(0),
+            frozen: Mutex::default(),
             state: Mutex::new(state),
         })
     }
@@ -113,6 +122,7 @@ impl MachineCore {
         drop(state);
         self.core.network.forget_listeners(self.id);
         drop(lock(&boot.paused).take());
+        lock(&self.frozen).iter_mut().for_each(Vec::clear);
         let threads = std::mem::take(&mut *lock(&boot.threads));
         threads.values().for_each(|thread| thread.end());
         for link in self.core.network.links_of(self.id) {
@@ -235,6 +245,21 @@ impl Machine {
         self.core.disk_stalls_until.store(0, Ordering::Relaxed);
     }
 
+    /// Like [`Machine::stall_disk`], but until [`Machine::thaw_disk`].
+    pub fn freeze_disk(&self) {
+        lock(&self.core.frozen).get_or_insert_default();
+    }
+
+    pub fn thaw_disk(&self) {
+        let waiting = lock(&self.core.frozen).take();
+        waiting.into_iter().flatten().for_each(|thread| thread.thaw());
+    }
+
+    /// From now on each sync takes this much longer than usual.
+    pub fn slow_down_disk(&self, by: Duration) {
+        self.core.sync_delay_ns.store(by.as_nanos() as u64, Ordering::Relaxed);
+    }
+
     /// Cuts the power inside a mutating call of the disk, after `operations` others.
     pub fn power_loss_in(&self, operations: u64) {
         let disk = self.disk();
@@ -326,7 +351,12 @@ impl Boot {
         paused.is_some()
     }
 
-    /// Ends a step. Returns how long the disk takes for the step's work.
+    /// Keeps a worker until the frozen disk thaws.
+    pub fn wait_for_thaw(&self, thread: &Arc<Thread>) {
+        lock(&self.machine.frozen).iter_mut().for_each(|waiting| waiting.push(thread.clone()));
+    }
+
+    /// Ends a step. Returns how long the disk takes for the step's work: [`FROZEN`] if it is frozen.
     pub fn step_ended(&self) -> u64 {
         if !self.is_up() {
             return 0;
@@ -346,9 +376,12 @@ impl Boot {
             busy_ns += core.span_ns(&settings.cold_read_ns);
         }
         for _ in 0..work.syncs {
-            busy_ns += core.sync_ns();
+            busy_ns += core.sync_ns() + self.machine.sync_delay_ns.load(Ordering::Relaxed);
         }
         if work.writes + work.syncs > 0 {
+            if lock(&self.machine.frozen).is_some() {
+                return FROZEN;
+            }
             busy_ns += self.machine.disk_stalls_until.load(Ordering::Relaxed).saturating_sub(core.now());
         }
         busy_ns

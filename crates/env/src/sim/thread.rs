@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 use super::core::{Core, Event, Key, lock};
-use super::machine::Boot;
+use super::machine::{Boot, FROZEN};
 use crate::BoxFuture;
 use crate::spawn::{Next, Worker, WorkerHandle};
 
@@ -128,7 +128,11 @@ impl Thread {
         }
         let busy_ns = if matches!(body, Body::Worker(..)) { busy_ns } else { 0 };
         *lock(&self.body) = Some(body);
-        self.rest(next, busy_ns);
+        match busy_ns {
+            // The step counts as running until the thaw, so no wake starts another one.
+            FROZEN => self.boot.wait_for_thaw(self),
+            _ => self.rest(next, busy_ns),
+        }
     }
 
     fn rest(self: &Arc<Self>, next: Next, busy_ns: u64) {
@@ -146,6 +150,11 @@ impl Thread {
             let at = at.max(schedule.busy_until + core.settings.wake_ns.start);
             schedule.due = Some(core.schedule(at, Event::Run(self.clone())));
         }
+    }
+
+    /// Ends the step of a worker that has waited for a frozen disk.
+    pub fn thaw(self: &Arc<Self>) {
+        self.rest(Next::Again, 0);
     }
 
     /// Lets a thread run again that a pause has held.
