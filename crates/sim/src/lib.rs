@@ -16,6 +16,7 @@ pub mod log_dirs;
 pub mod model;
 pub mod nodes;
 pub mod observed;
+pub mod operator;
 pub mod producer;
 pub mod progress;
 pub mod rare;

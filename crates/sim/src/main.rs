@@ -1,6 +1,7 @@
 //! Runs seeds: many of them on all cores, one with its trace, or the planted bugs. A seed that fails is printed with the
 //! command that repeats it.
 mod clusters;
+mod operators;
 mod runner;
 
 use std::path::PathBuf;
@@ -72,6 +73,23 @@ enum Command {
         #[command(flatten)]
         options: clusters::Options,
     },
+    /// Runs many seeds of a cluster whose operator stops nodes, swaps their disks and moves them.
+    Operators {
+        #[arg(long, default_value_t = 100)]
+        count: u64,
+        #[arg(long, default_value_t = 1)]
+        from: u64,
+    },
+    /// Runs one seed of a cluster with an operator again, and prints what the operator did.
+    Operator {
+        seed: u64,
+        /// Prints every event.
+        #[arg(long)]
+        trace: bool,
+        /// Prints what the nodes log.
+        #[arg(long)]
+        log: bool,
+    },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
         #[arg(long, default_value_t = 10)]
@@ -108,6 +126,8 @@ fn main() {
         }
         Command::Clusters { count, from, options } => clusters::many(from..from + count, &options),
         Command::Cluster { seed, trace, log, options } => clusters::one(seed, &options, trace, log),
+        Command::Operators { count, from } => operators::many(from..from + count),
+        Command::Operator { seed, trace, log } => operators::one(seed, trace, log),
         Command::Bugs { count, from } => runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));

@@ -1,20 +1,13 @@
 //! A seed must determine the whole run: the same trace, byte for byte, in any process.
 use std::process::Command;
 
-const ACKNOWLEDGED: &str = "400";
-
-fn run(seed: &str, trace: bool) -> Vec<u8> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
-    command.args(["seed", seed, "--acknowledged", ACKNOWLEDGED]);
-    if trace {
-        command.arg("--trace");
-    }
-    command.output().expect("the simulator runs").stdout
+fn trace(command: &str, seed: &str, options: &[&str]) -> Vec<u8> {
+    let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
+    sim.args([command, seed, "--trace"]).args(options).output().expect("the simulator runs").stdout
 }
 
-#[test]
-fn one_seed_in_two_processes_gives_the_same_trace() {
-    let (one, other) = (run("7", true), run("7", true));
+fn assert_repeats(command: &str, options: &[&str]) {
+    let (one, other) = (trace(command, "7", options), trace(command, "7", options));
     let lines = one.iter().filter(|byte| **byte == b'\n').count();
     assert!(lines > 10_000, "a trace of {lines} lines");
     if one != other {
@@ -22,5 +15,20 @@ fn one_seed_in_two_processes_gives_the_same_trace() {
         let (line, (left, right)) = pairs.enumerate().find(|(_, (left, right))| left != right).expect("they differ");
         panic!("line {line}:\n{}\n{}", String::from_utf8_lossy(left), String::from_utf8_lossy(right));
     }
-    assert!(run("8", true) != one, "two seeds have one history");
+    assert!(trace(command, "8", options) != one, "two seeds have one history");
+}
+
+#[test]
+fn one_seed_in_two_processes_gives_the_same_trace() {
+    assert_repeats("seed", &["--acknowledged", "400"]);
+}
+
+#[test]
+fn a_seed_of_a_cluster_gives_the_same_trace() {
+    assert_repeats("cluster", &["--strikes", "1"]);
+}
+
+#[test]
+fn a_seed_with_an_operator_gives_the_same_trace() {
+    assert_repeats("operator", &[]);
 }

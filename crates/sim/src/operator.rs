@@ -1,0 +1,288 @@
+//! A cluster of real nodes in the hands of an operator, who stops them, swaps their disks and moves them, while clients
+//! write. A seed is a few incidents. Each begins and ends with a whole cluster, and two promises must hold in it:
+//!
+//! 1. No acknowledged record is lost if a replica that has it comes back within the wait (`history`).
+//! 2. Once a majority of the controllers and a replica run, the partition has a leader, or one command gives it one.
+mod client;
+mod history;
+mod hosts;
+mod incident;
+mod load;
+mod process;
+mod story;
+
+use std::time::Duration;
+
+use env::sim::{Chance, Disk, World};
+
+use self::client::Client;
+use self::history::{History, Place};
+use self::hosts::{Hosts, Layout};
+use self::incident::{Absence, Backup, DiskFault, Incident, Outage, Return, Stop};
+pub use self::story::{Failure, Story};
+
+/// The cluster forms, or becomes whole again, within this time once all nodes run and no fault is left.
+const WHOLE_MAX: Duration = Duration::from_secs(90);
+/// An election that needs no command is over after this time: the controllers wait 10 s for each other, a broker's
+/// session lasts 9 s, and the controller waits 15 s for absent replicas.
+const ELECTION_MAX: Duration = Duration::from_secs(45);
+/// A command takes effect, and a leader serves what it has, within this time.
+const EFFECT_MAX: Duration = Duration::from_secs(15);
+/// Two sound brokers take over from one with a faulty disk within this time.
+const TAKEOVER_MAX: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const INCIDENTS: usize = 2;
+
+/// Repeats `$attempt`, which awaits a `Result`, until it succeeds or `$limit` has passed.
+macro_rules! within {
+    ($operator:ident, $limit:expr, $attempt:expr) => {{
+        let deadline = $operator.world.now() + $limit;
+        loop {
+            let result = $attempt;
+            if result.is_ok() || $operator.world.now() >= deadline {
+                break result;
+            }
+            $operator.world.sleep(POLL_INTERVAL).await;
+        }
+    }};
+}
+
+struct Operator {
+    world: World,
+    chance: Chance,
+    hosts: Hosts,
+    client: Client,
+    history: History,
+    story: Story,
+}
+
+/// Runs one seed, and writes what happens into `story`.
+pub async fn run(world: World, seed: u64, story: Story) -> Result<(), Failure> {
+    let mut chance = Chance::new(seed ^ 0x5eed_0005);
+    let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
+    story.note(&world, format!("layout: {layout:?}"), "");
+    let hosts = Hosts::new(&world, layout, &story, &mut chance);
+    let client = Client::new(&world, &hosts, chance.fork());
+    let mut operator = Operator { world, chance, hosts, client, history: History::default(), story };
+    let result = operator.run().await;
+    // A second cluster explains whatever else has gone wrong.
+    operator.hosts.check_cluster_ids().and(result)
+}
+
+impl Operator {
+    async fn run(&mut self) -> Result<(), Failure> {
+        self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
+        within!(self, WHOLE_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
+        self.until_whole().await?;
+        load::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+        for _ in 0..INCIDENTS {
+            self.pause(500..3_000).await;
+            let incident = Incident::random(&self.hosts, &mut self.chance);
+            self.go_through(&incident).await?;
+            self.until_whole().await?;
+            self.check_data().await?;
+        }
+        Ok(())
+    }
+
+    async fn go_through(&mut self, incident: &Incident) -> Result<(), Failure> {
+        for absence in incident.outage.iter().flat_map(|outage| &outage.absences) {
+            self.back_up(absence).await?;
+        }
+        // The idle partition gets its last record behind the backups, and then nothing moves its high watermark.
+        if self.chance.happens(0.6) {
+            load::write(&mut self.client, &self.history, history::IDLE).await;
+        }
+        if let Some((node, by_ms)) = incident.wrong_clock {
+            let what = if by_ms > 0 { "fault: clock ahead" } else { "fault: clock behind" };
+            self.note(what, format!("node {node}, by {} s", by_ms.abs() / 1000));
+            self.hosts.set_clock(node, by_ms);
+            self.pause(1_000..8_000).await;
+        }
+        if let Some((node, fault)) = incident.disk_fault {
+            self.spoil_disk(node, fault, incident.outage.is_none()).await?;
+        }
+        self.pause(0..3_000).await;
+        if let Some(outage) = &incident.outage {
+            self.stop_nodes(outage).await;
+        }
+        if let Some((node, _)) = incident.disk_fault {
+            self.note("repair: disk", format!("node {node}"));
+            self.hosts.repair_disk(node);
+        }
+        if let Some(outage) = &incident.outage {
+            self.bring_back(outage).await?;
+        }
+        if let Some((node, _)) = incident.wrong_clock {
+            self.note("repair: clock", format!("node {node}"));
+            self.hosts.set_clock(node, 0);
+        }
+        Ok(())
+    }
+
+    /// Takes the copy with which the node is to come back.
+    async fn back_up(&mut self, absence: &Absence) -> Result<(), Failure> {
+        let node = absence.node;
+        match absence.disk {
+            Return::Copy(Backup::Running) => self.hosts.back_up(node, self.chance.happens(0.5)),
+            Return::Copy(Backup::Stopped) => {
+                self.note("maintenance for a backup", format!("node {node}"));
+                self.hosts.stop(node, Stop::Sigterm);
+                self.hosts.until_stopped(node).await;
+                self.hosts.back_up(node, false);
+                self.hosts.start(node);
+                self.until_whole().await?;
+            }
+            Return::Copy(Backup::Earlier) | Return::Empty | Return::Own => {}
+        }
+        Ok(())
+    }
+
+    /// If the fault is the only one, the other brokers must go on without this disk.
+    async fn spoil_disk(&mut self, node: i32, fault: DiskFault, is_alone: bool) -> Result<(), Failure> {
+        self.note(format!("fault: disk {fault:?}"), format!("node {node}"));
+        self.hosts.spoil_disk(node, fault);
+        self.pause(1_000..8_000).await;
+        if is_alone {
+            within!(self, TAKEOVER_MAX, self.write_everywhere().await)
+                .map_err(|why| self.failure("no writes beside a faulty disk", &why))?;
+        }
+        Ok(())
+    }
+
+    async fn write_everywhere(&mut self) -> Result<(), String> {
+        for place in history::BUSY {
+            if !load::write(&mut self.client, &self.history, place).await {
+                return Err(format!("{place} takes no record"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn stop_nodes(&mut self, outage: &Outage) {
+        for absence in &outage.absences {
+            self.note(format!("stop: {:?}", absence.stop), format!("node {}", absence.node));
+            self.hosts.stop(absence.node, absence.stop);
+            self.world.sleep(absence.pause_after_stop).await;
+        }
+        for absence in &outage.absences {
+            self.hosts.until_stopped(absence.node).await;
+        }
+        // Responses that are on their way arrive.
+        self.pause(50..2_000).await;
+    }
+
+    async fn bring_back(&mut self, outage: &Outage) -> Result<(), Failure> {
+        self.change_hardware(outage);
+        let (late, prompt): (Vec<&Absence>, Vec<&Absence>) = outage.absences.iter().partition(|one| one.is_late);
+        let is_late = |node: &i32| late.iter().any(|absence| absence.node == *node);
+        let has_own_disk = |node: &&i32| outage.disk_of(**node) == Return::Own;
+        let is_voter_still = |node: &&i32| outage.disk_of(**node) != Return::Empty;
+        let (mut brokers, mut voters) = (self.hosts.brokers(), self.hosts.voters());
+
+        let is_majority_lost = voters.iter().filter(is_voter_still).count() < 2;
+        if is_majority_lost {
+            let survivor = *voters.iter().find(is_voter_still).expect("one controller keeps its disk");
+            self.note("command: quorum recover", format!("node {survivor}"));
+            self.hosts.recover_quorum(survivor).await?;
+        }
+        // The wait for absent replicas begins only when a majority and a replica run.
+        let has_majority = is_majority_lost || voters.iter().filter(is_voter_still).filter(|v| !is_late(v)).count() > 1;
+        let wait_runs_out = !late.is_empty() && has_majority && !brokers.iter().all(is_late);
+        if wait_runs_out {
+            brokers.retain(|node| !is_late(node));
+            voters.retain(|node| !is_late(node));
+        }
+        // Any two brokers include a member of the ISR or ELR, and any two voters have all committed metadata.
+        let is_intact = [&brokers, &voters].iter().all(|nodes| nodes.iter().filter(has_own_disk).count() > 1);
+        let disks: Vec<(i32, Disk)> = self.hosts.brokers().into_iter().map(|id| (id, self.hosts.disk(id))).collect();
+        self.history.take_stock(&disks, &brokers, is_intact);
+
+        self.start_nodes(&prompt).await;
+        if wait_runs_out {
+            self.check_leaders(is_intact).await?;
+            self.pause(0..4_000).await;
+        } else if !late.is_empty() {
+            self.note("wait without a majority or a broker", "");
+            self.pause(5_000..25_000).await;
+        }
+        self.start_nodes(&late).await;
+        self.check_leaders(is_intact).await
+    }
+
+    fn change_hardware(&mut self, outage: &Outage) {
+        for Absence { node, disk, is_late, .. } in &outage.absences {
+            let when = if *is_late { "late" } else { "in time" };
+            self.note(format!("return {when}: {disk:?}"), format!("node {node}"));
+            self.hosts.change_disk(*node, *disk);
+        }
+        if !outage.moved.is_empty() {
+            let what = if outage.swaps_addresses { "fault: swapped addresses" } else { "fault: new addresses" };
+            self.note(what, format!("nodes {:?}", outage.moved));
+            self.hosts.move_nodes(&outage.moved, outage.swaps_addresses);
+        }
+    }
+
+    async fn start_nodes(&mut self, absences: &[&Absence]) {
+        let (mut absences, began) = (absences.to_vec(), self.world.now());
+        absences.sort_by_key(|absence| absence.starts_after);
+        for absence in absences {
+            self.world.sleep(began + absence.starts_after - self.world.now()).await;
+            self.note("start", format!("node {}", absence.node));
+            self.hosts.start(absence.node);
+        }
+    }
+
+    /// The second promise. If the cluster `is_intact`, it must keep it without a command.
+    async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
+        let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
+        let names = |places: &[Place]| places.iter().map(Place::to_string).collect::<Vec<_>>().join(", ");
+        if self.hosts.serving().is_empty() {
+            return Err(self.failure("no broker serves", "a majority of the controllers runs"));
+        }
+        if is_intact {
+            return Err(self.failure("no leader beside two intact replicas", &names(&leaderless)));
+        }
+        for place in leaderless {
+            let response = self.client.elect_unclean(place).await;
+            self.note("command: partition elect --unclean", format!("{place}: {response}"));
+        }
+        within!(self, EFFECT_MAX, self.client.check_leaders().await)
+            .map_err(|leaderless| self.failure("no leader after the command", &names(&leaderless)))
+    }
+
+    /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.
+    async fn until_whole(&mut self) -> Result<(), Failure> {
+        within!(self, WHOLE_MAX, self.client.check_whole().await)
+            .map_err(|why| self.failure("not whole again", &why))?;
+        self.note("whole", "");
+        Ok(())
+    }
+
+    /// The first promise. A new leader's high watermark and the markers of transactions may take a moment.
+    async fn check_data(&mut self) -> Result<(), Failure> {
+        let expected = self.history.expected();
+        let verdict = within!(
+            self,
+            EFFECT_MAX,
+            match self.client.read_all(&expected.groups()).await {
+                Ok(found) => self.history.judge(&expected, &found, &|node| self.hosts.disk(node)),
+                Err(why) => Err(self.failure("unreadable", &why)),
+            }
+        )?;
+        self.history.settle(verdict, &self.story);
+        Ok(())
+    }
+
+    async fn pause(&mut self, span_ms: std::ops::Range<u64>) {
+        self.world.sleep(Duration::from_millis(self.chance.in_range(span_ms))).await;
+    }
+
+    fn note(&self, what: impl Into<String>, details: impl AsRef<str>) {
+        self.story.note(&self.world, what, details.as_ref());
+    }
+
+    fn failure(&self, kind: &'static str, why: &str) -> Failure {
+        Failure::new(kind, format!("{why}\n{}", self.hosts.describe()))
+    }
+}

@@ -1,0 +1,289 @@
+//! All that clients have written, and the judgement of what is found later. Every write carries a mark by which the
+//! simulated disks tell whether they hold it, so no broker is asked what it has.
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use env::sim::Disk;
+use protocol::ErrorCode;
+
+use super::{Failure, Story};
+
+/// A partition.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct Place(pub &'static str, pub i32);
+
+pub const COMPACTED: Place = Place("latest", 0);
+pub const BUSY: [Place; 3] = [Place("orders", 0), Place("orders", 1), COMPACTED];
+/// This partition gets a record before some incidents, and none during them.
+pub const IDLE: Place = Place("idle", 0);
+pub const TRANSACTIONAL: Place = Place("payments", 0);
+pub const OFFSETS: Place = Place("__consumer_offsets", 0);
+pub const TRANSACTION_STATE: Place = Place("__transaction_state", 0);
+pub const PLACES: [Place; 7] = [BUSY[0], BUSY[1], COMPACTED, IDLE, TRANSACTIONAL, OFFSETS, TRANSACTION_STATE];
+
+/// The number of a write: of one record, or of one committed offset. A write is never repeated with the same mark.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct Mark(pub u64);
+
+pub const MARK_PREFIX: [u8; 8] = *b"~record-";
+const MARK_BYTES: usize = 16;
+const KEYS: u64 = 4;
+
+/// Cheap to clone; every clone is the same history.
+#[derive(Clone, Default)]
+pub struct History(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The partition of each write that was sent, by its mark.
+    sent: Vec<Place>,
+    /// The acknowledged writes, except those whose loss was excused.
+    acknowledged: BTreeMap<Mark, Write>,
+    /// Each transaction has one record, and is known by its mark.
+    transactions: BTreeMap<Mark, Ending>,
+    /// Whether this incident may lose the state of a transaction, which carries no mark.
+    excuses_transactions: bool,
+}
+
+#[derive(Clone)]
+struct Write {
+    place: Place,
+    offset: i64,
+    /// The brokers whose disks held the write when the nodes came back.
+    holders: Vec<i32>,
+    /// Why the write may be lost in this incident.
+    excuse: Option<&'static str>,
+}
+
+/// The coordinator's response to EndTxn.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Ending {
+    Aborted,
+    Committed,
+    Pending,
+    Refused(ErrorCode),
+}
+
+/// What had been acknowledged before the logs were read.
+pub struct Expected {
+    writes: BTreeMap<Mark, Write>,
+    transactions: BTreeMap<Mark, Ending>,
+}
+
+/// What the leaders and the group coordinator serve.
+#[derive(Default)]
+pub struct Found {
+    /// The partition and offset of each record. A committed offset has the offset 0 in [`OFFSETS`].
+    pub writes: BTreeMap<Mark, (Place, i64)>,
+    /// The marker that follows each transactional record.
+    pub endings: BTreeMap<Mark, Ending>,
+}
+
+/// The result of a check that has passed.
+#[derive(Default)]
+pub struct Verdict {
+    excused: Vec<Mark>,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+impl History {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn next_mark(&self, place: Place) -> Mark {
+        let mut state = self.state();
+        state.sent.push(place);
+        Mark(state.sent.len() as u64 - 1)
+    }
+
+    pub fn acknowledged(&self, mark: Mark, offset: i64) {
+        let mut state = self.state();
+        let write = Write { place: state.sent[mark.0 as usize], offset, holders: Vec::new(), excuse: None };
+        state.acknowledged.insert(mark, write);
+    }
+
+    pub fn transaction_began(&self, mark: Mark) {
+        self.state().transactions.insert(mark, Ending::Pending);
+    }
+
+    pub fn transaction_ended(&self, mark: Mark, ending: Ending) {
+        self.state().transactions.entry(mark).and_modify(|before| *before = ending);
+    }
+
+    /// Notes which of the brokers' disks hold each write, after the last stop and the last change of a disk. The brokers
+    /// `in_time` run, or come back within the wait.
+    pub fn take_stock(&self, disks: &[(i32, Disk)], in_time: &[i32], is_intact: bool) {
+        let mut state = self.state();
+        state.excuses_transactions = !is_intact;
+        for (mark, write) in &mut state.acknowledged {
+            let holders = disks.iter().filter(|(_, disk)| disk.is_mark_durable(mark.on_disk()));
+            write.holders = holders.map(|(broker, _)| *broker).collect();
+            // Two intact brokers include one of the two that have synced the write, whatever their disks show.
+            write.excuse = match write.holders.iter().any(|holder| in_time.contains(holder)) || is_intact {
+                true => None,
+                false if write.holders.is_empty() => Some("writes excused: no disk held them any more"),
+                false => Some("writes excused: their replicas came back late"),
+            };
+        }
+    }
+
+    pub fn expected(&self) -> Expected {
+        let state = self.state();
+        Expected { writes: state.acknowledged.clone(), transactions: state.transactions.clone() }
+    }
+
+    pub fn judge(&self, expected: &Expected, found: &Found, disk_of: &dyn Fn(i32) -> Disk) -> Result<Verdict, Failure> {
+        let state = self.state();
+        let replaces = |later: &Mark, mark: &Mark| {
+            [later, mark].iter().all(|mark| state.sent[mark.0 as usize] == COMPACTED) && later.key() == mark.key()
+        };
+        let mut verdict = Verdict::default();
+        let mut count = |what| *verdict.counts.entry(what).or_default() += 1;
+        let (mut lost, mut excused) = (Vec::new(), Vec::new());
+        for (mark, write) in &expected.writes {
+            let is_compacted = || found.writes.iter().any(|(later, at)| replaces(later, mark) && at.1 > write.offset);
+            if found.writes.get(mark) == Some(&(write.place, write.offset)) {
+                count(match write.holders.len() {
+                    1 => "writes found: only one disk held them",
+                    _ => "writes found",
+                });
+            } else if is_compacted() {
+                count("writes found: compacted");
+            } else if let Some(excuse) = write.excuse {
+                count(excuse);
+                excused.push(*mark);
+            } else {
+                lost.push(format!("{mark} at {} of {}, held by {:?}", write.offset, write.place, write.holders));
+            }
+        }
+        fail_if_any("acknowledged writes are lost", &lost)?;
+
+        let mut set_aside = BTreeMap::new();
+        for (mark, write) in excused.iter().map(|mark| (mark, &expected.writes[mark])) {
+            for holder in &write.holders {
+                let kept = set_aside.entry(*holder).or_insert_with(|| marks_set_aside(&disk_of(*holder)));
+                match kept.range(mark..).any(|later| later == mark || replaces(later, mark)) {
+                    true => count("writes found in set-aside"),
+                    false => lost.push(format!("{mark} at {} of {} on broker {holder}", write.offset, write.place)),
+                }
+            }
+        }
+        fail_if_any("dropped writes are not set aside", &lost)?;
+
+        for (mark, ending) in expected.transactions.iter().filter(|(_, ending)| **ending != Ending::Pending) {
+            match found.endings.get(mark) {
+                Some(marker) if marker == ending => count("transactions found as they ended"),
+                _ if state.excuses_transactions => count("transactions excused: fewer than two intact nodes"),
+                marker => lost.push(format!("the transaction of {mark} was {ending:?}, and has the marker {marker:?}")),
+            }
+        }
+        fail_if_any("transactions have another outcome", &lost)?;
+        verdict.excused = excused;
+        Ok(verdict)
+    }
+
+    /// Ends an incident: forgets what was lost with an excuse, and expects everything else from now on.
+    pub fn settle(&self, verdict: Verdict, story: &Story) {
+        verdict.counts.into_iter().for_each(|(what, times)| story.count(what, times));
+        let mut state = self.state();
+        verdict.excused.iter().for_each(|mark| drop(state.acknowledged.remove(mark)));
+        state.acknowledged.values_mut().for_each(|write| (write.holders, write.excuse) = (Vec::new(), None));
+        if std::mem::take(&mut state.excuses_transactions) {
+            state.transactions.clear();
+        }
+    }
+}
+
+fn fail_if_any(kind: &'static str, cases: &[String]) -> Result<(), Failure> {
+    const NAMED_MAX: usize = 5;
+    match cases.len() {
+        0 => Ok(()),
+        all => Err(Failure::new(kind, format!("{all} in all: {}", cases[..all.min(NAMED_MAX)].join("; ")))),
+    }
+}
+
+fn marks_set_aside(disk: &Disk) -> BTreeSet<Mark> {
+    let paths = disk.files().into_iter().map(|(path, _)| path).filter(|path| path.contains("/set-aside/"));
+    let files = paths.filter_map(|path| disk.visible(path));
+    files.flat_map(|bytes| bytes.windows(MARK_BYTES).filter_map(Mark::parse).collect::<Vec<_>>()).collect()
+}
+
+impl Expected {
+    /// Each committed offset is that of a group of its own, whose id is the mark.
+    pub fn groups(&self) -> Vec<Mark> {
+        self.writes.iter().filter(|(_, write)| write.place == OFFSETS).map(|(mark, _)| *mark).collect()
+    }
+}
+
+impl Mark {
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        str::from_utf8(bytes.strip_prefix(&MARK_PREFIX)?).ok()?.parse().ok().map(Self)
+    }
+
+    /// The key of the record.
+    pub fn key(self) -> u64 {
+        self.0 % KEYS
+    }
+
+    /// The eight digits, as the number that a disk reads behind the prefix.
+    fn on_disk(self) -> u64 {
+        u64::from_be_bytes(self.to_string().as_bytes()[MARK_PREFIX.len()..].try_into().expect("eight digits"))
+    }
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{:08}", MARK_PREFIX.escape_ascii(), self.0)
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}-{}", self.0, self.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::IoSlice;
+    use std::path::Path;
+
+    use env::{Disk as _, OpenOptions};
+
+    use super::*;
+
+    /// A disk with one synced file in `/data/<directory>` that has these marks.
+    fn disk_with(directory: &str, marks: &[Mark]) -> Disk {
+        let disk = Disk::new(0);
+        disk.watch_marks(MARK_PREFIX);
+        let directory = Path::new("/data").join(directory);
+        disk.create_dir(Path::new("/data")).unwrap();
+        disk.create_dir(&directory).unwrap();
+        let file =
+            disk.open(&directory.join("0.log"), OpenOptions { create_new: true, write: true, ..OpenOptions::READ });
+        let (file, text) = (file.unwrap(), marks.iter().map(Mark::to_string).collect::<String>());
+        file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).unwrap();
+        file.sync_data().unwrap();
+        directory.ancestors().for_each(|directory| disk.sync_dir(directory).unwrap());
+        disk
+    }
+
+    /// Judges the loss of a record that only broker 1 held, which afterwards has it in `directory`.
+    fn judge_loss(in_time: &[i32], directory: &str) -> Result<(), &'static str> {
+        let history = History::default();
+        let mark = history.next_mark(IDLE);
+        history.acknowledged(mark, 0);
+        history.take_stock(&[(1, disk_with("log", &[mark])), (2, disk_with("log", &[]))], in_time, false);
+        let verdict = history.judge(&history.expected(), &Found::default(), &|_| disk_with(directory, &[mark]));
+        verdict.map(drop).map_err(|failure| failure.kind)
+    }
+
+    #[test]
+    fn a_loss_is_excused_only_if_the_replica_was_late_and_has_set_the_record_aside() {
+        assert_eq!(judge_loss(&[1, 2], "set-aside"), Err("acknowledged writes are lost"));
+        assert_eq!(judge_loss(&[2], "log"), Err("dropped writes are not set aside"));
+        assert_eq!(judge_loss(&[2], "set-aside"), Ok(()));
+    }
+}

@@ -1,0 +1,58 @@
+//! What has happened in a seed: as lines for whoever examines a failure, and as counts that show what the seeds have
+//! tested. It outlives the simulated world, so it can be read after a panic too.
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use env::sim::World;
+
+/// Cheap to clone; every clone is the same story.
+#[derive(Clone, Default)]
+pub struct Story(Arc<Mutex<Told>>);
+
+#[derive(Default)]
+struct Told {
+    lines: Vec<String>,
+    counts: BTreeMap<String, u64>,
+}
+
+/// A broken promise.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// Failures are counted by this text.
+    pub kind: &'static str,
+    pub details: String,
+}
+
+impl Failure {
+    pub fn new(kind: &'static str, details: String) -> Self {
+        Self { kind, details }
+    }
+}
+
+impl Story {
+    fn told(&self) -> MutexGuard<'_, Told> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts `what`, and adds a line to the story, the trace and the log.
+    pub(super) fn note(&self, world: &World, what: impl Into<String>, details: &str) {
+        let what = what.into();
+        let line = format!("{:8.3} s  {what}  {details}", world.now().0 as f64 / 1e9);
+        world.note(&line);
+        tracing::info!("OPERATOR: {what}  {details}");
+        self.told().lines.push(line);
+        self.count(what, 1);
+    }
+
+    pub(super) fn count(&self, what: impl Into<String>, times: u64) {
+        *self.told().counts.entry(what.into()).or_default() += times;
+    }
+
+    pub fn lines(&self) -> Vec<String> {
+        self.told().lines.clone()
+    }
+
+    pub fn counts(&self) -> BTreeMap<String, u64> {
+        self.told().counts.clone()
+    }
+}
