@@ -21,7 +21,7 @@ pub struct ToBrokers {
 }
 
 /// Locked while the connection is being made: requests that come meanwhile wait for the same one.
-type Slot = Arc<Mutex<Option<Connection>>>;
+type Slot = Arc<Mutex<Option<(Address, Connection)>>>;
 
 /// What a connection is for: one kind of request does not wait behind the other.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -67,9 +67,6 @@ impl ToBrokers {
 
     async fn connect(&self, broker: BrokerId, purpose: Purpose, slot: &Slot) -> Result<Connection, CallError> {
         let mut slot = slot.lock().await;
-        if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
-            return Ok(connection.clone());
-        }
         let image = self.controller.image();
         let endpoint = image.brokers.find(broker).and_then(|found| found.endpoint(&self.inter_broker_listener));
         let Some(endpoint) = endpoint else {
@@ -77,6 +74,12 @@ impl ToBrokers {
             return Err(CallError::Closed { peer: format!("broker {broker}"), reason });
         };
         let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+        // If the broker has moved, another one may be at its old address.
+        if let Some((_, connection)) =
+            slot.as_ref().filter(|(at, connection)| *at == address && !connection.is_closed())
+        {
+            return Ok(connection.clone());
+        }
         let options = ConnectionOptions {
             client_id: format!("broker-{}-{}", self.node_id, purpose.name()),
             request_timeout: self.timeout,
@@ -84,7 +87,7 @@ impl ToBrokers {
             ..ConnectionOptions::default()
         };
         let connection = Connection::open(&self.env, &address, &options).await?;
-        *slot = Some(connection.clone());
+        *slot = Some((address, connection.clone()));
         Ok(connection)
     }
 }

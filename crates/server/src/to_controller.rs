@@ -29,7 +29,7 @@ pub struct ToController {
     /// `controller.socket.timeout.ms`
     timeout: Duration,
     /// One connection for each purpose: a heartbeat must not wait behind a change that takes long.
-    connections: [Mutex<Option<(BrokerId, Connection)>>; PURPOSES],
+    connections: [Mutex<Option<(BrokerId, Address, Connection)>>; PURPOSES],
 }
 
 /// What a connection is for.
@@ -251,8 +251,8 @@ impl ToController {
         timeout: Duration,
     ) -> Result<Connection, CallError> {
         let mut slot = self.connections[purpose as usize].lock().await;
-        if let Some((to, connection)) = &*slot
-            && *to == id
+        if let Some((to, at, connection)) = &*slot
+            && (*to, at) == (id, &address)
             && !connection.is_closed()
         {
             return Ok(connection.clone());
@@ -263,7 +263,7 @@ impl ToController {
             ..ConnectionOptions::default()
         };
         let connection = Connection::open(&self.env, &address, &options).await?;
-        *slot = Some((id, connection.clone()));
+        *slot = Some((id, address, connection.clone()));
         Ok(connection)
     }
 }

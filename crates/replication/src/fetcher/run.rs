@@ -16,7 +16,7 @@ use crate::watch::{Registration, Until, Waiting};
 
 pub(super) async fn run(fetcher: Arc<Fetcher>) {
     let mut session = Session::default();
-    let mut connection: Option<Connection> = None;
+    let mut connection: Option<(Address, Connection)> = None;
     loop {
         let Wanted { positions: wanted, unsafe_ends, next_due } = fetcher.wanted();
         if !unsafe_ends.is_empty() {
@@ -31,7 +31,10 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
             }
             continue;
         }
-        let open = match connection.take().filter(|connection| !connection.is_closed()) {
+        // If the leader has moved, another broker may be at its old address.
+        let is_usable =
+            |(at, open): &(Address, Connection)| !open.is_closed() && fetcher.address().as_ref() == Some(at);
+        let (address, open) = match connection.take().filter(is_usable) {
             Some(open) => open,
             None => match fetcher.connect().await {
                 Some(open) => {
@@ -45,7 +48,7 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
             },
         };
         match fetcher.fetch(&open, &mut session, &wanted).await {
-            Ok(()) => connection = Some(open),
+            Ok(()) => connection = Some((address, open)),
             Err(error) => {
                 tracing::debug!(leader = fetcher.leader.0, %error, "a fetch from the leader has failed");
                 session.forget();
@@ -98,17 +101,20 @@ impl Fetcher {
         wanted
     }
 
-    async fn connect(&self) -> Option<Connection> {
-        let common = &self.common;
-        let endpoint = common.cluster.load().brokers.endpoint_of(self.leader).cloned()?;
+    fn address(&self) -> Option<Address> {
+        let endpoint = self.common.cluster.load().brokers.endpoint_of(self.leader).cloned()?;
+        Some(Address { host: endpoint.host, port: endpoint.port })
+    }
+
+    async fn connect(&self) -> Option<(Address, Connection)> {
+        let (common, address) = (&self.common, self.address()?);
         let options = ConnectionOptions {
             client_id: format!("broker-{}-fetcher-0", common.node),
             request_timeout: common.settings.request_timeout,
             ..ConnectionOptions::default()
         };
-        let address = Address { host: endpoint.host, port: endpoint.port };
         match Connection::open(&common.env, &address, &options).await {
-            Ok(connection) => Some(connection),
+            Ok(connection) => Some((address, connection)),
             Err(error) => {
                 tracing::debug!(leader = self.leader.0, %error, "the leader cannot be reached");
                 None
