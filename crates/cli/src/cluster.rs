@@ -1,5 +1,6 @@
 //! `ottla cluster` shows a cluster's brokers, controllers, features and APIs, and whether it is healthy.
 mod health;
+mod voter;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -26,6 +27,9 @@ pub enum ClusterCommand {
     Info(Info),
     /// Check brokers, controllers and replicas; the exit code is 10 if there is a problem
     Health(Health),
+    /// Add and remove voters of the metadata quorum
+    #[command(subcommand)]
+    Voter(voter::VoterCommand),
 }
 
 #[derive(Args, Debug)]
@@ -46,6 +50,7 @@ pub async fn run(command: ClusterCommand, env: Env, console: &mut Console) -> Re
     match command {
         ClusterCommand::Info(info) => info.run(env, console).await,
         ClusterCommand::Health(health) => health.run(env, console).await,
+        ClusterCommand::Voter(command) => voter::run(command, env, console).await,
     }
 }
 

@@ -32,7 +32,7 @@ pub use completions::Completions;
 pub use config::ConfigCommand;
 pub use console::Console;
 pub use consume::Consume;
-pub use failure::Exit;
+pub use failure::{Exit, Failure};
 pub use group::GroupCommand;
 pub use log::LogCommand;
 pub use partition::PartitionCommand;
@@ -99,6 +99,11 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Topic(command) => topic::run(command, env, &mut console).await,
         Command::Transaction(command) => transaction::run(command, env, &mut console).await,
     };
+    finish(done, console)
+}
+
+/// Reports how a command has ended. Returns the exit code.
+pub fn finish(done: Result<(), Failure>, mut console: Console) -> u8 {
     let flushed = console.flush();
     match done.and(flushed) {
         Ok(()) => Exit::Done as u8,
