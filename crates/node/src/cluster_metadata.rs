@@ -8,7 +8,7 @@ use controller::{Handle, Options};
 use env::Env;
 use metadata::{Delta, Image, Update};
 use parking_lot::Mutex;
-use quorum::kraft::{Founder, Members, OpenError, Quorum, Reason, ReplicaKey, Settings, Timing, Waiting};
+use quorum::kraft::{Alone, Founder, Members, OpenError, Quorum, Reason, ReplicaKey, Settings, Timing, Waiting};
 use record::BrokerId;
 use server::doubts::Doubts;
 
@@ -33,6 +33,11 @@ const UNNAMED_LISTENER: &str = "CONTROLLER";
 /// How often a node that waits for its cluster says so.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The longest time for which a node that is alone listens for former peers.
+const LISTEN_MAX: Duration = Duration::from_secs(10);
+/// How often a node checks whether the quorum has something to report, and how often it repeats the same report.
+const NOTICE_CHECK_EVERY: Duration = Duration::from_millis(500);
+const NOTICE_REPEAT_EVERY: Duration = Duration::from_secs(60);
 
 impl ClusterMetadata {
     /// `endpoints` says where others reach this node, if it is a controller.
@@ -65,6 +70,9 @@ impl ClusterMetadata {
         if let Some(lifelines) = lifelines {
             lifelines.report_to(controller.clone());
         }
+        if !config.controller_listeners.is_empty() || !config.cluster.is_controller {
+            env.spawn.task("quorum notices", Box::pin(log_notices(env.clone(), quorum.clone(), controller.clone())));
+        }
         Ok(ClusterMetadata { quorum, controller, audience, removed_topics, doubts })
     }
 
@@ -77,14 +85,35 @@ impl ClusterMetadata {
                 return Ok(id);
             }
             let now = env.clock.now();
-            if now >= remind_at {
+            // A notice of the quorum is logged by a task of its own.
+            if now >= remind_at && self.quorum.notice().is_none() {
                 remind_at = now + REMIND_EVERY;
                 tracing::info!(waiting = %Missing(self.quorum.waiting()), "this node waits for its cluster");
             }
             tokio::select! { biased;
-                () = &mut ended => return Err(StartError("the metadata log has ended; see the node's log".to_owned())),
+                () = &mut ended => {
+                    let unknown = || "the metadata log has ended; see the node's log".to_owned();
+                    return Err(StartError(self.quorum.failure().unwrap_or_else(unknown)));
+                }
                 () = env.clock.sleep_until(now + LOOK_EVERY) => {}
             }
+        }
+    }
+}
+
+/// Logs why the node has no leader, whenever the reason changes and once a minute.
+async fn log_notices(env: Env, quorum: Quorum, controller: Handle) {
+    let mut ended = std::pin::pin!(controller.ended());
+    let (mut logged, mut repeat_at) = (None, env.clock.now());
+    loop {
+        tokio::select! { biased;
+            () = &mut ended => return,
+            () = env.clock.sleep_until(env.clock.now() + NOTICE_CHECK_EVERY) => {}
+        }
+        let (notice, now) = (quorum.notice(), env.clock.now());
+        if let Some(text) = notice.as_ref().filter(|_| notice != logged || now >= repeat_at) {
+            tracing::warn!("{text}");
+            (logged, repeat_at) = (notice, now + NOTICE_REPEAT_EVERY);
         }
     }
 }
@@ -122,8 +151,10 @@ fn members(config: &Config, directory: &MetadataDir) -> Members {
     let ClusterConfig { voters, bootstrap_servers, .. } = &config.cluster;
     let founder = |voter: &Voter| Founder { id: BrokerId(voter.id), address: voter.address.clone() };
     if config.cluster.is_alone(config.node_id) {
-        let address = Address { host: "localhost".to_owned(), port: 0 }; // No node connects to this address.
-        return Members::Founders(vec![Founder { id: BrokerId(config.node_id), address }]);
+        // A leader calls a silent voter twice within the fetch timeout, and followers ask for votes when it is over.
+        let calls_within = (config.cluster.quorum.fetch_timeout * 3 / 2).min(LISTEN_MAX);
+        let listen_for = if may_have_peers(config) { calls_within } else { Duration::ZERO };
+        return Members::Alone(Alone { listen_for, has_configured_cluster_id: config.cluster_id.is_some() });
     }
     let prepared = &directory.prepared.founders;
     match voters.is_empty() {
@@ -136,6 +167,17 @@ fn members(config: &Config, directory: &MetadataDir) -> Members {
         }
         false => Members::Founders(voters.iter().map(founder).collect()),
     }
+}
+
+/// Whether other nodes can have joined a node whose configuration names none. Kafka's examples of a single node have a
+/// controller listener, but name it as `localhost`: unless such a node is set up to grow, it starts without listening.
+fn may_have_peers(config: &Config) -> bool {
+    let is_local = |address: &str| ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| address.starts_with(host));
+    let listed =
+        ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].map(|key| config.settings.list(key));
+    let mut addresses = listed.iter().flatten().filter_map(|entry| entry.trim().rsplit('@').next()).peekable();
+    let is_only_local = addresses.peek().is_some() && addresses.all(is_local);
+    !config.controller_listeners.is_empty() && (config.cluster.quorum.joins || !is_only_local)
 }
 
 fn refused(error: &OpenError) -> StartError {
@@ -160,6 +202,7 @@ impl std::fmt::Display for Missing {
                 Reason::NoAnswer => write!(f, "does not answer")?,
                 Reason::OtherNode { answers } => write!(f, "is node {} and should be another one", answers.id)?,
                 Reason::OtherCluster { cluster_id } => write!(f, "belongs to the cluster {cluster_id}")?,
+                Reason::NoCluster => write!(f, "has no cluster either (a new cluster needs controller.quorum.voters)")?,
                 Reason::SeesOthers { seen } => {
                     let seen: Vec<String> = seen.iter().map(|ReplicaKey { id, .. }| id.to_string()).collect();
                     write!(f, "sees only the nodes {} yet", seen.join(", "))?;

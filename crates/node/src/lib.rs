@@ -26,6 +26,7 @@ pub mod metrics;
 mod node;
 mod prepared;
 mod publisher;
+pub mod quorum_recovery;
 mod reception;
 mod removed_topics;
 mod start_error;

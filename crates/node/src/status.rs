@@ -48,9 +48,10 @@ impl Pages {
 impl Status for StartingStatus {
     fn health(&self) -> Health {
         if let Some(started) = self.started.get() {
-            return started.health();
+            return with_quorum_notice(started.health(), &self.quorum);
         }
         let waits = match self.quorum.cluster_id() {
+            _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
             Some(_) => match self.lifecycle.get().and_then(|lifecycle| lifecycle.contact_problem()) {
                 Some(problem) => format!("the node is starting; {problem}"),
                 None => "the node is starting".to_owned(),
@@ -66,6 +67,15 @@ impl Status for StartingStatus {
             None => Err("the node is starting, and has no metrics yet".to_owned()),
         }
     }
+}
+
+/// Adds why the node has no active controller. A response that is not ready shows no notice, so it goes with the reason.
+fn with_quorum_notice(mut health: Health, quorum: &Quorum) -> Health {
+    if let Some(notice) = quorum.notice() {
+        let text = if health.not_ready.is_some() { &mut health.not_ready } else { &mut health.notice };
+        *text = Some(text.take().map_or(notice.clone(), |before| format!("{before}; {notice}")));
+    }
+    health
 }
 
 /// Binds the HTTP listener, if one is configured, and serves it from now on.

@@ -17,6 +17,7 @@ mod logins;
 mod monitoring_page;
 mod odd_requests;
 mod promises;
+mod quorum_recovery;
 mod slow_disk;
 mod strays;
 mod turn_over;

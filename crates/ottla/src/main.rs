@@ -2,6 +2,7 @@
 //! these do.
 mod allocator;
 mod banner;
+mod quorum;
 mod serve;
 mod several;
 mod signals;
@@ -28,6 +29,9 @@ enum Command {
     Dev(Dev),
     /// Start a broker with Kafka's defaults and a server.properties
     Server(Server),
+    /// Repair the metadata log of a stopped node
+    #[command(subcommand)]
+    Quorum(quorum::QuorumCommand),
     #[command(flatten)]
     Client(cli::Command),
 }
@@ -104,11 +108,14 @@ fn main() -> ExitCode {
                 ends_with_parent,
             })
         }
-        Command::Client(command) => run_command(command),
+        Command::Quorum(command) => {
+            run_command(async |env, mut console| cli::finish(quorum::run(command, env, &mut console).await, console))
+        }
+        Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
 }
 
-fn run_command(command: cli::Command) -> ExitCode {
+fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitCode {
     let runtime = match env::real::Runtime::new(1) {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -119,7 +126,7 @@ fn run_command(command: cli::Command) -> ExitCode {
     let code = runtime.block_on(async {
         let env = serve::with_tls(env::real::env());
         match cli::Console::standard(&env) {
-            Ok(console) => cli::run(command, env, console).await,
+            Ok(console) => command(env, console).await,
             Err(error) => {
                 eprintln!("ottla: no console: {error}");
                 1

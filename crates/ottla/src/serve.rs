@@ -118,7 +118,7 @@ fn start_log() -> Log {
     Log { directives, change: Box::new(change) }
 }
 
-fn load(start: Start, ephemeral: Option<&Path>) -> Result<Config, String> {
+pub fn load(start: Start, ephemeral: Option<&Path>) -> Result<Config, String> {
     let disk = env::real::Disk;
     let file = match &start.file {
         Some(path) => {

@@ -142,4 +142,18 @@ pub struct Identity {
     pub cluster_id: Option<Arc<str>>,
     /// The replicas that this node has seen at the founders' addresses.
     pub seen: Vec<ReplicaKey>,
+    /// Kafka's nodes and older builds of Ottla tell this only if they lead.
+    pub log: Option<LogReport>,
+}
+
+/// How far a replica's log reaches, and what it is worth in an election.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct LogReport {
+    pub last: OffsetAndEpoch,
+    /// The replica is a voter, and knows of no damage to its log.
+    pub is_electable: bool,
+    /// The replica has not caught up with a leader since its start.
+    pub is_starting: bool,
+    /// The replica leads, or fetches from a leader.
+    pub has_leader: bool,
 }

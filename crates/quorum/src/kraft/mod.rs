@@ -10,7 +10,7 @@ mod store;
 mod voters;
 mod wire;
 
-pub use machine::{Founder, Reason, Timing, Unanswered, Waiting};
+pub use machine::{Alone, Founder, RECOVERY_EPOCH_GAP, Reason, Timing, Unanswered, Waiting};
 pub use message::{QuorumAnswer, QuorumRequest};
 pub use quorum::{
     Answered, Event, Events, Members, Network, Proposal, ProposeError, Quorum, Role, Settings, SnapshotPieces, Unknown,

@@ -57,6 +57,12 @@ impl Endpoints {
         self.by_listener.as_ref()?.get(listener)
     }
 
+    /// The same endpoints, with this address for `listener`.
+    pub fn with(&self, listener: &str, address: Address) -> Self {
+        let known = self.iter().map(|(name, address)| (name.clone(), address.clone()));
+        Self::new(known.chain([(listener.to_owned(), address)]))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Address)> {
         self.by_listener.iter().flat_map(|endpoints| endpoints.iter())
     }

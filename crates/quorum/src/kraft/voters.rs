@@ -137,6 +137,13 @@ impl VoterHistory {
         self.latest().contains(replica) || !is_committed && before.contains(replica)
     }
 
+    /// Whether `replica`, and not another directory, was the last committed voter of its node. `None` if no known set
+    /// has the node. A set with a single voter does not count, since that voter cannot be removed.
+    pub fn was_voter(&self, replica: ReplicaKey, committed: Offset) -> Option<bool> {
+        let sets = self.sets.iter().rev().filter(|(offset, voters)| *offset < committed && voters.len() > 1);
+        sets.filter_map(|(_, voters)| voters.get(replica.id)).map(|voter| voter.key.stands_for(replica)).next()
+    }
+
     /// Where the latest set stands in the log. `None` if it is the configured one.
     pub fn latest_offset(&self) -> Option<Offset> {
         self.sets.last().map(|(offset, _)| *offset)

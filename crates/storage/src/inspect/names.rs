@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::map::Maps;
 
 /// Names that may lie in a log directory, or beside the one log of the metadata log.
-const KNOWN: [&str; 15] = [
+const KNOWN: [&str; 16] = [
     layout::BROKER_EPOCH,
     layout::LOCK,
     layout::META,
@@ -24,10 +24,12 @@ const KNOWN: [&str; 15] = [
     "metadata",
     "metadata.format-1",
     "metadata.next",
+    "metadata.recovering",
     "removed-topics",
     "vote-0",
     "vote-1",
 ];
+const OLD_METADATA: &str = "metadata.old.";
 const SNAPSHOT: &str = ".checkpoint";
 
 /// Whether a name in a directory tells that the directory is, or was, a log directory.
@@ -52,6 +54,7 @@ pub(super) fn verify(
             }
             Some(_) => notice(path, "no record speaks of this log: the next start sets it aside"),
             None if KNOWN.contains(&entry.name.as_str()) || entry.name.ends_with(SNAPSHOT) => {}
+            None if entry.name.starts_with(OLD_METADATA) => {}
             None => notice(path, "not made by the broker"),
         }
     }

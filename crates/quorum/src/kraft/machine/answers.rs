@@ -8,7 +8,7 @@ use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::peers::{Peer, RequestKind};
 use super::{Append, Download, Effect, EpochState, Following, Machine, Surprise};
-use crate::kraft::message::{AnswerBody, Batch, FetchOutcome, Leader, QuorumAnswer};
+use crate::kraft::message::{AnswerBody, Batch, FetchOutcome, Identity, Leader, QuorumAnswer};
 
 /// Why there is no answer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -60,6 +60,10 @@ impl Machine {
             (Err(_), RequestKind::Identify) => self.identified(peer, None, now),
             (Err(_), _) => Then::BackOff,
             (Ok(QuorumAnswer::Identity(identity)), RequestKind::Identify) => self.identified(peer, Some(identity), now),
+            // The node runs, but does not tell who it is.
+            (Ok(QuorumAnswer::Refused(_)), RequestKind::Identify) if matches!(peer, Peer::Probe(_)) => {
+                self.identified(peer, Some(Identity::default()), now)
+            }
             (Ok(QuorumAnswer::Refused(error)), _) => self.refused(peer, asked, error),
             (Ok(QuorumAnswer::KRaftVersions(versions)), RequestKind::ApiVersions) => {
                 self.newcomer_versions(Ok(versions), now)
@@ -116,6 +120,9 @@ impl Machine {
         if asked == RequestKind::FetchSnapshot && error == ErrorCode::UnknownServerError {
             // The leader cannot serve this snapshot any more. The next fetch tells which one it has.
             self.drop_download();
+        }
+        if asked == RequestKind::Fetch && error == ErrorCode::UnknownServerError {
+            self.surprise_by(peer, |at| Surprise::FetchRefused { at });
         }
         if error == ErrorCode::InconsistentClusterId && !self.is_founding() {
             self.surprise_by(peer, |at| Surprise::OtherCluster { at });
@@ -291,6 +298,9 @@ impl Machine {
         if let EpochState::Follower(following) = &mut self.state {
             following.leader_committed = Some(high_watermark);
         }
+        if high_watermark <= self.log.end {
+            self.start_check = None; // Whatever disk this replica started with, it has every committed record now.
+        }
         self.learn_committed(high_watermark.min(self.log.end));
         self.maybe_trust();
     }
@@ -315,6 +325,9 @@ impl Machine {
         if to < self.committed || to >= self.log.end || to < self.log.start {
             self.surprise(Surprise::CutBelowCommitted { to, committed: self.committed });
             return false;
+        }
+        if self.has_missed_the_wait() {
+            self.surprise(Surprise::TruncatedAfterAbsence { from: to, end: self.log.end });
         }
         self.log.cut(to);
         self.cuts += 1;

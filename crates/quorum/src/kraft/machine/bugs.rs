@@ -16,6 +16,8 @@ pub enum Bug {
     LeaderCountsUnsynced,
     /// A replica with a new disk votes in the name of the one that was there before.
     VoteAsAnother,
+    /// A voter that has just started votes without comparing the logs of all voters.
+    VoteAtOnceAfterStart,
     /// A candidate's log is not looked at.
     VoteForAnyLog,
     /// A replica that may have lost something votes.

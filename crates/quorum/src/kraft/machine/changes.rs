@@ -291,6 +291,16 @@ impl Machine {
         }
     }
 
+    /// Saves whether this directory is, or was until its removal, the voter of its node. The log forgets that with its
+    /// next snapshot.
+    pub(super) fn note_membership(&mut self) {
+        let was_voter = self.voters.was_voter(self.config.own.key, self.committed);
+        if let Some(was_voter) = was_voter.filter(|was_voter| *was_voter != self.saved.was_voter) {
+            self.saved.was_voter = was_voter;
+            self.give_out_saved();
+        }
+    }
+
     /// The request that a follower must send: to correct its entry in the voter set, or to become a voter.
     pub(super) fn wanted_change(&self) -> Option<(RequestKind, RequestBody)> {
         let own = &self.config.own;
@@ -300,7 +310,8 @@ impl Machine {
             let is_wanted = if self.kraft_version() > 0 { voters.is_outdated(own) } else { !has_reported };
             return is_wanted.then(|| (RequestKind::UpdateVoter, RequestBody::UpdateVoter { voter: own.clone() }));
         }
-        if self.kraft_version() < 1 || !self.joins() {
+        // A voter that was removed stays removed until an operator adds it again.
+        if self.kraft_version() < 1 || !self.joins() || self.saved.was_voter {
             return None;
         }
         // This node's entry names another directory, whose disk is gone: it is removed first.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use client::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
+use super::Founder;
 use crate::kraft::message::{QuorumAnswer, QuorumRequest};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::VoterChange;
@@ -18,6 +19,8 @@ pub struct Election {
     /// Something that was acknowledged may be lost here: no vote and no candidacy until the log reaches what a leader
     /// knows to be committed.
     pub is_suspect: bool,
+    /// This directory has been the voter of its node. If it is none any more, it was removed and does not join again.
+    pub was_voter: bool,
     /// Saved once the log has a record of that cluster.
     pub cluster_id: Option<Arc<str>>,
 }
@@ -112,6 +115,10 @@ pub enum Surprise {
         /// The other process has a copy of this replica's directory, or the same disk.
         has_our_directory: bool,
     },
+    /// The leader cannot serve this replica, and only its log says why.
+    FetchRefused {
+        at: Address,
+    },
     /// This leader's log lacks something that a follower knows to be committed.
     FollowerKnowsMore {
         from: ReplicaKey,
@@ -134,8 +141,21 @@ pub enum Surprise {
     },
     /// This node's configuration lists other voters than the log. The log counts.
     OtherVoters {
-        listed: Vec<BrokerId>,
+        listed: Vec<Founder>,
         voters: Vec<BrokerId>,
+    },
+    /// The leader's log comes from a recovery, and this replica's from before it. This process takes part no more.
+    Recovered,
+    /// This node has founded a cluster, but `peer` knows it as a voter of another. This process takes part no more.
+    SecondCluster {
+        own: BrokerId,
+        peer: BrokerId,
+        cluster_id: Arc<str>,
+    },
+    /// A leader that was elected without this replica lacks the end of its log, which is truncated.
+    TruncatedAfterAbsence {
+        from: Offset,
+        end: Offset,
     },
     TwoLeaders {
         epoch: LeaderEpoch,
@@ -168,16 +188,24 @@ impl fmt::Display for Surprise {
             Surprise::CutBelowCommitted { to, committed } => write!(
                 f,
                 "the leader's metadata log differs from this node's from offset {to} on, but everything below \
-                 {committed} is committed: nothing is cut"
+                 {committed} is committed: nothing is truncated, and this node does not follow that leader. \
+                 {DIVERGED_REMEDY}"
             ),
             Surprise::Displaced { by, at, has_our_directory } => {
                 let with = if *has_our_directory { "a copy of this metadata directory" } else { "another directory" };
                 write!(f, "another process acts as node {} at {at}, with {with}: only one of them may run", by.id)
             }
+            Surprise::FetchRefused { at } => write!(
+                f,
+                "the active controller at {at} refuses this node's fetches of the metadata log; its log says why and \
+                 what to do"
+            ),
             Surprise::FollowerKnowsMore { from, committed, keeps } => write!(
                 f,
-                "replica {from} of the metadata log knows that everything below offset {committed} is committed, but \
-                 would keep only what is below {keeps}: it gets nothing from this leader"
+                "this active controller lacks committed metadata: node {} knows that everything below offset \
+                 {committed} is committed, but would keep only what is below {keeps}, so it is not served. \
+                 {DIVERGED_REMEDY}",
+                from.id
             ),
             Surprise::IdTaken { by } => {
                 write!(f, "another process has this node's id, and this node refuses its requests: replica {by}")
@@ -192,11 +220,38 @@ impl fmt::Display for Surprise {
                 )
             }
             Surprise::OtherCluster { at } => write!(f, "the controller at {at} belongs to another cluster"),
-            Surprise::OtherVoters { listed, voters } => write!(
+            Surprise::OtherVoters { listed, voters } => {
+                let ids: Vec<BrokerId> = listed.iter().map(|founder| founder.id).collect();
+                let added = listed.iter().filter(|founder| !voters.contains(&founder.id));
+                let added = added.map(|Founder { id, address }| format!("`ottla cluster voter add {id} {address}`"));
+                let removed = voters.iter().filter(|id| !ids.contains(id));
+                let commands = added.chain(removed.map(|id| format!("`ottla cluster voter remove {id}`")));
+                write!(
+                    f,
+                    "this node was started with a list of the voters {}, but the metadata log names the voters {}, and \
+                     the log counts. Correct controller.quorum.voters, or change the voters with {}",
+                    names(&ids),
+                    names(voters),
+                    commands.collect::<Vec<_>>().join(" and ")
+                )
+            }
+            Surprise::Recovered => f.write_str(
+                "the cluster was restored with `ottla quorum recover`, and this node's metadata log is from before that. \
+                 Run `ottla quorum rejoin --config FILE` on this node and start it again; its partitions are kept",
+            ),
+            Surprise::SecondCluster { own, peer, cluster_id } => write!(
                 f,
-                "this node was started with a list of the voters {}, but the metadata log names the voters {}, and the log counts",
-                names(listed),
-                names(voters)
+                "this node has founded a cluster of its own on an empty disk, but node {peer} of cluster {cluster_id} \
+                 knows it as voter {own} at this address. To join that cluster, list its controllers in \
+                 controller.quorum.bootstrap.servers and start this node with a new, empty directory; keep the present \
+                 one, which has whatever clients wrote here. If this node is meant to be a cluster of its own, run \
+                 `ottla cluster voter remove {own}` in the other one"
+            ),
+            Surprise::TruncatedAfterAbsence { from, end } => write!(
+                f,
+                "a leader was elected without this node, and lacks its metadata from offset {from} to {end}, which is \
+                 truncated. That is harmless unless another controller was restored from an older copy of its disk: \
+                 then check recent changes of topics, configurations and ACLs"
             ),
             Surprise::TwoLeaders { epoch, known, named } => write!(
                 f,
@@ -215,7 +270,12 @@ impl fmt::Display for Surprise {
     }
 }
 
-fn names(nodes: &[BrokerId]) -> String {
+/// What to do when a leader was elected that lacks committed metadata.
+pub const DIVERGED_REMEDY: &str = "A leader was elected with an older copy of a disk. To go on with the leader's \
+    metadata, stop the node that has more and run `ottla quorum rejoin --config FILE` there. To go on with that node's \
+    metadata instead, stop all nodes and run `ottla quorum recover --config FILE` there. Both keep all partitions";
+
+pub(super) fn names(nodes: &[BrokerId]) -> String {
     nodes.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(", ")
 }
 

@@ -137,6 +137,7 @@ impl Machine {
         if end > self.committed {
             self.committed = end;
             self.effects.push(Effect::Committed { end });
+            self.note_membership();
         }
     }
 

@@ -45,6 +45,8 @@ pub enum Reason {
     OtherCluster {
         cluster_id: Arc<str>,
     },
+    /// The node is not a founder either, and has no cluster to join.
+    NoCluster,
     /// The node does not see the same founders as this one.
     SeesOthers {
         seen: Vec<ReplicaKey>,
@@ -123,7 +125,8 @@ impl Machine {
     pub fn identity(&self) -> Identity {
         let own = self.config.own.key;
         let cluster_id = self.cluster_id.clone().filter(|_| self.log.end > Offset::ZERO);
-        Identity { own: Some(own), process: Some(self.standing.process()), cluster_id, seen: self.looking.seen(own) }
+        let (process, log) = (Some(self.standing.process()), Some(self.log_report()));
+        Identity { own: Some(own), process, cluster_id, seen: self.looking.seen(own), log }
     }
 
     /// This replica knows no leader, or no address of it.
@@ -134,7 +137,7 @@ impl Machine {
         )
     }
 
-    fn is_blank(&self) -> bool {
+    pub(super) fn is_blank(&self) -> bool {
         self.log.end == Offset::ZERO
     }
 
@@ -163,7 +166,9 @@ impl Machine {
             return;
         }
         let own = self.config.own.key;
-        if self.config.founders.iter().all(|founder| self.is_own(founder.id)) && !self.config.founders.is_empty() {
+        if let Some(alone) = self.config.alone.filter(|alone| !alone.listen_for.is_zero()) {
+            self.listens_until = Some(now + alone.listen_for);
+        } else if self.config.alone.is_some() || matches!(&self.config.founders[..], [only] if self.is_own(only.id)) {
             self.agree(vec![own], now);
         } else if self.config.founders.is_empty() {
             self.cluster_id = self.cluster_id.take().or(self.config.cluster_id.clone());
@@ -191,7 +196,10 @@ impl Machine {
 
     pub(super) fn identified(&mut self, peer: Peer, identity: Option<Identity>, now: Instant) -> Then {
         let Peer::Place(index) = peer else {
-            self.namesake_identified(identity);
+            match peer {
+                Peer::Probe(index) => self.probed(index, identity),
+                _ => self.namesake_identified(identity),
+            }
             return Then::Go;
         };
         self.looking.places[index].heard = identity;
@@ -237,7 +245,7 @@ impl Machine {
     }
 
     /// All founders see the same founders. These are the voters of the new cluster, if all of them vote for it.
-    fn agree(&mut self, founders: Vec<ReplicaKey>, now: Instant) {
+    pub(super) fn agree(&mut self, founders: Vec<ReplicaKey>, now: Instant) {
         self.cluster_id = Some(self.config.cluster_id.clone().unwrap_or_else(|| cluster_id_of(&founders)));
         let voter = |key: ReplicaKey| {
             if key == self.config.own.key {
@@ -268,7 +276,8 @@ impl Machine {
         self.log = LogView::default();
         self.cuts += 1;
         self.forget_cluster();
-        self.saved.cluster_id = None;
+        self.start_check = None;
+        (self.saved.cluster_id, self.saved.was_voter) = (None, false);
         self.give_out_saved();
         self.effects.push(Effect::Reset { to: None });
     }
@@ -296,11 +305,11 @@ impl Machine {
     /// Warns if the configuration lists other voters than the log. The log counts, but whoever has listed three voters
     /// relies on three, and one of them may have founded the cluster alone.
     pub(super) fn compare_voters(&mut self) {
-        let mut listed: Vec<BrokerId> = self.config.founders.iter().map(|founder| founder.id).collect();
-        listed.sort_unstable();
+        let mut listed = self.config.founders.clone();
+        listed.sort_unstable_by_key(|founder| founder.id);
         let voters: Vec<BrokerId> = self.voters.latest().iter().map(|voter| voter.key.id).collect();
         let is_committed = self.voters.latest_offset().is_some_and(|at| at < self.committed);
-        if is_committed && !listed.is_empty() && listed != voters {
+        if is_committed && !listed.is_empty() && !listed.iter().map(|founder| &founder.id).eq(&voters) {
             self.surprise(Surprise::OtherVoters { listed, voters });
         }
     }
@@ -314,6 +323,7 @@ impl Machine {
         let reason = |place: &Place| match &place.heard {
             None => Some(Reason::NoAnswer),
             Some(Identity { cluster_id: Some(id), .. }) => Some(Reason::OtherCluster { cluster_id: id.clone() }),
+            Some(_) if place.id.is_none() => Some(Reason::NoCluster),
             Some(Identity { own: Some(key), .. }) if Some(key.id) != place.id => {
                 Some(Reason::OtherNode { answers: *key })
             }

@@ -11,12 +11,16 @@ mod changes;
 mod describe;
 mod effects;
 mod fetches;
+mod former_peers;
 mod founding;
 mod leading;
+mod notice;
 mod peers;
+mod probes;
 mod requests;
 mod snapshots;
 mod standing;
+mod start_check;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -33,18 +37,25 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 pub use self::answers::Unanswered;
 use self::bugs::Bug;
 pub use self::describe::{Description, Replica};
-pub use self::effects::{Append, AppendError, ControlRecord, Effect, Election, Surprise, Token};
+pub use self::effects::{Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, Election, Surprise, Token};
+pub use self::former_peers::Alone;
 use self::founding::Looking;
 pub use self::founding::{Founder, Reason, Waiting};
 use self::leading::Leading;
 use self::peers::{Peer, Peers};
+use self::probes::Probes;
 pub use self::snapshots::SnapshotVoters;
 use self::standing::Standing;
+use self::start_check::StartCheck;
 use self::tally::Tally;
 use super::log_view::LogView;
 use super::message::{Leader, QuorumAnswer};
 use super::replica::ReplicaKey;
 use super::voters::{Voter, VoterChange, VoterHistory, VoterSet};
+
+/// A recovery from the loss of a majority continues the log this many epochs later. Elections never get that far, so a
+/// replica can tell a recovered log from the one that it replaces.
+pub const RECOVERY_EPOCH_GAP: i32 = 1 << 20;
 
 /// Who this replica is, and how it behaves.
 #[derive(Clone, Debug)]
@@ -60,6 +71,8 @@ pub struct Config {
     pub bootstrap: Vec<Address>,
     /// The nodes that found the cluster together if there is none yet.
     pub founders: Vec<Founder>,
+    /// Set if the configuration names no other node.
+    pub alone: Option<Alone>,
     /// `controller.quorum.voters` of a Kafka cluster with kraft.version 0: counts as long as the log names no others.
     pub static_voters: VoterSet,
     /// The only cluster that this replica takes part in.
@@ -82,6 +95,14 @@ pub struct Timing {
     pub fetch_wait: Duration,
     /// The pause between two questions to the same founder.
     pub look_every: Duration,
+}
+
+impl Timing {
+    /// How long a voter that has just started waits for absent voters before it helps to elect a leader. The election
+    /// of partition leaders follows with a wait of its own, so this one has an upper bound.
+    pub fn start_wait(&self) -> Duration {
+        (self.fetch_timeout * 5).min(Duration::from_secs(10))
+    }
 }
 
 impl Default for Timing {
@@ -116,7 +137,12 @@ pub struct Machine {
     voters: VoterHistory,
     cluster_id: Option<Arc<str>>,
     looking: Looking,
+    /// Until when a controller that is alone and has an empty disk listens for former peers.
+    listens_until: Option<Instant>,
     standing: Standing,
+    probes: Option<Probes>,
+    /// `None` once this replica has caught up with a leader, or has given up comparing logs.
+    start_check: Option<StartCheck>,
     epoch: LeaderEpoch,
     leader: Option<Leader>,
     voted: Option<ReplicaKey>,
@@ -196,12 +222,15 @@ impl Machine {
         let mut voters = VoterHistory::new(config.static_voters.clone());
         start.changes.iter().for_each(|(offset, change)| voters.note(*offset, change));
         let committed = start.log.snapshots.last().map_or(Offset::ZERO, |newest| newest.offset);
-        let Election { epoch, leader, voted, is_suspect, cluster_id } = start.election.clone();
+        let Election { epoch, leader, voted, is_suspect, cluster_id, .. } = start.election.clone();
         let mut machine = Self {
             peers: Peers::new(config.timing.retry_backoff),
             chance: config.seed,
             looking: Looking::new(&config),
+            listens_until: None,
             standing: Standing::new(&config),
+            probes: None,
+            start_check: None,
             log: start.log,
             cuts: 0,
             voters,

@@ -16,6 +16,8 @@ pub enum Peer {
     Namesake,
     /// An address where a founder should be, by its index.
     Place(usize),
+    /// An address that is probed while there is no leader, by its index.
+    Probe(usize),
 }
 
 /// What a request asks for. The answer must fit it.
@@ -128,10 +130,14 @@ impl Peers {
         !expired.is_empty()
     }
 
-    /// Forgets all requests, so that their answers will be ignored. Only the question whether another process acts as
-    /// this node stays.
+    /// Forgets all requests, so that their answers will be ignored. Only those stay that ask who is at an address:
+    /// they do not depend on the epoch.
     pub fn forget_requests(&mut self) {
-        self.states.retain(|peer, _| *peer == Peer::Namesake);
+        self.states.retain(|peer, _| matches!(peer, Peer::Namesake | Peer::Probe(_)));
+    }
+
+    pub fn forget_probes(&mut self) {
+        self.states.retain(|peer, _| !matches!(peer, Peer::Probe(_)));
     }
 
     /// When the next request expires or the next pause ends.

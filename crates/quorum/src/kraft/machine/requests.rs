@@ -16,6 +16,9 @@ use crate::kraft::replica::{Endpoints, ReplicaKey};
 impl Machine {
     /// Takes a request. The answer comes as an effect, at once or later.
     pub fn request(&mut self, token: Token, request: QuorumRequest, now: Instant) {
+        if self.meet_former_peer(&request) {
+            return self.refuse(token, ErrorCode::InconsistentClusterId);
+        }
         let QuorumRequest { from, cluster_id, epoch, ask } = request;
         if matches!(ask, RequestBody::Identify) {
             let identity = self.identity();
@@ -130,7 +133,8 @@ impl Machine {
             return self.tell(from, ErrorCode::InvalidVoterKey, refused);
         }
         let is_fresh = last >= self.log.last() || self.has(Bug::VoteForAnyLog);
-        let is_granted = self.grants(from, is_fresh, is_pre_vote);
+        self.note_candidate(now);
+        let is_granted = self.grants(from, is_fresh, is_pre_vote) && !self.holds_back(last);
         if is_granted && !is_pre_vote && self.voted.is_none() {
             self.voted = Some(from);
             // The candidate has at least as good a log as this replica: it gets time to win.

@@ -4,7 +4,7 @@ use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::answers::Then;
-use super::{Download, Effect, EpochState, Machine, Surprise, Token};
+use super::{Download, Effect, EpochState, Machine, RECOVERY_EPOCH_GAP, Surprise, Token};
 use crate::kraft::message::{AnswerBody, FetchSnapshot};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::{VoterChange, VoterSet};
@@ -91,6 +91,15 @@ impl Machine {
 
     /// Begins to fetch a snapshot, since the leader's log begins later than this one ends.
     pub(super) fn begin_download(&mut self, id: OffsetAndEpoch) -> bool {
+        if !self.is_blank() && id.epoch.0.saturating_sub(self.log.last_epoch().0) > RECOVERY_EPOCH_GAP / 2 {
+            // This log may have topics that the recovered one lacks, and the snapshot would make them look deleted. As
+            // a suspect, this replica cannot form a second quorum with other voters from before the recovery.
+            self.is_suspect = true;
+            self.save();
+            self.standing.displace();
+            self.surprise(Surprise::Recovered);
+            return false;
+        }
         if id.offset < self.committed || id.offset.is_none() || id.epoch.is_none() || id.epoch > self.epoch {
             self.surprise(Surprise::CutBelowCommitted { to: id.offset, committed: self.committed });
             return false;

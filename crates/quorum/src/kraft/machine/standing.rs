@@ -32,6 +32,11 @@ impl Standing {
         self.process
     }
 
+    /// This process takes no further part in the quorum.
+    pub fn displace(&mut self) {
+        self.is_displaced = true;
+    }
+
     pub fn asked(&self) -> Option<&Address> {
         self.asked.as_ref()
     }

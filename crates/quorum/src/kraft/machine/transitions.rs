@@ -6,6 +6,7 @@ use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::bugs::Bug;
 use super::leading::Leading;
+use super::start_check::StartCheck;
 use super::tally::Tally;
 use super::{Append, ControlRecord, Effect, Election, EpochState, Following, Machine, Surprise};
 use crate::kraft::message::{AnswerBody, Leader, QuorumAnswer};
@@ -17,6 +18,10 @@ impl Machine {
     /// their offsets must not come back in the same epoch.
     pub(super) fn begin(&mut self, leader: Option<BrokerId>, now: Instant) {
         self.begin_cluster(now);
+        let has_peers = self.config.may_become_voter && !self.is_blank() && !self.targets().is_empty();
+        if has_peers && !self.has(Bug::VoteAtOnceAfterStart) {
+            self.start_check = Some(StartCheck::new(self.epoch.max(self.log.last_epoch())));
+        }
         let until = self.election_timeout(now);
         if self.epoch < self.log.last_epoch() {
             // The vote files are older than the log.
@@ -54,7 +59,8 @@ impl Machine {
     /// Whether this replica may vote and ask for votes.
     pub(super) fn may_campaign(&self) -> bool {
         let is_needed = self.voters.may_lead(self.config.own.key, self.committed);
-        is_needed && (!self.is_suspect || self.has(Bug::VoteThoughSuspect)) && !self.is_stopping
+        let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
+        is_needed && is_trusted && !self.is_stopping && !self.holds_back(self.log.last())
     }
 
     pub(super) fn election_timeout(&mut self, now: Instant) -> Instant {
@@ -70,7 +76,7 @@ impl Machine {
             leader: self.leader.as_ref().map(|leader| leader.id),
             voted: self.voted,
             is_suspect: self.is_suspect,
-            cluster_id: self.saved.cluster_id.clone(),
+            ..self.saved.clone()
         };
         if election != self.saved {
             assert!(election.epoch >= self.saved.epoch, "an epoch never falls");
@@ -197,6 +203,7 @@ impl Machine {
     fn become_leader(&mut self, granting: Vec<BrokerId>, now: Instant) {
         let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
         assert!(is_trusted, "nobody leads who may have lost committed records");
+        self.start_check = None;
         let own = self.config.own.clone();
         let start = self.log.end;
         let voters = self.voters.latest().clone();

@@ -25,12 +25,13 @@ enum Next {
 impl Machine {
     pub(super) fn turn(&mut self, now: Instant) {
         self.peers.expire(now);
+        let found_at = self.listen_for_former_peers(now);
         if self.stands_aside(now) {
-            // Founders may find one another meanwhile.
-            let look_at = if self.has_no_way() { self.look(now) } else { Instant::NEVER };
-            self.wake_at = look_at.min(self.peers.next_at(now));
+            // The nodes may find one another meanwhile.
+            self.wake_at = found_at.min(self.look_around(now)).min(self.peers.next_at(now));
             return;
         }
+        let due_at = found_at.min(self.advance_start_check(now));
         for _ in 0..MOVES_MAX {
             let next = match &self.state {
                 EpochState::Unattached { until } => self.turn_unattached(*until, now),
@@ -41,12 +42,17 @@ impl Machine {
                 EpochState::Follower(_) => self.turn_follower(now),
             };
             if let Next::At(at) = next {
-                let look_at = if self.has_no_way() { self.look(now) } else { Instant::NEVER };
-                self.wake_at = at.min(look_at).min(self.peers.next_at(now));
+                self.wake_at = at.min(due_at).min(self.look_around(now)).min(self.peers.next_at(now));
                 return;
             }
         }
         panic!("no state is stable: {:?}", self.state);
+    }
+
+    /// Asks who is at the known addresses, if this replica has no leader. Returns when to ask again.
+    fn look_around(&mut self, now: Instant) -> Instant {
+        let look_at = if self.has_no_way() { self.look(now) } else { Instant::NEVER };
+        look_at.min(self.probe(now))
     }
 
     fn turn_unattached(&mut self, until: Instant, now: Instant) -> Next {
@@ -310,11 +316,13 @@ impl Machine {
             Peer::Bootstrap(index) => self.config.bootstrap.get(index).cloned(),
             Peer::Namesake => self.standing.asked().cloned(),
             Peer::Place(index) => self.looking.address(index).cloned(),
+            Peer::Probe(index) => self.probe_address(index).cloned(),
             Peer::Replica(id) => {
                 let leader = self.leader.as_ref().filter(|leader| leader.id == id);
                 let listener = &self.config.listener;
                 let of_leader = leader.and_then(|leader| leader.endpoints.of(listener)).cloned();
-                of_leader.or_else(|| self.voters.latest().endpoints(id).of(listener).cloned())
+                let found = of_leader.or_else(|| self.moved_to(id).cloned());
+                found.or_else(|| self.voters.latest().endpoints(id).of(listener).cloned())
             }
         }
     }

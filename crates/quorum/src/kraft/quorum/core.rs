@@ -17,7 +17,7 @@ use super::arrived::{self, Arrived};
 use super::network::{Answered, Network};
 use super::told::Told;
 use super::work::{AtHand, Work};
-use crate::kraft::machine::{Effect, Machine, Surprise, Token, Unanswered};
+use crate::kraft::machine::{DIVERGED_REMEDY, Effect, Machine, Surprise, Token, Unanswered};
 use crate::kraft::message::{QuorumAnswer, QuorumRequest};
 use crate::kraft::store::{Part, Store};
 
@@ -46,7 +46,7 @@ pub struct State {
     download: Option<Arc<Mutex<Part>>>,
     pub is_snapshotting: bool,
     pub phase: Phase,
-    told: Told,
+    pub told: Told,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -232,6 +232,15 @@ impl Core {
                     core.stored(false, saved.map_err(|error| format!("the vote cannot be written: {error}")));
                 });
             }
+            // After a restart only the log remembers what is committed.
+            Effect::Cut { to } if to < self.store.log().high_watermark_learned() => {
+                state.is_storing = true;
+                self.fail_later(format!(
+                    "the leader's metadata log differs from this node's from offset {to} on, but everything below {} is \
+                     committed and must not be truncated. {DIVERGED_REMEDY}",
+                    self.store.log().high_watermark_learned()
+                ));
+            }
             Effect::Cut { to } => {
                 state.is_storing = true;
                 let cut = async move {
@@ -277,7 +286,9 @@ impl Core {
                 }
                 self.store.remove_snapshots(move |id| id == snapshot);
             }
-            Effect::Surprised(surprise @ Surprise::Displaced { .. }) => self.fail_later(surprise.to_string()),
+            Effect::Surprised(
+                surprise @ (Surprise::Displaced { .. } | Surprise::Recovered | Surprise::SecondCluster { .. }),
+            ) => self.fail_later(surprise.to_string()),
             Effect::Surprised(surprise) => state.told.surprised(&surprise, self.env.clock.now()),
             Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("they were given their bytes"),
         }

@@ -24,7 +24,7 @@ use self::core::{Core, Phase};
 pub use self::events::{Event, Events, SnapshotPieces};
 pub use self::network::{Answered, Network, Sockets};
 use self::work::AtHand;
-use super::machine::{AppendError, Config, Founder, Machine, Timing, Waiting};
+use super::machine::{Alone, AppendError, Config, Founder, Machine, Timing, Waiting};
 use super::message::Leader;
 use super::records;
 use super::replica::{Endpoints, ReplicaKey};
@@ -52,6 +52,8 @@ pub struct Settings {
 /// How to find the other members.
 #[derive(Clone, Debug)]
 pub enum Members {
+    /// The configuration names no other node.
+    Alone(Alone),
     /// The nodes that found a cluster together, or know the one that exists. A node alone names itself.
     Founders(Vec<Founder>),
     /// Nodes that know the cluster (`controller.quorum.bootstrap.servers`).
@@ -136,6 +138,7 @@ impl Quorum {
         let others = match &settings.members {
             Members::Founders(founders) | Members::Static(founders) => founders.len() > 1,
             Members::Known(_) => true,
+            Members::Alone(_) => false,
         };
         let (answer, opened) = oneshot::channel();
         let (directory, node_id) = (directory.to_owned(), settings.node_id);
@@ -218,6 +221,21 @@ impl Quorum {
     /// Whom a node without a cluster waits for.
     pub fn waiting(&self) -> Vec<Waiting> {
         self.core.state.lock().machine.waiting()
+    }
+
+    /// Why this node has no leader, or why a replica cannot follow it, in words that name the remedy.
+    pub fn notice(&self) -> Option<String> {
+        let (state, now) = (self.core.state.lock(), self.core.env.clock.now());
+        let stall = state.told.stall(now).map(str::to_owned);
+        stall.or_else(|| state.machine.notice(now).map(|notice| notice.to_string()))
+    }
+
+    /// Why this node takes no part in the quorum any more.
+    pub fn failure(&self) -> Option<String> {
+        match &self.core.state.lock().phase {
+            Phase::Failed(reason) => Some(reason.clone()),
+            Phase::Running | Phase::Closed => None,
+        }
     }
 
     /// Whether this node may have lost acknowledged records. It does not vote until it has caught up.
@@ -350,7 +368,9 @@ impl Settings {
     fn config(self, directory_id: Uuid, seed: u64) -> Config {
         let Settings { node_id, endpoints, listener, is_controller, joins, members, cluster_id, timing } = self;
         let key = ReplicaKey::new(node_id, directory_id);
+        let alone = if let Members::Alone(alone) = members { Some(alone) } else { None };
         let (founders, bootstrap, static_voters) = match members {
+            Members::Alone(_) => Default::default(),
             Members::Founders(founders) => (founders, Vec::new(), VoterSet::default()),
             Members::Known(bootstrap) => (Vec::new(), bootstrap, VoterSet::default()),
             Members::Static(voters) => {
@@ -370,6 +390,7 @@ impl Settings {
             joins: joins && is_controller,
             bootstrap,
             founders,
+            alone,
             static_voters,
             cluster_id: cluster_id.map(Arc::from),
             timing,

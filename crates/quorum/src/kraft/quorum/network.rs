@@ -193,7 +193,10 @@ impl Shared {
                 let (cluster, quorum) = asking::identify();
                 let cluster = connection.call_within(&cluster, 1..=2, within).await?;
                 // A node that cannot answer this request has no part in a founding.
-                let quorum = connection.call_within(&quorum, 2..=2, within).await.ok();
+                let quorum = match connection.call_within(&quorum, 2..=2, within).await {
+                    Err(CallError::Unsupported { .. }) => None,
+                    response => Some(response?),
+                };
                 asking::identity(cluster, quorum)
             }
             RequestBody::Unreadable => unreachable!("nobody asks that"),

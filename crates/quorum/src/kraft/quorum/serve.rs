@@ -152,7 +152,11 @@ impl Quorum {
         let (description, identity, now) =
             self.core.event(AtHand::default(), |machine, now| (machine.describe(now), machine.identity(), now));
         // The node's next process may ask before this one has ended, and must not think that this one goes on.
-        let identity = if self.core.is_running() { identity } else { Identity::default() };
+        let identity = if self.core.is_running() {
+            identity
+        } else {
+            Identity { own: None, process: None, seen: Vec::new(), ..identity }
+        };
         match description {
             Some(description) => {
                 let clock = WallClock { now, wall_ms: clock.wall_ms() };

@@ -11,11 +11,15 @@ use crate::kraft::machine::Surprise;
 pub struct Told {
     /// When each trouble last came up, by its text.
     troubles: BTreeMap<String, Instant>,
+    /// The last trouble that keeps a replica from following its leader, and when it came up.
+    stall: Option<(String, Instant)>,
 }
 
 /// A trouble that did not come up for this time is over. The longest pause between two requests to a node is far
 /// shorter.
 const OVER_AFTER: Duration = Duration::from_secs(60);
+/// A replica that is stalled tries again far more often than this.
+const STALL_OVER_AFTER: Duration = Duration::from_secs(10);
 /// At most this many troubles are remembered, and further ones are not told: other nodes have a say in their texts.
 const TROUBLES_MAX: usize = 1_000;
 
@@ -28,15 +32,26 @@ impl Told {
 
     pub fn surprised(&mut self, surprise: &Surprise, now: Instant) {
         let trouble = surprise.to_string();
+        if let Surprise::CutBelowCommitted { .. } | Surprise::FetchRefused { .. } | Surprise::FollowerKnowsMore { .. } =
+            surprise
+        {
+            self.stall = Some((trouble.clone(), now));
+        }
         match surprise {
             // These surprises come from somebody's configuration, and end with it.
             Surprise::InvalidRequest { .. }
             | Surprise::OtherCluster { .. }
             | Surprise::OtherVoters { .. }
             | Surprise::UnreachableVoter { .. } => self.warn(&trouble, now),
+            Surprise::TruncatedAfterAbsence { .. } => self.warn(&trouble, now),
             _ if self.is_news(&trouble, now) => tracing::error!("{trouble}"),
             _ => {}
         }
+    }
+
+    /// What keeps a replica from following its leader at present.
+    pub fn stall(&self, now: Instant) -> Option<&str> {
+        self.stall.as_ref().filter(|(_, at)| now - *at < STALL_OVER_AFTER).map(|(trouble, _)| trouble.as_str())
     }
 
     /// Whether people are to hear of it now.

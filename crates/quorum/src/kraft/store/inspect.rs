@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Disk, OpenOptions};
-use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, TopicId};
+use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp, TopicId};
 use storage::inspect::{hold, read_log};
 
 use super::open::OpenError;
@@ -16,6 +16,7 @@ use crate::kraft::records::{Content, Control, content};
 pub struct Inspected {
     /// `None` if both files with the votes are missing or damaged.
     pub epoch: Option<LeaderEpoch>,
+    pub cluster_id: Option<Arc<str>>,
     /// The newest sound snapshot, and what its batches say.
     pub snapshot: Option<(OffsetAndEpoch, Vec<Said>)>,
     /// The batches behind the snapshot. Only a quorum knows whether the last ones are committed.
@@ -27,7 +28,10 @@ pub struct Inspected {
 #[derive(Debug)]
 pub struct InspectedBatch {
     pub base: Offset,
+    /// The offset behind the last record.
+    pub end: Offset,
     pub epoch: LeaderEpoch,
+    pub append_time: Timestamp,
     pub size_bytes: usize,
     pub said: Said,
 }
@@ -62,7 +66,8 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, Open
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
     let held = hold(&**disk, directory).map_err(OpenError::Storage)?;
-    let epoch = Votes::read(&**disk, directory).map_err(io)?.map(|election| election.epoch);
+    let election = Votes::read(&**disk, directory).map_err(io)?;
+    let (epoch, cluster_id) = election.map_or((None, None), |election| (Some(election.epoch), election.cluster_id));
     let mut damage = Vec::new();
     let files = SnapshotFiles::new(disk, directory);
     let mut snapshot = None;
@@ -85,15 +90,21 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, Open
                     return Ok(None);
                 }
                 let said = Said::of(content(&batch, &bytes).map_err(|bad| bad.reason)?);
-                let (base, epoch) = (batch.base_offset(), batch.partition_leader_epoch());
-                Ok(Some((batch.next_offset(), InspectedBatch { base, epoch, size_bytes: batch.size_bytes(), said })))
+                Ok(Some(InspectedBatch {
+                    base: batch.base_offset(),
+                    end: batch.next_offset(),
+                    epoch: batch.partition_leader_epoch(),
+                    append_time: batch.max_timestamp(),
+                    size_bytes: batch.size_bytes(),
+                    said,
+                }))
             });
             match read {
-                Ok(Some((end, batch))) => {
+                Ok(Some(batch)) => {
                     if batch.base > next {
                         damage.push(format!("the records between the offsets {next} and {} are lost", batch.base));
                     }
-                    next = end;
+                    next = batch.end;
                     batches.push(batch);
                 }
                 Ok(None) => {}
@@ -105,7 +116,7 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, Open
         }
     };
     read_log(disk, directory, TopicId::METADATA, &held, &mut take).map_err(OpenError::Storage)?;
-    Ok(Inspected { epoch, snapshot, batches, damage })
+    Ok(Inspected { epoch, cluster_id, snapshot, batches, damage })
 }
 
 fn read_snapshot(files: &SnapshotFiles, id: OffsetAndEpoch) -> std::io::Result<Vec<Said>> {

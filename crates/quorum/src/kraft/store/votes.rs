@@ -20,6 +20,7 @@ const VERSION: u16 = 1;
 const FILE_BYTES: usize = 512;
 const CLUSTER_ID_BYTES_MAX: usize = 255;
 const IS_SUSPECT: u16 = 1;
+const WAS_VOTER: u16 = 2;
 
 pub struct Votes {
     files: [Arc<dyn File>; 2],
@@ -133,7 +134,8 @@ fn encode(sequence: u64, election: &Election) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FILE_BYTES);
     bytes.extend(MAGIC);
     bytes.extend(VERSION.to_be_bytes());
-    bytes.extend((if election.is_suspect { IS_SUSPECT } else { 0 }).to_be_bytes());
+    let flag = |is_set: bool, flag: u16| if is_set { flag } else { 0 };
+    bytes.extend((flag(election.is_suspect, IS_SUSPECT) | flag(election.was_voter, WAS_VOTER)).to_be_bytes());
     bytes.extend(sequence.to_be_bytes());
     bytes.extend(election.epoch.0.to_be_bytes());
     bytes.extend(election.leader.unwrap_or(BrokerId::NONE).0.to_be_bytes());
@@ -176,6 +178,7 @@ fn decode(bytes: &[u8]) -> Option<(u64, Election)> {
         leader: (!leader.is_none()).then_some(leader),
         voted: (!voted.is_none()).then_some(ReplicaKey::new(voted, directory_id)),
         is_suspect: flags & IS_SUSPECT != 0,
+        was_voter: flags & WAS_VOTER != 0,
         cluster_id: (!cluster_id.is_empty()).then(|| cluster_id.into()),
     };
     Some((sequence, election))
@@ -193,6 +196,7 @@ mod tests {
             leader: Some(BrokerId(0)),
             voted: Some(ReplicaKey::new(BrokerId(7), Uuid([9; 16]))),
             is_suspect: epoch % 2 == 0,
+            was_voter: epoch % 3 == 0,
             cluster_id: Some("Some-cluster".into()),
         }
     }

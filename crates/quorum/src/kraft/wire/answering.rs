@@ -26,7 +26,7 @@ use protocol::vote_response::{self, VoteResponse};
 use protocol::{ErrorCode, Records, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::{PARTITION, TOPIC, voter_of};
+use super::{PARTITION, TOPIC, log_report, voter_of};
 use crate::kraft::machine::{Description, Replica};
 use crate::kraft::message::{
     AnswerBody, Fetch, FetchOutcome, FetchSnapshot, Identity, Leader, QuorumAnswer, QuorumRequest, RequestBody,
@@ -453,6 +453,7 @@ pub fn identified(identity: &Identity, version: i16) -> DescribeQuorumResponse {
         high_watermark: -1,
         current_voters: identity.seen.iter().map(state).collect(),
         observers: identity.own.iter().map(own).collect(),
+        unknown_tagged_fields: log_report::encode(identity).into_iter().collect(),
         ..Default::default()
     };
     DescribeQuorumResponse { topics: vec![quorum_topic(partition)], ..Default::default() }

@@ -27,7 +27,7 @@ use protocol::vote_response::VoteResponse;
 use protocol::{ErrorCode, Records, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::{PARTITION, TOPIC, error_of, id_of, leader_of};
+use super::{PARTITION, TOPIC, error_of, id_of, leader_of, log_report};
 use crate::kraft::message::{AnswerBody, Fetch, FetchOutcome, FetchSnapshot, Identity, QuorumAnswer, QuorumRequest};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 use crate::kraft::voters::Voter;
@@ -419,11 +419,15 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
     if let Some(partition) = partition {
         let voters: Vec<ReplicaKey> = partition.current_voters.iter().filter_map(key).collect();
         match id_of(partition.leader_id) {
-            Some(leader) => identity.own = voters.into_iter().find(|voter| voter.id == leader),
+            Some(leader) => {
+                identity.own = voters.into_iter().find(|voter| voter.id == leader);
+                identity.log = Some(log_report::of_leader(&partition));
+            }
             None => {
                 let own = partition.observers.first();
                 identity.process = own.map(|own| own.last_caught_up_timestamp).filter(|process| *process >= 0);
                 (identity.own, identity.seen) = (own.and_then(key), voters);
+                log_report::decode(&partition.unknown_tagged_fields, &mut identity);
             }
         }
     }

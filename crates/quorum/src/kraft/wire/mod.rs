@@ -2,6 +2,7 @@
 //! replicas ([`asking`]), and for requests that they send ([`answering`]). Decides nothing.
 pub mod answering;
 pub mod asking;
+mod log_report;
 
 use client::Address;
 use protocol::{ErrorCode, Uuid};

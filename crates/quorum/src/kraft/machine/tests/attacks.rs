@@ -5,6 +5,7 @@ use super::Bug;
 use super::copies::a_copy_joins_the_leader;
 use super::faults::{Faults, ROUGH};
 use super::founding::two_new_disks_of_three;
+use super::restores::{Restored, the_complete_voter_returns_in_time};
 use super::scenarios::live;
 use super::world::World;
 
@@ -44,6 +45,17 @@ fn a_vote_for_an_old_log_is_found() {
 }
 
 #[test]
+fn a_vote_without_a_comparison_of_logs_after_a_start_is_found() {
+    for restored in [Restored::Follower, Restored::Leader] {
+        for restarts in [false, true] {
+            assert_found(10, |seed| {
+                the_complete_voter_returns_in_time(seed, restored, restarts, Some(Bug::VoteAtOnceAfterStart));
+            });
+        }
+    }
+}
+
+#[test]
 fn the_vote_of_who_has_lost_something_is_found() {
     assert_found_in(Faults { damage: 0.05, ..ROUGH }, Bug::VoteThoughSuspect);
 }
@@ -55,8 +67,8 @@ fn the_vote_of_a_new_disk_in_the_old_one_s_name_is_found() {
 
 /// Figure 8 of the Raft paper: a majority holds records of an old epoch, which does not commit them. Another log whose
 /// last epoch is higher may still win, and replace them.
-fn an_old_epoch_reaches_a_majority(bug: Option<Bug>) {
-    let mut world = World::new(1);
+fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
+    let mut world = World::new(seed);
     world.bug = bug;
     world.refusals = 0.0; // Chance decides who leads next.
     let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
@@ -84,7 +96,7 @@ fn an_old_epoch_reaches_a_majority(bug: Option<Bug>) {
     let committed = world.ledger.end();
     world.parted.clear();
     world.start(first);
-    for _ in 0..1_000 {
+    for _ in 0..3_000 {
         world.run_ms(1);
         if world.ledger.end() > committed {
             break;
@@ -92,14 +104,14 @@ fn an_old_epoch_reaches_a_majority(bug: Option<Bug>) {
     }
     world.crash(first);
     world.start(second);
-    world.run_ms(1_000);
+    world.run_ms(2_000);
     world.assert_settles();
 }
 
 #[test]
 fn a_commit_of_an_old_epoch_is_found() {
-    an_old_epoch_reaches_a_majority(None);
-    assert_found(1, |_| an_old_epoch_reaches_a_majority(Some(Bug::CommitOldEpochs)));
+    (0..10).for_each(|seed| an_old_epoch_reaches_a_majority(seed, None));
+    assert_found(10, |seed| an_old_epoch_reaches_a_majority(seed, Some(Bug::CommitOldEpochs)));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::world::World;
 use crate::kraft::machine::Surprise;
 
 /// Three voters with a leader, the leader first.
-fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
+pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
     let mut world = World::new(seed);
     world.bug = bug;
     let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();

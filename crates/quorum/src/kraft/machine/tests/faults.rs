@@ -22,7 +22,7 @@ pub struct Faults {
     pub damage: f64,
     /// A disk is replaced by an empty one.
     pub wipe: f64,
-    /// A voter is taken out of the set, and makes itself a voter again.
+    /// A voter is taken out of the set, and added again later.
     pub remove: f64,
 }
 
@@ -53,6 +53,9 @@ impl World {
             // While a disk is missing, too few voters may be left.
             if self.chance.happens(faults.remove) && (faults.wipe == 0.0 || self.has_all_disks()) {
                 self.remove_voter(node, other);
+            }
+            if faults.remove > 0.0 && self.nodes[node].disk.election.was_voter {
+                self.add_voter(node, other);
             }
             if node != other && self.chance.happens(faults.part) {
                 self.parted.push((node, other));
@@ -101,13 +104,20 @@ impl World {
         self.start(node);
     }
 
-    fn remove_voter(&mut self, node: usize, asked: usize) {
+    pub fn remove_voter(&mut self, node: usize, asked: usize) {
         let machine: Option<&Machine> = self.nodes[asked].machine.as_ref();
         let Some(voter) = machine.and_then(|machine| machine.voters().get(self.nodes[node].id)).map(|voter| voter.key)
         else {
             return;
         };
-        let ask = RequestBody::RemoveVoter { voter };
+        self.change_voters(asked, RequestBody::RemoveVoter { voter });
+    }
+
+    pub fn add_voter(&mut self, node: usize, asked: usize) {
+        self.change_voters(asked, RequestBody::AddVoter { voter: self.voter(node), waits_for_commit: false });
+    }
+
+    fn change_voters(&mut self, asked: usize, ask: RequestBody) {
         let request =
             QuorumRequest { from: ReplicaKey::default(), cluster_id: Some(cluster()), epoch: LeaderEpoch(0), ask };
         self.ask(asked, request);

@@ -8,7 +8,7 @@ use super::disk::Disk;
 use super::faults::{Faults, ROUGH};
 use super::scenarios::seeds;
 use super::world::World;
-use crate::kraft::machine::{Reason, Surprise};
+use crate::kraft::machine::{Founder, Reason, Surprise};
 
 fn founders(seed: u64, count: usize) -> World {
     let mut world = World::new(seed);
@@ -29,7 +29,7 @@ impl World {
         machine.cluster_id().filter(|_| machine.committed() > Offset::ZERO).map(|id| id.to_string())
     }
 
-    fn wipe(&mut self, node: usize) {
+    pub fn wipe(&mut self, node: usize) {
         self.crash(node);
         self.nodes[node].disk = Disk::new(&mut self.chance);
         self.nodes[node].epoch = Default::default();
@@ -183,6 +183,7 @@ fn who_lists_other_voters_than_the_log_has_says_so() {
     world.run_ms(2_000);
     let id = world.cluster_id(0);
     assert!(id.is_some() && (1..3).all(|node| world.cluster_id(node) == id), "there is one cluster");
+    let listed: Vec<Founder> = listed.iter().map(|id| Founder { id: *id, address: World::address(*id) }).collect();
     let says = |id| (BrokerId(id), Surprise::OtherVoters { listed: listed.clone(), voters: vec![BrokerId(1)] });
     assert!(world.surprises.contains(&says(2)) && world.surprises.contains(&says(3)));
     // Once all three are voters, their lists are right.

@@ -5,6 +5,7 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::disk::{Disk, Stored};
 use crate::kraft::machine::Machine;
+use crate::kraft::message::Batch;
 use crate::kraft::replica::ReplicaKey;
 
 #[derive(Default)]
@@ -25,6 +26,12 @@ impl Ledger {
         let is_control = |(stored, _): &(Stored, u64)| stored.batch.is_control;
         assert!(self.committed.iter().all(is_control), "a log with records is given up");
         self.committed.clear();
+    }
+
+    /// A recovery continues the log behind this snapshot.
+    pub fn skip_to(&mut self, id: OffsetAndEpoch) {
+        let batch = Batch { base: self.end(), end: id.offset, epoch: id.epoch, is_control: false, changes: Vec::new() };
+        self.committed.push((Stored { batch, content: 0 }, 0));
     }
 
     /// Forgets that this node led: its disk was lost before anything was committed.

@@ -7,7 +7,9 @@ mod disk;
 mod faults;
 mod founding;
 mod ledger;
+mod membership;
 mod node;
+mod restores;
 mod scenarios;
 mod world;
 

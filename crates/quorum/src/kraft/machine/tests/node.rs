@@ -5,7 +5,7 @@ use client::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::disk::{Disk, Snapshot, Stored};
-use crate::kraft::machine::{Append, ControlRecord, Effect, Machine, Token};
+use crate::kraft::machine::{Alone, Append, ControlRecord, Effect, Machine, Token};
 use crate::kraft::message::Batch;
 use crate::kraft::replica::ReplicaKey;
 
@@ -29,6 +29,8 @@ pub struct Node {
     /// The highest epoch that others have heard from this node. It must never say a lower one again.
     pub epoch: LeaderEpoch,
     pub next_tick: Option<(u64, u64)>,
+    /// Set if this node's configuration names no other node.
+    pub alone: Option<Alone>,
 }
 
 /// Who waits for an answer.

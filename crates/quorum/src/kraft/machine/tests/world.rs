@@ -129,6 +129,10 @@ impl World {
         Instant(self.now)
     }
 
+    pub fn machine(&self, node: usize) -> &Machine {
+        self.nodes[node].machine.as_ref().expect("it runs")
+    }
+
     pub fn add_node(&mut self, id: i32) -> usize {
         let disk = Disk::new(&mut self.chance);
         self.add(id, Self::address(BrokerId(id)), disk)
@@ -156,6 +160,7 @@ impl World {
             checked: Offset::ZERO,
             epoch: LeaderEpoch(0),
             next_tick: None,
+            alone: None,
         });
         self.nodes.len() - 1
     }
@@ -186,18 +191,22 @@ impl World {
     pub fn start(&mut self, node: usize) {
         let own = self.voter(node);
         let founders = self.founders.iter().map(|id| Founder { id: *id, address: Self::address(*id) }).collect();
-        let config = Config {
+        let mut config = Config {
             own,
             listener: LISTENER.into(),
             may_become_voter: true,
             joins: self.joins,
             bootstrap: self.nodes.iter().map(|node| node.address.clone()).collect(),
             founders,
+            alone: self.nodes[node].alone,
             static_voters: self.static_voters.clone(),
             cluster_id: self.given.clone().or_else(|| self.founders.is_empty().then(cluster)),
             timing: self.timing,
             seed: self.chance.next_u64(),
         };
+        if config.alone.is_some() {
+            (config.bootstrap, config.founders, config.cluster_id) = (Vec::new(), Vec::new(), self.given.clone());
+        }
         let start = self.nodes[node].disk.open();
         let now = self.now();
         let bug = self.bug;

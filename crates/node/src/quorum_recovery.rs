@@ -1,0 +1,278 @@
+//! The two repairs of a stopped node's metadata log. [`recover`] makes one controller the only voter, after a majority
+//! of the voters is lost for good. [`rejoin`] makes a node fetch the metadata again. Both keep the old log under another
+//! name, and neither touches a partition.
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use env::disk::{remove_dir_all, replace_file};
+use env::{Disk, Env, Next, Worker};
+use metadata::{Delta, Image, Loader, MetadataVersion, Partition, RemovedTopics, ReplayError};
+use protocol::fence_broker_record::FenceBrokerRecord;
+use quorum::kraft::{self, Beginning, Inspected, RECOVERY_EPOCH_GAP, Said};
+use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
+use storage::{Held, Identity};
+use tokio::sync::oneshot;
+
+use crate::config::Config;
+use crate::directories::MetadataDir;
+use crate::removed_topics::RemovedTopicsFile;
+use crate::start_error::StartError;
+
+/// The name of the recovered log while it is written.
+const UNFINISHED: &str = "metadata.recovering";
+/// The name of the recovered log once it is complete. A start that finds it puts it in place.
+const NEXT: &str = "metadata.next";
+/// The name of a log that was replaced, followed by a number.
+const OLD: &str = "metadata.old";
+/// The lost end of the log may have given out offsets (which are broker epochs), producer ids, leader epochs and
+/// partition epochs. The recovered log skips this many of each, so that none is used twice.
+const OFFSET_GAP: i64 = 1 << 32;
+const PRODUCER_ID_GAP: i64 = 1 << 32;
+const PARTITION_EPOCH_GAP: i32 = 1 << 20;
+
+/// What a recovery starts from.
+#[derive(Clone, Debug)]
+pub struct Recovery {
+    pub cluster_id: String,
+    /// The end of the log that was read. Of all surviving logs, the one with the greatest end has the most.
+    pub last: OffsetAndEpoch,
+    /// When the last record was written. `None` if the log is only a snapshot.
+    pub last_written: Option<Timestamp>,
+    pub brokers: Vec<BrokerId>,
+    pub topics: usize,
+    pub partitions: usize,
+    /// What could not be read. The log is used up to the first gap.
+    pub damage: Vec<String>,
+    /// Where this node's former log is kept. `None` after a dry run, or if the node had none.
+    pub old_log: Option<PathBuf>,
+}
+
+/// Replaces this controller's metadata log by one that has the same metadata and this node as the only voter. All
+/// brokers are fenced, and no partition has a leader, an ISR or an ELR: the lost end of the log may have changed them,
+/// so the replicas' logs decide who leads. `from` is a metadata directory to read instead of this node's.
+pub async fn recover(env: &Env, config: &Config, from: Option<&Path>, dry_run: bool) -> Result<Recovery, StartError> {
+    if !config.cluster.is_controller {
+        return Err(StartError(format!(
+            "node {} is not a controller. Copy its directory `metadata` to a controller, and name the copy there with --from",
+            config.node_id
+        )));
+    }
+    let node = StoppedNode::find(env, config).await?;
+    let source = from.map_or_else(|| node.log(), Path::to_owned);
+    on_worker(env, move || node.recover(&source, dry_run)).await
+}
+
+/// Sets this node's metadata log aside, so that its next start fetches the cluster's. Returns where the log is kept, or
+/// `None` if there was none.
+pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, StartError> {
+    if config.cluster.is_alone(config.node_id) {
+        return Err(StartError(
+            "the configuration names no other controller from which this node could fetch the metadata; list them in \
+             controller.quorum.bootstrap.servers or controller.quorum.voters"
+                .to_owned(),
+        ));
+    }
+    let node = StoppedNode::find(env, config).await?;
+    on_worker(env, move || {
+        let _locks = node.lock()?;
+        node.set_log_aside().map_err(|error| failed(&node.directory, &error))
+    })
+    .await
+}
+
+struct StoppedNode {
+    env: Env,
+    /// The directory that has `metadata/`.
+    directory: PathBuf,
+    identity: Identity,
+}
+
+impl StoppedNode {
+    async fn find(env: &Env, config: &Config) -> Result<StoppedNode, StartError> {
+        let found = MetadataDir::find(env, config).await?;
+        let identity = Identity { cluster_id: found.cluster_id().map(str::to_owned), node_id: config.node_id };
+        Ok(StoppedNode { env: env.clone(), directory: found.path().to_owned(), identity })
+    }
+
+    fn log(&self) -> PathBuf {
+        self.directory.join(quorum::DIRECTORY)
+    }
+
+    /// A node that still waits for its cluster has locked only its metadata log, so both locks are taken.
+    fn lock(&self) -> Result<(Option<Held>, Option<storage::inspect::Held>), StartError> {
+        let disk = &*self.env.disk;
+        let directory = Held::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
+        let has_log = exists(disk, &self.log()).map_err(|error| failed(&self.log(), &error))?;
+        let log = has_log.then(|| storage::inspect::hold(disk, &self.log())).transpose();
+        Ok((directory, log.map_err(|error| in_use(&error))?))
+    }
+
+    fn recover(&self, source: &Path, dry_run: bool) -> Result<Recovery, StartError> {
+        let no_metadata = || {
+            StartError(format!(
+                "{} has no metadata of a cluster. Run this on a controller that has its disk, or name a copy of another \
+                 node's directory `metadata` with --from",
+                source.display()
+            ))
+        };
+        if !kraft::is_quorum(&*self.env.disk, source) {
+            return Err(no_metadata());
+        }
+        let found = kraft::inspect(&self.env.disk, source).map_err(|error| match error {
+            kraft::OpenError::Storage(error) => in_use(&error),
+            error => StartError(error.to_string()),
+        })?;
+        let _locks = self.lock()?;
+        let (mut image, last_written) = replay(&found).map_err(|error| failed(source, &error))?;
+        image.features.level(MetadataVersion::FEATURE).ok_or_else(no_metadata)?;
+        let cluster_id = match (found.cluster_id.as_deref(), self.identity.cluster_id.as_deref()) {
+            (Some(theirs), Some(own)) if theirs != own => {
+                return Err(failed(source, &format!("it belongs to cluster {theirs}, but this node to cluster {own}")));
+            }
+            (theirs, own) => theirs.or(own).ok_or_else(no_metadata)?.to_owned(),
+        };
+        let last = image.position;
+        let epoch = found.epoch.unwrap_or(last.epoch).max(last.epoch).0.checked_add(RECOVERY_EPOCH_GAP);
+        let epoch = epoch.ok_or_else(|| failed(source, &"its epoch is too large"))?;
+        let end = OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: last.offset + OFFSET_GAP };
+        distrust(&mut image).map_err(|error| failed(source, &error))?;
+        let mut recovery = Recovery {
+            cluster_id: cluster_id.clone(),
+            last,
+            last_written,
+            brokers: image.brokers.iter().map(|broker| broker.id).collect(),
+            topics: image.topics.len(),
+            partitions: image.topics.partitions_count(),
+            damage: found.damage,
+            old_log: None,
+        };
+        if !dry_run {
+            let image = RemovedTopicsFile::open(&self.env.disk, source).complete(&image);
+            let beginning = Beginning { node_id: BrokerId(self.identity.node_id), cluster_id, end };
+            recovery.old_log = self.replace_log(&beginning, image).map_err(|error| failed(&self.directory, &error))?;
+        }
+        Ok(recovery)
+    }
+
+    /// After a power loss the next start finds either the old log or the whole new one.
+    fn replace_log(&self, beginning: &Beginning, image: Image) -> io::Result<Option<PathBuf>> {
+        let disk = &*self.env.disk;
+        let (unfinished, next) = (self.directory.join(UNFINISHED), self.directory.join(NEXT));
+        for leftover in [&unfinished, &next] {
+            if exists(disk, leftover)? {
+                remove_dir_all(disk, leftover)?;
+                disk.sync_dir(&self.directory)?;
+            }
+        }
+        let removed = image.removed.to_lines();
+        beginning
+            .write(&self.env, &unfinished, Box::new(metadata::batches(image).flatten()))
+            .map_err(io::Error::other)?;
+        replace_file(disk, &unfinished.join(RemovedTopics::FILE), removed.as_bytes())?;
+        self.rename(&unfinished, &next)?;
+        let old = self.set_log_aside()?;
+        self.rename(&next, &self.log())?;
+        Ok(old)
+    }
+
+    fn set_log_aside(&self) -> io::Result<Option<PathBuf>> {
+        let disk = &*self.env.disk;
+        if !exists(disk, &self.log())? {
+            return Ok(None);
+        }
+        let mut number = 1;
+        let named = |number: u32| self.directory.join(format!("{OLD}.{number}"));
+        while exists(disk, &named(number))? {
+            number += 1;
+        }
+        self.rename(&self.log(), &named(number))?;
+        Ok(Some(named(number)))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.env.disk.rename(from, to)?;
+        self.env.disk.sync_dir(&self.directory)
+    }
+}
+
+/// The image of the snapshot and the batches that follow it without a gap, and when the last of them was written.
+/// Batches that this node did not know to be committed count too, since they may have been.
+fn replay(found: &Inspected) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
+    let mut loader = Loader::default();
+    let mut load = |said: &Said| match said {
+        Said::Records(values) => values.iter().try_for_each(|value| loader.load(value)),
+        Said::EpochBegan | Said::Quorum => Ok(()),
+    };
+    let (mut position, mut last_written) = (OffsetAndEpoch::default(), None);
+    if let Some((id, batches)) = &found.snapshot {
+        batches.iter().try_for_each(&mut load)?;
+        position = *id;
+    }
+    for batch in &found.batches {
+        if batch.base != position.offset || batch.epoch < position.epoch {
+            break;
+        }
+        load(&batch.said)?;
+        (position, last_written) = (OffsetAndEpoch { epoch: batch.epoch, offset: batch.end }, Some(batch.append_time));
+    }
+    Ok((Image { position, ..loader.stable_image().clone() }, last_written))
+}
+
+/// Removes from the image what the lost end of the log may have made untrue, and skips the numbers it may have used.
+fn distrust(image: &mut Image) -> Result<(), ReplayError> {
+    let (before, version) = (image.clone(), image.metadata_version());
+    let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());
+    for broker in before.brokers.unfenced() {
+        apply(FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch, ..Default::default() }.into())?;
+    }
+    for topic in before.topics.iter() {
+        for (index, old) in topic.partitions.iter() {
+            let partition = Partition {
+                replicas: old.replicas.clone(),
+                directories: old.directories.clone(),
+                adding: old.adding.clone(),
+                removing: old.removing.clone(),
+                leader_epoch: LeaderEpoch(old.leader_epoch.0.saturating_add(PARTITION_EPOCH_GAP)),
+                partition_epoch: old.partition_epoch.saturating_add(PARTITION_EPOCH_GAP),
+                ..Partition::default()
+            };
+            apply(partition.to_record(topic.id, index, version).into())?;
+        }
+    }
+    image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
+    Ok(())
+}
+
+/// Runs work that blocks on a thread of its own.
+async fn on_worker<T: Send + 'static>(
+    env: &Env,
+    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    struct Once(Option<Box<dyn FnOnce() + Send>>);
+    impl Worker for Once {
+        fn step(&mut self) -> Next {
+            self.0.take().into_iter().for_each(|work| work());
+            Next::Stop
+        }
+    }
+    let (sender, result) = oneshot::channel();
+    // The send fails only if the caller has given up.
+    env.spawn.worker("quorum recovery", Box::new(Once(Some(Box::new(move || drop(sender.send(work())))))));
+    result.await.map_err(|_| StartError("the process ends".to_owned()))?
+}
+
+fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+    match disk.read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        other => other.map(|_| true),
+    }
+}
+
+fn in_use(error: &storage::OpenError) -> StartError {
+    let remedy = if matches!(error, storage::OpenError::Locked { .. }) { "; stop the node first" } else { "" };
+    StartError(format!("{error}{remedy}"))
+}
+
+fn failed(path: &Path, error: &dyn std::fmt::Display) -> StartError {
+    StartError(format!("{}: {error}", path.display()))
+}

@@ -1,0 +1,59 @@
+//! A controller whose configuration names no other node founds a cluster when its disk is empty. But the disk may be the
+//! replacement of one whose cluster has grown since. The other nodes of that cluster still send requests to this address:
+//! the controller listens for them before it founds anything, and stops if one appears later.
+use std::time::Duration;
+
+use env::Instant;
+use record::Offset;
+
+use super::{Machine, RECOVERY_EPOCH_GAP, Surprise};
+use crate::kraft::message::{QuorumRequest, RequestBody};
+
+/// The settings of a controller whose configuration names no other node.
+#[derive(Clone, Copy, Debug)]
+pub struct Alone {
+    /// How long the controller listens for former peers before it founds a cluster.
+    pub listen_for: Duration,
+    /// The operator has named the cluster, so the nodes of any other are strangers.
+    pub has_configured_cluster_id: bool,
+}
+
+impl Machine {
+    /// Founds the cluster once nobody has come for long enough. Returns when to call it again.
+    pub(super) fn listen_for_former_peers(&mut self, now: Instant) -> Instant {
+        if self.listens_until.take_if(|until| *until <= now).is_some() {
+            self.agree(vec![self.config.own.key], now);
+        }
+        self.listens_until.unwrap_or(Instant::NEVER)
+    }
+
+    /// Joins the sender's cluster if this node has none yet. Returns whether this node has founded a second cluster
+    /// beside the sender's, and stops for that reason.
+    pub(super) fn meet_former_peer(&mut self, request: &QuorumRequest) -> bool {
+        let (Some(alone), Some(theirs)) = (self.config.alone, &request.cluster_id) else { return false };
+        if alone.has_configured_cluster_id && self.config.cluster_id.as_ref() != Some(theirs) {
+            return false;
+        }
+        let own = self.config.own.key;
+        let (names_old_disk, has_log) = match &request.ask {
+            RequestBody::Vote { voter, .. } | RequestBody::BeginEpoch { voter, .. } => {
+                (voter.is_some_and(|voter| voter.id == own.id && !voter.stands_for(own)), false)
+            }
+            RequestBody::Fetch(fetch) => (false, fetch.offset > Offset::ZERO),
+            _ => (false, false),
+        };
+        if self.listens_until.take_if(|_| names_old_disk || has_log).is_some() {
+            self.cluster_id = Some(theirs.clone());
+            return false;
+        }
+        // A recovery has replaced the quorum that such a voter remembers.
+        let is_outdated = self.cluster_id.as_ref() == Some(theirs)
+            && self.epoch.0.saturating_sub(request.epoch.0) > RECOVERY_EPOCH_GAP / 2;
+        let is_second = names_old_disk && !is_outdated && self.voters.latest().is_only(own);
+        if is_second {
+            self.standing.displace();
+            self.surprise(Surprise::SecondCluster { own: own.id, peer: request.from.id, cluster_id: theirs.clone() });
+        }
+        is_second
+    }
+}

@@ -1,0 +1,54 @@
+//! A controller that does not lead tells how far its log reaches in a private tagged field of its DescribeQuorum
+//! response. Kafka's nodes and tools ignore the field.
+use bytes::{Buf, BufMut};
+use protocol::TaggedField;
+use protocol::describe_quorum_response::PartitionData;
+use record::{LeaderEpoch, Offset, OffsetAndEpoch};
+
+use crate::kraft::message::{Identity, LogReport};
+
+/// The field holds the flags (1 byte), the last epoch (4), the end offset (8), and the cluster id (the rest).
+const TAG: u32 = 0x0774_6c6d;
+const FIXED_BYTES: usize = 13;
+const IS_ELECTABLE: u8 = 1;
+const IS_STARTING: u8 = 2;
+const HAS_LEADER: u8 = 4;
+
+pub fn encode(identity: &Identity) -> Option<TaggedField> {
+    let report = identity.log?;
+    let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+    let mut value = Vec::new();
+    value.put_u8(
+        flag(report.is_electable, IS_ELECTABLE)
+            | flag(report.is_starting, IS_STARTING)
+            | flag(report.has_leader, HAS_LEADER),
+    );
+    value.put_i32(report.last.epoch.0);
+    value.put_i64(report.last.offset.0);
+    // DescribeCluster names the cluster only after the node has learned of a commit, which needs a leader.
+    value.put_slice(identity.cluster_id.as_deref().unwrap_or_default().as_bytes());
+    Some(TaggedField { tag: TAG, value: value.into() })
+}
+
+/// Adds what the field says to `identity`. A field that is too short counts as absent.
+pub fn decode(fields: &[TaggedField], identity: &mut Identity) {
+    let Some(field) = fields.iter().find(|field| field.tag == TAG && field.value.len() >= FIXED_BYTES) else { return };
+    let mut value = &field.value[..];
+    let flags = value.get_u8();
+    identity.log = Some(LogReport {
+        last: OffsetAndEpoch { epoch: LeaderEpoch(value.get_i32()), offset: Offset(value.get_i64()) },
+        is_electable: flags & IS_ELECTABLE != 0,
+        is_starting: flags & IS_STARTING != 0,
+        has_leader: flags & HAS_LEADER != 0,
+    });
+    if !value.is_empty() {
+        identity.cluster_id = Some(String::from_utf8_lossy(value).into());
+    }
+}
+
+/// The ordinary response of a leader, also of Kafka's, says the same.
+pub fn of_leader(partition: &PartitionData) -> LogReport {
+    let ends = partition.current_voters.iter().map(|voter| voter.log_end_offset);
+    let last = OffsetAndEpoch { epoch: LeaderEpoch(partition.leader_epoch), offset: Offset(ends.max().unwrap_or(0)) };
+    LogReport { last, is_electable: true, is_starting: false, has_leader: true }
+}
