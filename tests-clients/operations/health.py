@@ -128,11 +128,31 @@ def a_replaced_broker_is_not_ready(cluster):
     cluster[3].wait_until_ready()
 
 
+def a_clean_stop_and_a_missing_topic_do_not_fill_the_log(cluster):
+    cluster.voters, session_seconds = [1], 4
+    cluster.start_all({"broker.session.timeout.ms": session_seconds * 1000, "broker.heartbeat.interval.ms": 500,
+                       "offsets.topic.replication.factor": 3})
+    cluster[2].start().wait_until_ready()
+    cluster[2].stop()
+    logged_before = len(cluster[1].log())
+    for _ in range(20):
+        expect_equal(find_coordinator(cluster[1], b"readers"), COORDINATOR_NOT_AVAILABLE, "the error of FindCoordinator")
+    time.sleep(session_seconds + 1)
+    log = cluster[1].log()[logged_before:]
+    expect("session has timed out broker=2" not in log, "the session of a broker that had stopped has timed out")
+    expect_equal(log.count("could not be created automatically"), 1, "the warnings about the offsets topic")
+
+
 class Relay:
     """Passes connections on to a controller. It can swallow heartbeats, as a firewall does that has lost their connection."""
 
-    def __init__(self, host, target):
-        self.target, self.server = target, socket.create_server((host, CONTROLLER_PORT))
+    def __init__(self, cluster, heartbeat_version_max=2):
+        """Makes node 1 the only controller, and lets the others reach it through this relay."""
+        controller, address = cluster[1], f"{cluster.host(9)}:{CONTROLLER_PORT}"
+        cluster.voters, cluster.keys["controller.quorum.voters"] = [1], f"1@{address}"
+        controller.keys["advertised.listeners"] = f"PLAINTEXT://{controller.address},CONTROLLER://{address}"
+        self.target, self.server = (controller.host, CONTROLLER_PORT), socket.create_server((cluster.host(9), CONTROLLER_PORT))
+        self.heartbeat_version_max, self.has_seen_versions = heartbeat_version_max, False
         # How many connections have had a heartbeat, and how many of the first ones are swallowed.
         self.heartbeat_connections, self.swallowed = 0, 0
         threading.Thread(target=self.accept, daemon=True).start()
@@ -152,21 +172,29 @@ class Relay:
                 if number is None or number > self.swallowed:
                     controller.sendall(length + request)
 
-    @staticmethod
-    def pass_responses(controller, client):
+    def pass_responses(self, controller, client):
+        served, shown = (struct.pack(">hhh", BROKER_HEARTBEAT, 0, version) for version in (2, self.heartbeat_version_max))
         with suppress(OSError):
+            # The first response is that of ApiVersions.
+            length = controller.recv(4, socket.MSG_WAITALL)
+            versions = controller.recv(int.from_bytes(length), socket.MSG_WAITALL)
+            self.has_seen_versions |= served in versions
+            client.sendall(length + versions.replace(served, shown))
             while data := controller.recv(65536):
                 client.sendall(data)
 
 
+def a_broker_serves_under_a_controller_with_the_heartbeats_of_kafka_4_2(cluster):
+    relay = Relay(cluster, heartbeat_version_max=1)
+    cluster.start_all()
+    cluster[2].start().wait_until_ready()
+    expect(relay.has_seen_versions, "the relay has not lowered the version of BrokerHeartbeat")
+
+
 def a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready(cluster):
-    cluster.voters = [1]
-    controller, relay_address = cluster[1], f"{cluster.host(9)}:{CONTROLLER_PORT}"
-    relay = Relay(cluster.host(9), (controller.host, CONTROLLER_PORT))
-    controller.keys["advertised.listeners"] = f"PLAINTEXT://{controller.address},CONTROLLER://{relay_address}"
+    relay = Relay(cluster)
     # Only a timeout of the heartbeat's own can end the wait for its response.
-    cluster.start_all({"controller.quorum.voters": f"1@{relay_address}", "controller.socket.timeout.ms": 600_000,
-                       "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6000})
+    cluster.start_all({"controller.socket.timeout.ms": 600_000, "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 6000})
     cluster[2].start().wait_until_ready()
     relay.swallowed = relay.heartbeat_connections
     wait_until(lambda: relay.heartbeat_connections > relay.swallowed, "heartbeats come on a new connection")
@@ -183,5 +211,7 @@ if __name__ == "__main__":
         a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready,
         a_second_broker_with_an_id_in_use_says_so_and_accepts_no_connection,
         a_replaced_broker_is_not_ready,
+        a_clean_stop_and_a_missing_topic_do_not_fill_the_log,
+        a_broker_serves_under_a_controller_with_the_heartbeats_of_kafka_4_2,
         a_stopped_broker_is_not_waited_for,
         a_broker_says_that_it_catches_up)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use client::CallError;
 use env::{Env, Instant};
 use metadata::Image;
 use parking_lot::Mutex;
@@ -199,7 +200,12 @@ impl Lifecycle {
         let has_more_reports = self.log_reports.add_to(&mut request);
         self.contact.lock().sending(self.env.clock.now());
         let timeout = self.times.heartbeat_interval.max(HEARTBEAT_TIMEOUT_MIN);
-        let answer = match controller.call_within(Purpose::Heartbeat, &request, timeout).await {
+        let mut answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
+        // A controller that does not know the field cannot act on it either, and must get heartbeats all the same.
+        if matches!(answer, Err(CallError::Encode { .. })) && request.cordoned_log_dirs.take().is_some() {
+            answer = controller.call_within(Purpose::Heartbeat, &request, timeout).await;
+        }
+        let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
                 self.failed(cause_of_failure(&error, controller.knows_active()));
