@@ -14,8 +14,8 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, ProducerId, TopicId};
 
 use crate::{
-    Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart, Resource,
-    ScramCredential, ScramMechanism, own_configs,
+    Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart,
+    RemovedTopics, Resource, ScramCredential, ScramMechanism, own_configs,
 };
 
 /// Why a record that can be read does not fit the image. Nothing of the record has been applied.
@@ -71,7 +71,12 @@ impl Image {
             MetadataRecord::Config(record) => self.set_config(record, delta)?,
             MetadataRecord::ClientQuota(record) => self.set_quota(record)?,
             MetadataRecord::ProducerIds(record) => self.next_producer_id = ProducerId(record.next_producer_id),
-            MetadataRecord::FeatureLevel(record) => self.set_feature(record.name, record.feature_level, delta)?,
+            MetadataRecord::FeatureLevel(record) => {
+                self.set_feature(record.name, record.feature_level, delta)?;
+                if let Some(removed) = RemovedTopics::of_tagged_fields(&record.unknown_tagged_fields) {
+                    self.removed = self.removed.joined(&removed);
+                }
+            }
             MetadataRecord::UserScramCredential(record) => {
                 let credential = ScramCredential {
                     salt: record.salt,

@@ -12,6 +12,8 @@ pub struct Delta {
     pub topics_created: Vec<TopicId>,
     /// The deleted topics as they last were. Topics that this delta also created are among them.
     pub topics_deleted: Vec<Arc<Topic>>,
+    /// Those of `topics_deleted` that a snapshot merely lacks. Nothing proves their deletion, so their records must stay.
+    pub topics_missing: BTreeSet<TopicId>,
     /// New and changed partitions of topics that still exist.
     pub partitions: BTreeSet<(TopicId, i32)>,
     pub configs: BTreeSet<Resource>,
@@ -21,7 +23,7 @@ pub struct Delta {
 
 impl Delta {
     pub fn is_empty(&self) -> bool {
-        let Delta { topics_created, topics_deleted, partitions, configs, brokers, features } = self;
+        let Delta { topics_created, topics_deleted, topics_missing: _, partitions, configs, brokers, features } = self;
         topics_created.is_empty()
             && topics_deleted.is_empty()
             && partitions.is_empty()
@@ -33,13 +35,16 @@ impl Delta {
     /// What differs between two images of one cluster, where the records between them are not known.
     pub fn between(before: &Image, after: &Image) -> Delta {
         let gone = before.topics.iter().filter(|topic| after.topics.by_id(topic.id).is_none());
+        let topics_deleted: Vec<Arc<Topic>> = gone.cloned().collect();
+        let removed: BTreeSet<TopicId> = after.removed.iter().collect();
         let created = after.topics.iter().filter(|topic| before.topics.by_id(topic.id).is_none());
         let partitions = after.topics.iter().flat_map(|topic| topic.partitions.iter().map(|(i, p)| ((topic.id, i), p)));
         let configs = before.configs.iter().chain(after.configs.iter()).map(|(resource, _)| resource);
         let brokers = before.brokers.iter().chain(after.brokers.iter()).map(|broker| broker.id);
         Delta {
             topics_created: created.map(|topic| topic.id).collect(),
-            topics_deleted: gone.cloned().collect(),
+            topics_missing: topics_deleted.iter().map(|topic| topic.id).filter(|id| !removed.contains(id)).collect(),
+            topics_deleted,
             partitions: partitions
                 .filter(|(id, partition)| before.topics.partition(*id) != Some(*partition))
                 .map(|(id, _)| id)
@@ -56,6 +61,7 @@ impl Delta {
         Delta {
             topics_created: topics.map(|topic| topic.id).collect(),
             topics_deleted: Vec::new(),
+            topics_missing: BTreeSet::new(),
             partitions: image
                 .topics
                 .iter()

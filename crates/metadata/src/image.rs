@@ -14,7 +14,7 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct Image {
     pub topics: Topics,
-    /// The deleted topics that this node remembers. Snapshots do not have them.
+    /// The deleted topics that this node remembers. Kafka's snapshots do not have them.
     pub removed: RemovedTopics,
     pub brokers: Brokers,
     pub controllers: Controllers,
@@ -65,7 +65,7 @@ impl Unplaced {
         match self {
             Unplaced::Partition => "its topic has no such partition",
             Unplaced::Replica => "the partition has no replica on this broker",
-            Unplaced::Topic => "the metadata has never had its topic",
+            Unplaced::Topic => "the metadata has neither its topic nor a record that the topic was deleted",
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::{MetadataRecord, MetadataRecordError};
 use record::OffsetAndEpoch;
 
-use crate::{Delta, Image, ReplayError, Topics, Update};
+use crate::{Delta, Image, ReplayError, Update};
 
 #[derive(Debug, Default)]
 pub struct Loader {
@@ -16,8 +16,6 @@ pub struct Loader {
     before_transaction: Option<(Image, Delta)>,
     /// The image of the last update.
     told: Image,
-    /// The topics of the image that the snapshot being loaded replaces.
-    replaced: Topics,
 }
 
 /// Why a record of the log cannot be applied.
@@ -32,17 +30,14 @@ pub enum LoadError {
 impl Loader {
     /// Begins a snapshot, which replaces everything that was loaded before.
     pub fn begin_snapshot(&mut self) {
-        let Image { removed, topics: replaced, .. } = std::mem::take(&mut self.image);
+        let Image { removed, .. } = std::mem::take(&mut self.image);
         let told = std::mem::take(&mut self.told);
-        *self = Self { image: Image { removed, ..Image::default() }, told, replaced, ..Self::default() };
+        *self = Self { image: Image { removed, ..Image::default() }, told, ..Self::default() };
     }
 
     /// Ends the snapshot. The next update compares two images, since a snapshot does not name what is gone.
     pub fn end_snapshot(&mut self) {
         self.delta = Delta::between(&self.told, &self.image);
-        let replaced = std::mem::take(&mut self.replaced);
-        let gone = replaced.iter().filter(|topic| self.image.topics.by_id(topic.id).is_none()).map(|topic| topic.id);
-        gone.for_each(|id| self.image.removed.push(id));
     }
 
     /// Applies the value of one record.

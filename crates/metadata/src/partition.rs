@@ -1,8 +1,8 @@
 //! What the cluster has agreed on about one partition: Kafka's `PartitionRegistration`, and its records.
 
-use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use protocol::partition_record::PartitionRecord;
+use protocol::{TaggedField, Uuid};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use smallvec::SmallVec;
 
@@ -37,7 +37,15 @@ pub struct Partition {
     pub leader_epoch: LeaderEpoch,
     /// Grows with each change of the partition.
     pub partition_epoch: i32,
+    /// The last leader epoch whose first leader may have lacked acknowledged records: the partition had no leader before,
+    /// or the leader came from outside the ISR. Records of older epochs that a leader lacks may have been acknowledged.
+    /// Every node derives this from the changes, so it is known with Kafka's controllers too.
+    pub lossy_epoch: LeaderEpoch,
 }
+
+/// The tag of `lossy_epoch` in a `PartitionRecord`. A record without it, such as one of Kafka's snapshots, does not say
+/// how its leaders were elected, so its own leader epoch counts as lossy.
+const LOSSY_EPOCH_TAG: u32 = 0x0774_6c6b;
 
 /// The value of `PartitionChangeRecord.leader` that keeps the leader as it is.
 const NO_LEADER_CHANGE: i32 = -2;
@@ -59,6 +67,8 @@ impl Partition {
 
     pub(crate) fn of_record(record: &PartitionRecord) -> Result<Partition, ReplayError> {
         let replicas = brokers(&record.replicas);
+        let tagged = record.unknown_tagged_fields.iter().find(|field| field.tag == LOSSY_EPOCH_TAG);
+        let lossy_epoch = tagged.and_then(|field| Some(i32::from_be_bytes(field.value[..].try_into().ok()?)));
         let partition = Partition {
             directories: directories(&record.directories, replicas.len())?,
             isr: brokers(&record.isr),
@@ -70,6 +80,7 @@ impl Partition {
             is_recovering: record.leader_recovery_state == 1,
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
+            lossy_epoch: LeaderEpoch(lossy_epoch.unwrap_or(record.leader_epoch)),
             replicas,
         };
         match record.partition_id >= 0 {
@@ -83,6 +94,8 @@ impl Partition {
         let if_any = |replicas: &Replicas| {
             (version.has_eligible_leader_replicas() && !replicas.is_empty()).then(|| numbers(replicas))
         };
+        let lossy_epoch = (self.lossy_epoch != self.leader_epoch)
+            .then(|| TaggedField { tag: LOSSY_EPOCH_TAG, value: self.lossy_epoch.0.to_be_bytes().to_vec().into() });
         PartitionRecord {
             partition_id: index,
             topic_id: Uuid(topic.0),
@@ -97,7 +110,7 @@ impl Partition {
             directories: if version.has_directories() { self.directories.to_vec() } else { Vec::new() },
             eligible_leader_replicas: if_any(&self.elr),
             last_known_elr: if_any(&self.last_known_elr),
-            ..Default::default()
+            unknown_tagged_fields: lossy_epoch.into_iter().collect(),
         }
     }
 
@@ -106,6 +119,12 @@ impl Partition {
         let or = |changed: &Option<Vec<i32>>, old: &Replicas| optional_brokers(changed).unwrap_or_else(|| old.clone());
         let replicas = or(&change.replicas, &self.replicas);
         let leads_anew = change.leader != NO_LEADER_CHANGE;
+        let leader_epoch = LeaderEpoch(self.leader_epoch.value().saturating_add(i32::from(leads_anew)));
+        // A broker leaves the ISR when it restarts, so only a running leader's ISR surely has every acknowledged record.
+        // The record that ends a reassignment may add a replica to that ISR and elect it at once.
+        let joins_isr = |leader| change.replicas.is_some() && !self.elr.contains(&leader) && !self.is_recovering;
+        let may_lack_records = |leader| self.leader.is_none() || !self.isr.contains(&leader) && !joins_isr(leader);
+        let is_lossy = change.leader_recovery_state == 1 || broker(change.leader).is_some_and(may_lack_records);
         Ok(Partition {
             directories: match &change.directories {
                 Some(changed) => directories(changed, replicas.len())?,
@@ -122,7 +141,8 @@ impl Partition {
                 1 => true,
                 _ => self.is_recovering,
             },
-            leader_epoch: LeaderEpoch(self.leader_epoch.value().saturating_add(i32::from(leads_anew))),
+            leader_epoch,
+            lossy_epoch: if is_lossy { leader_epoch } else { self.lossy_epoch },
             partition_epoch: self.partition_epoch.saturating_add(1),
             replicas,
         })
@@ -188,4 +208,54 @@ fn optional_brokers(ids: &Option<Vec<i32>>) -> Option<Replicas> {
 
 fn numbers(replicas: &Replicas) -> Vec<i32> {
     replicas.iter().map(|id| id.value()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn led_by_1() -> Partition {
+        Partition {
+            replicas: brokers(&[1, 2, 3, 4]),
+            directories: directories(&[], 4).unwrap(),
+            isr: brokers(&[1, 2]),
+            elr: brokers(&[3]),
+            leader: broker(1),
+            leader_epoch: LeaderEpoch(5),
+            lossy_epoch: LeaderEpoch(2),
+            ..Partition::default()
+        }
+    }
+
+    #[test]
+    fn only_the_isr_of_a_running_leader_gives_a_leader_without_a_loss() {
+        let elect = |before: &Partition, leader, leader_recovery_state| {
+            before.merged(&PartitionChangeRecord { leader, leader_recovery_state, ..Default::default() }).unwrap()
+        };
+        let before = led_by_1();
+        let leaderless = elect(&before, -1, -1);
+        let recovering = Partition { is_recovering: true, ..led_by_1() };
+        let reassigned = PartitionChangeRecord { leader: 4, replicas: Some(vec![4]), ..Default::default() };
+        for (case, after, lossy_epoch) in [
+            ("no election", elect(&before, NO_LEADER_CHANGE, -1), 2),
+            ("from the ISR", elect(&before, 2, -1), 2),
+            ("the end of a reassignment", before.merged(&reassigned).unwrap(), 2),
+            ("by its log", elect(&before, 4, -1), 6),
+            ("no leader", leaderless.clone(), 2),
+            ("from the ELR", elect(&before, 3, -1), 6),
+            ("unclean", elect(&before, 4, 1), 6),
+            ("unclean twice", recovering.merged(&reassigned).unwrap(), 6),
+            ("after an outage", elect(&leaderless, 1, -1), 7),
+        ] {
+            assert_eq!(after.lossy_epoch, LeaderEpoch(lossy_epoch), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_record_keeps_the_lossy_epoch_and_one_of_kafkas_vouches_for_no_election() {
+        let mut record = led_by_1().to_record(TopicId([7; 16]), 0, MetadataVersion::NEWEST);
+        assert_eq!(Partition::of_record(&record), Ok(led_by_1()));
+        record.unknown_tagged_fields.clear();
+        assert_eq!(Partition::of_record(&record).unwrap().lossy_epoch, LeaderEpoch(5));
+    }
 }

@@ -1,8 +1,9 @@
-//! The topics that were deleted last. A log of such a topic may be deleted, too. If a topic is neither here nor in the
-//! image, this metadata has never had it, or deleted it too long ago.
+//! The topics that were deleted last, each proven by a record of its deletion. A log of such a topic may be deleted, too.
+//! That a topic is missing from an image proves nothing: the metadata may be an older copy, or have been recovered from one.
 
 use std::collections::BTreeSet;
 
+use protocol::TaggedField;
 use record::TopicId;
 
 use crate::tree::Tree;
@@ -10,6 +11,8 @@ use crate::tree::Tree;
 /// Most topics that are remembered; the oldest are forgotten first. Their logs have long gone, unless their directory
 /// was offline all the time.
 const KEPT_MAX: usize = 10_000;
+/// The tag under which the first record of a snapshot has the ids, the oldest first. Kafka's nodes skip it.
+const TAG: u32 = 0x0774_6c6b;
 
 #[derive(Clone, Debug, Default)]
 pub struct RemovedTopics {
@@ -18,8 +21,8 @@ pub struct RemovedTopics {
 }
 
 impl RemovedTopics {
-    /// A snapshot has no record of deleted topics, so each node keeps them in a file of this name beside its snapshots.
-    /// If the file is missing or damaged, the logs of deleted topics are kept as strays, and no record is lost.
+    /// Kafka's snapshots do not name deleted topics and may replace ours, so each node also keeps the list in a file of
+    /// this name. Without either, the logs of deleted topics are kept as strays, and no record is lost.
     pub const FILE: &str = "removed-topics";
     /// The largest size of such a file.
     pub const FILE_BYTES_MAX: u64 = KEPT_MAX as u64 * 64;
@@ -33,6 +36,19 @@ impl RemovedTopics {
 
     pub fn to_lines(&self) -> String {
         self.iter().map(|id| format!("{id}\n")).collect()
+    }
+
+    /// The list that a snapshot's record carries among these fields, if it has one.
+    pub(crate) fn of_tagged_fields(fields: &[TaggedField]) -> Option<Self> {
+        let (ids, _) = fields.iter().find(|field| field.tag == TAG)?.value.as_chunks();
+        let mut removed = Self::default();
+        ids.iter().for_each(|id| removed.push(TopicId(*id)));
+        Some(removed)
+    }
+
+    pub(crate) fn to_tagged_fields(&self) -> Vec<TaggedField> {
+        let ids: Vec<u8> = self.iter().flat_map(|id| id.0).collect();
+        (!ids.is_empty()).then(|| TaggedField { tag: TAG, value: ids.into() }).into_iter().collect()
     }
 
     /// Both lists as one. The topics of `later` come last.

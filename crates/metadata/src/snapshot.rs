@@ -73,7 +73,10 @@ impl Place {
             Place::Cluster => {
                 // The metadata version comes first, since it says in which versions the other records are.
                 let feature = |name, feature_level| FeatureLevelRecord { name, feature_level, ..Default::default() };
-                batch.push(feature(MetadataVersion::FEATURE.to_owned(), version.level()));
+                batch.push(FeatureLevelRecord {
+                    unknown_tagged_fields: image.removed.to_tagged_fields(),
+                    ..feature(MetadataVersion::FEATURE.to_owned(), version.level())
+                });
                 for (name, level) in image.features.iter().filter(|(name, _)| *name != MetadataVersion::FEATURE) {
                     batch.push(feature(name.to_owned(), level));
                 }

@@ -275,3 +275,23 @@ fn any_bytes_as_records_of_format_1_make_an_image_that_a_snapshot_keeps() {
     );
     assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
 }
+
+#[test]
+fn a_snapshot_proves_the_deletions_that_it_names_and_no_others() {
+    let mut before = Image::default();
+    apply(&mut before, [newest_level(), topic(1), topic(2)]);
+    // The later metadata has deleted topic 1. It was recovered from a copy that did not have topic 2.
+    let mut after = Image::default();
+    let deletion = RemoveTopicRecord { topic_id: Uuid(topic_id(1).0), ..Default::default() };
+    apply(&mut after, [newest_level(), topic(1), deletion.into()]);
+    let mut loader = metadata::Loader::default();
+    let [_, update] = [&before, &after].map(|image| {
+        loader.begin_snapshot();
+        snapshot(image).for_each(|record| loader.replay(record).expect("it fits"));
+        loader.end_snapshot();
+        loader.take_update().expect("no transaction is open")
+    });
+    assert!(update.image.removed.iter().eq([topic_id(1)]));
+    assert_eq!(update.delta.topics_deleted.len(), 2);
+    assert_eq!(update.delta.topics_missing, [topic_id(2)].into());
+}

@@ -1,5 +1,5 @@
 //! Replays a metadata log that Apache Kafka 4.4 wrote. The image has the same records as the snapshot that Kafka took
-//! of this log, byte for byte.
+//! of this log, byte for byte, but for Ottla's own tagged fields.
 //!
 //! `kafka/metadata.log` is the log of a controller with two brokers: topics made, altered, reassigned and deleted, configs of
 //! every kind of resource, quotas, SCRAM users, access control entries, producer ids, a broker killed and one unregistered.
@@ -44,7 +44,16 @@ fn replay(up_to: Offset) -> Loader {
 }
 
 fn snapshot_of(image: &Image) -> Vec<Bytes> {
-    metadata::batches(image.clone()).flatten().collect()
+    let without_own_fields = |value: Bytes| {
+        let mut record = MetadataRecord::decode(&value).expect("it can be read");
+        match &mut record {
+            MetadataRecord::FeatureLevel(feature) => feature.unknown_tagged_fields.clear(),
+            MetadataRecord::Partition(partition) => partition.unknown_tagged_fields.clear(),
+            _ => return value,
+        }
+        record.encode(image.metadata_version().version_of(&record)).expect("it has been written before").into()
+    };
+    metadata::batches(image.clone()).flatten().map(without_own_fields).collect()
 }
 
 /// Kafka writes a broker's features in the order of a hash map.

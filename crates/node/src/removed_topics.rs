@@ -1,5 +1,5 @@
-//! Keeps the list of deleted topics in a file beside the metadata log. Snapshots do not have it, but a log directory
-//! may still have logs of these topics, if it was offline or lost power during the deletion.
+//! Keeps the list of deleted topics in a file beside the metadata log. Kafka's snapshots do not have it, but a log
+//! directory may still have logs of these topics, if it was offline or lost power during the deletion.
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -162,21 +162,21 @@ fn an_older_metadata_log_costs_no_record() {
 
 #[test]
 fn what_the_metadata_log_says_was_deleted_frees_its_disk_also_while_its_directory_was_away() {
-    deleted_while_away(20 << 20, |_| {}, 0);
+    deleted_while_away(20 << 20, |_| {});
 }
 
 #[test]
 fn a_snapshot_of_the_metadata_forgets_no_deletion() {
-    deleted_while_away(1, |_| {}, 0);
-    // Only the file beside the snapshot names the deleted topics. Without it their logs are kept.
+    deleted_while_away(1, |_| {});
+    // The snapshot itself names the deleted topics, for a node that has never seen their records.
     let forget = |home: &Home| {
         home.machine.disk().remove_file(Path::new("/a/metadata/removed-topics")).expect("it is there");
     };
-    deleted_while_away(1, forget, PARTITIONS as usize / 2);
+    deleted_while_away(1, forget);
 }
 
-/// Deletes a topic while one of two directories is offline. After `meanwhile`, the next start must find this many strays.
-fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&Home), strays_left: usize) {
+/// Deletes a topic while one of two directories is offline. After `meanwhile`, the next start must delete its logs.
+fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&Home)) {
     story(move |home| async move {
         let (node, mut wire) = start_with_snapshots_after(&home, snapshot_after_bytes).await;
         wire.create(TOPIC, PARTITIONS, &[]).await;
@@ -197,9 +197,9 @@ fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&Home), strays_le
         assert!(logs(&home).iter().any(|log| log.starts_with("/b/")), "they are still there");
         meanwhile(&home);
         let (node, _wire) = start_with_snapshots_after(&home, snapshot_after_bytes).await;
-        assert_eq!(strays(&node), strays_left);
+        assert_eq!(strays(&node), 0);
         home.sleep(Duration::from_secs(5)).await;
-        assert_eq!(logs(&home).len(), strays_left);
+        assert_eq!(logs(&home).len(), 0);
         node.stop().await;
     });
 }

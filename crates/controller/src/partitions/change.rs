@@ -130,6 +130,7 @@ impl<'a> Change<'a> {
             is_recovering: self.is_recovering,
             leader_epoch: before.leader_epoch,
             partition_epoch: before.partition_epoch,
+            lossy_epoch: before.lossy_epoch,
         };
         before.change_to(&after, topic, index, begins_epoch)
     }

@@ -115,11 +115,12 @@ pub fn of_records(name: &str, theirs: &[MetadataRecord], before: &Image, ours: &
 }
 
 /// Sorts the eligible replicas, which Kafka keeps in the order of a hash set. Drops brokers that have no replica any
-/// more, which Kafka leaves there.
+/// more, which Kafka leaves there. Kafka has no lossy epoch.
 fn sorted(partition: &Partition) -> Partition {
     let mut partition = partition.clone();
     partition.elr.retain(|broker| partition.replicas.contains(broker));
     partition.elr.sort_unstable();
+    partition.lossy_epoch = Default::default();
     partition
 }
 

@@ -222,8 +222,13 @@ impl Kafka {
 }
 
 /// Kafka keeps features, endpoints and eligible replicas in the order of hash maps. While the feature is off, its
-/// snapshots have no eligible replicas.
+/// snapshots have no eligible replicas. They never have Ottla's own tagged fields.
 fn shown(mut record: MetadataRecord, keeps_eligible: bool) -> String {
+    match &mut record {
+        MetadataRecord::FeatureLevel(record) => record.unknown_tagged_fields.clear(),
+        MetadataRecord::Partition(record) => record.unknown_tagged_fields.clear(),
+        _ => {}
+    }
     match &mut record {
         MetadataRecord::RegisterBroker(record) => record.features.sort_by(|one, other| one.name.cmp(&other.name)),
         MetadataRecord::Partition(record) if !keeps_eligible => {

@@ -127,7 +127,9 @@ fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
 
     restored(&older);
     let name = segment(&home).parent().unwrap().file_name().unwrap().to_str().unwrap().to_owned();
-    let said = format!("STRAY ottla-data/{name} (letters-0 offsets 0..1): the metadata has never had its topic\n");
+    let said = format!(
+        "STRAY ottla-data/{name} (letters-0 offsets 0..1): the metadata has neither its topic nor a record that the topic was deleted\n"
+    );
     for part in [&said, "drop-strays", "no damage; strays: 1\n"] {
         assert!(verified().contains(part), "{part:?} is not in: {}", verified());
     }
