@@ -25,9 +25,14 @@ const TOPIC_BYTES_MAX: usize = 200;
 
 /// The topic's name is for people; the number behind the last dot is the log's identity.
 pub(crate) fn log_dir_name(name: &TopicPartition, log_id: u64) -> String {
+    format!("{}{log_id:x}", log_dir_prefix(name))
+}
+
+/// What the directory names of all logs of this partition begin with.
+pub(crate) fn log_dir_prefix(name: &TopicPartition) -> String {
     // Topic names are ASCII; anything else would be cut at a character.
     let topic = &name.topic[..name.topic.floor_char_boundary(TOPIC_BYTES_MAX)];
-    format!("{topic}-{}.{log_id:x}", name.partition)
+    format!("{topic}-{}.", name.partition)
 }
 
 /// Where committed records are kept that the log in this directory has lost: below `set-aside` beside it.

@@ -19,8 +19,8 @@
 //! 7. Acknowledged records that cannot be read any more are marked as a faulty range, in the journal and in the
 //!    checkpoints. They are never cut off, and everything around them is served.
 //! 8. A log whose true end is unknown takes no append from a producer.
-//! 9. A truncation goes below the high watermark that this replica has learned only after an unclean election, and then
-//!    committed records are set aside first.
+//! 9. A truncation first sets aside what it takes if that reaches below the high watermark that this replica has learned,
+//!    or if its caller says that the records may have been acknowledged.
 //! 10. Indexes, snapshots of producers and everything else that can be derived from batches are checked where they are
 //!     used, and made anew on any doubt.
 //! 11. What a log's lock protects is checked each time it is given back (`log::state`). A log's lock is taken before that of
@@ -53,6 +53,7 @@ mod registry;
 pub mod retention;
 pub mod roll;
 pub mod segment;
+pub mod set_aside;
 mod settings;
 mod shared;
 mod syncers;

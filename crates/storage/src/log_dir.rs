@@ -58,6 +58,7 @@ impl LogDir {
         let shared = Arc::new(Shared::new(env, path.into(), settings));
         let recovered = recover(&shared)?;
         facts.was_clean = recovered.was_clean;
+        shared.set_aside.load(&*env.disk, path);
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
@@ -274,7 +275,14 @@ impl LogDir {
     /// Keeps a log that the caller does not know: it is no longer found, nothing touches it, and all its files stay.
     /// The next start asks again.
     pub fn keep_stray(&self, log: &Log) {
+        // Retention leaves a log alone that is not configured.
+        log.state().is_configured = false;
         self.inner.registry.keep_stray(log);
+    }
+
+    /// How many directories [`crate::set_aside`] has. It follows the operator's removals within a few seconds.
+    pub fn set_aside_count(&self) -> usize {
+        self.inner.shared.set_aside.get()
     }
 
     pub fn strays(&self) -> Vec<Arc<Log>> {

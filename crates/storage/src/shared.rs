@@ -16,6 +16,7 @@ use crate::log::Log;
 use crate::rare::Rare;
 use crate::reader::Readers;
 use crate::segment::OpenFiles;
+use crate::set_aside;
 use crate::settings::Settings;
 use crate::syncers::Syncs;
 
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     pub readers: Readers,
     pub syncs: Syncs,
     pub counters: Counts,
+    pub set_aside: set_aside::Count,
     is_full: AtomicBool,
     /// The operator has accepted that records may be lost. The next checkpoint remembers that.
     pub has_accepted_loss: AtomicBool,
@@ -157,6 +159,7 @@ impl Shared {
             readers: Readers::default(),
             syncs: Syncs::default(),
             counters: Counts::default(),
+            set_aside: set_aside::Count::default(),
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
             lock: Mutex::new(None),

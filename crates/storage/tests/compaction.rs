@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset, Records};
-use storage::{Log, LogConfig, LogListener, Settings};
+use storage::{Log, LogConfig, LogListener, Settings, TruncateError};
 
 use crate::rig::{self, NOW, Rig, append, checked, contents, contents_from, keyed_batch, settings};
 
@@ -117,6 +117,67 @@ fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
         let end = Some((LeaderEpoch(epoch), Offset(i64::from(epoch) * 100)));
         assert_eq!([&log, &copy].map(|log| log.end_offset_for_epoch(LeaderEpoch(epoch))), [end; 2]);
     }
+}
+
+/// Stops a run when it has replaced its first segments, and truncates at offsets all over the log: at once, and after a
+/// crash. What is left must have the newest value that each key had at that offset, unless the log asks for a reset.
+#[test]
+fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
+    for (crashes, to) in [false, true].into_iter().flat_map(|crashes| [1, 5, 30, 100, 119].map(|to| (crashes, to))) {
+        let mut rig = Rig::new(quick());
+        let mut log = rig.create_with("a", config());
+        // The first keys come again only near the end.
+        for tag in 0..120 {
+            let key = if tag < 10 || (100..110).contains(&tag) { tag % 10 } else { tag };
+            append(&log, &keyed_batch(tag, &format!("key-{key}"), Some(200))).unwrap();
+            rig.run();
+        }
+        append(&log, &keyed_batch(120, "last", Some(SEGMENT_BYTES as usize - 200))).unwrap();
+        append(&log, &keyed_batch(121, "tail", Some(8))).unwrap();
+        for _ in 0..3 {
+            rig.dir.checkpoint();
+            rig.run_for(Duration::from_millis(10));
+        }
+        let expected: Newest = {
+            let all = contents(&log);
+            let below: Vec<_> = Batches::new(&all).take(to).flat_map(|batch| batch.unwrap().bytes().to_vec()).collect();
+            newest(&below)
+        };
+        // The checkpoints do not have this high watermark, so the crash forgets it.
+        log.learn_high_watermark(Offset(121));
+        rig.dir.compact();
+        while log.rewrites() == 0 {
+            assert!(rig.world.step_any(), "the compaction does not begin");
+        }
+        assert!(!newest(&contents(&log)).values().any(|(offset, _)| offset.0 < 10));
+        assert!(names(&rig, &log).iter().filter(|name| !name.ends_with(".1.log")).count() > 5, "the run is over");
+        if crashes {
+            rig = Rig::on(rig.disk.kill(), quick()).unwrap();
+            log = rig.log("a");
+            assert_eq!(log.high_watermark_learned(), Offset(0));
+        }
+        // The policy may have changed since. That also ends the run.
+        log.configure(LogConfig { compacts: false, ..config() });
+        assert_eq!(rig.wait(log.truncate_to(Offset(121))), Ok(Offset(121)), "an uncommitted tail needs no reset");
+        match rig.wait(log.truncate_and_set_aside(Offset(to as i64))) {
+            Ok(_) => assert!(newest(&contents(&log)) == expected, "to {to}, crashes: {crashes}"),
+            Err(error) => assert_eq!(error, TruncateError::OnlyReset),
+        }
+        assert_eq!(rig.wait(log.reset_and_set_aside(Offset(0))), Ok(Offset(0)));
+    }
+}
+
+/// The leader has compacted, so this log's own segments do not show that older values are gone.
+#[test]
+fn a_copy_of_a_compacted_log_is_reset_and_not_truncated_below_its_high_watermark() {
+    let rig = Rig::new(quick());
+    let log = rig.create_with("a", config());
+    fill(&rig, &log, 0..200);
+    rig.run_for(Duration::from_secs(2));
+    let copy = rig.create_with("copy", LogConfig { segment_bytes: 1 << 20, ..config() });
+    copy.append_as_follower(&contents(&log).into(), NOW).unwrap();
+    copy.learn_high_watermark(Offset(200));
+    assert_eq!(rig.wait(copy.truncate_committed_to(Offset(100))), Err(TruncateError::OnlyReset));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset};
 use storage::{AppendError, Log, LogConfig, TruncateError};
 
-use crate::rig::{NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
+use crate::rig::{self, NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
 
 /// A log with small segments, so that a cut takes whole ones.
 fn filled(rig: &Rig, topic: &str, batches: u64) -> Arc<Log> {
@@ -77,6 +77,62 @@ fn committed_records_that_are_cut_are_set_aside_and_the_high_watermark_falls() {
         assert_eq!(log.high_watermark_learned(), Offset(to));
         assert!(set_aside(&again.disk) == cut);
     }
+}
+
+#[test]
+fn records_above_the_high_watermark_are_set_aside_on_request_and_counted_until_they_are_removed() {
+    for resets in [false, true] {
+        let rig = Rig::new(settings());
+        let log = filled(&rig, "a", 10);
+        let before = each(&contents(&log));
+        assert_eq!(rig.wait(log.truncate_to(Offset(9))), Ok(Offset(9)));
+        assert_eq!(rig.dir.set_aside_count(), 0);
+        let to = if resets { 0 } else { 4 };
+        let ticket = if resets { log.reset_and_set_aside(Offset(to)) } else { log.truncate_and_set_aside(Offset(to)) };
+        assert_eq!(rig.wait(ticket), Ok(Offset(to)));
+        assert_eq!(rig.dir.set_aside_count(), 1);
+
+        let again = Rig::on(rig.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
+        let kept = |topic| {
+            let partition = record::TopicPartition::new(topic, 0);
+            storage::set_aside::batches(&again.disk, rig::ROOT.as_ref(), &partition).unwrap()
+        };
+        assert!(kept("a") == before[to as usize..9] && kept("b").is_empty());
+        again.run_for(Duration::from_secs(5));
+        assert_eq!(again.dir.set_aside_count(), 1);
+        env::disk::remove_dir_all(&again.disk, "/data/set-aside".as_ref()).unwrap();
+        again.run_for(Duration::from_secs(5));
+        assert_eq!(again.dir.set_aside_count(), 0);
+    }
+}
+
+#[test]
+fn a_start_that_repeats_a_reset_does_not_need_the_directory_that_the_operator_has_removed() {
+    let rig = Rig::new(settings());
+    let log = filled(&rig, "a", 10);
+    assert_eq!(rig.wait(log.reset_and_set_aside(Offset(0))), Ok(Offset(0)));
+    for tag in 0..10 {
+        append(&log, &batch(tag, 1, 1000)).unwrap();
+    }
+    rig.run_for(Duration::from_secs(2));
+    let after = contents(&log);
+    env::disk::remove_dir_all(&rig.disk, "/data/set-aside".as_ref()).unwrap();
+    let again = Rig::on(rig.disk.kill(), settings()).unwrap();
+    assert!(contents(&again.log("a")) == after);
+}
+
+#[test]
+fn retention_leaves_a_log_alone_that_has_become_a_stray() {
+    let rig = Rig::new(storage::Settings { retention_check: Duration::from_secs(1), ..settings() });
+    let [stray, served] = ["a", "b"].map(|topic| filled(&rig, topic, 10));
+    for log in [&stray, &served] {
+        log.learn_high_watermark(Offset(10));
+        log.configure(LogConfig { retention_ms: 1, ..LogConfig::default() });
+    }
+    rig.dir.keep_stray(&stray);
+    rig.world.set_wall_ms(NOW.0 + 1000);
+    rig.run_for(Duration::from_secs(3));
+    assert_eq!([&stray, &served].map(|log| log.ends().log_start), [Offset(0), Offset(10)]);
 }
 
 #[test]

@@ -118,7 +118,8 @@ impl Flusher {
         let left = segment
             .plan_cut(to.max(log_start), written, &mut unwritten.into_iter())
             .map_err(|error| fatal("a truncation cannot be planned", &error))?;
-        if left.end_offset < log_start {
+        // Nothing is appended to a segment that compaction has written, and one may have come while this plan waited.
+        if left.end_offset < log_start || left.generation > 0 {
             log.open_gate(&mut log.state());
             answer_now(answer, Err(TruncateError::OnlyReset));
             return Ok(());

@@ -1,6 +1,6 @@
-//! Sets aside committed records that a log is about to lose. The rest of the segment that is cut is copied; whole
-//! segments are moved later, when the record of the cut is durable. The copy is durable before the journal records the
-//! cut. `ottla log dump` reads all of it.
+//! Sets aside records that may have been acknowledged, and that a log is about to lose. The rest of the segment that is
+//! cut is copied; whole segments are moved later, when the record of the cut is durable. The copy is durable before the
+//! journal records the cut. `ottla log dump` reads all of it.
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,10 +9,11 @@ use std::time::Duration;
 use env::{File, OpenOptions};
 use record::Offset;
 
-use super::{Did, Flusher, Trouble, fatal, io_trouble, trouble};
+use super::{Did, Flusher, Step, Trouble, fatal, io_trouble, trouble};
 use crate::layout;
 use crate::log::Log;
 use crate::segment::{FileKind, Segment, Summary, file_name};
+use crate::set_aside::REMEDY;
 use crate::settings::Mutant;
 
 pub(super) struct Keeping {
@@ -43,9 +44,22 @@ enum Stage {
 
 const COPIED_BYTES: usize = 1 << 20;
 const WAIT: Duration = Duration::from_micros(500);
-const WHAT: &str = "committed records cannot be set aside";
+const WHAT: &str = "records cannot be set aside";
+const COUNT_EVERY: Duration = Duration::from_secs(2);
 
 impl Flusher {
+    /// While anything is set aside, looks now and then whether the operator has removed it.
+    pub(super) fn step_set_aside(&mut self) -> Step {
+        if self.shared.set_aside.get() == 0 || self.closing.is_some() {
+            return Ok(Did::Nothing);
+        }
+        if self.now() >= self.set_aside_at {
+            self.shared.set_aside.refresh(&*self.shared.env.disk, &self.shared.path);
+            self.set_aside_at = self.now() + COUNT_EVERY;
+        }
+        Ok(Did::Later(self.set_aside_at))
+    }
+
     /// Finds a free name for the directory, and changes nothing yet.
     pub(super) fn begin_keeping(&self, log: &Log) -> Result<Keeping, Trouble> {
         for number in 1.. {
@@ -153,8 +167,10 @@ impl Flusher {
 
 /// Tells the operator that the records are out of the log, and where they are.
 pub(super) fn tell(log: &Log, directory: &Path, end: Offset, new_end: Offset) {
+    log.shared.set_aside.add_one();
     tracing::error!(
         log = %log.name(), from = %new_end, to = %end, kept_in = %directory.display(),
-        "committed records were taken out of this replica, since its leader does not have them: an election was unclean"
+        "records that may have been acknowledged were truncated and set aside, since the leader lacks some or all of them: \
+         {REMEDY}"
     );
 }

@@ -126,6 +126,8 @@ pub(crate) struct Flusher {
     /// When the free space is looked at again.
     space_at: Instant,
     retention_at: Instant,
+    /// When the directories that are set aside are counted again.
+    set_aside_at: Instant,
     /// A checkpoint's step and a piece take turns.
     turn: bool,
     closing: Option<Closing>,
@@ -214,6 +216,7 @@ impl Flusher {
             full_until: None,
             space_at: now,
             retention_at,
+            set_aside_at: now,
             turn: false,
             closing: None,
             has_left_behind: false,
@@ -233,7 +236,7 @@ impl Flusher {
             SyncProgress::Running | SyncProgress::Failed => return Ok(Did::Nothing),
         }
         self.turn = !self.turn;
-        let parts: [fn(&mut Self) -> Step; 8] = if self.turn {
+        let parts: [fn(&mut Self) -> Step; 9] = if self.turn {
             [
                 Self::step_changes,
                 Self::step_plans,
@@ -242,6 +245,7 @@ impl Flusher {
                 Self::step_checkpoint,
                 Self::step_aging,
                 Self::step_retention,
+                Self::step_set_aside,
                 Self::step_closing,
             ]
         } else {
@@ -252,6 +256,7 @@ impl Flusher {
                 Self::step_lane_file,
                 Self::step_aging,
                 Self::step_retention,
+                Self::step_set_aside,
                 Self::step_closing,
                 Self::step_plans,
             ]

@@ -23,8 +23,8 @@ pub enum TruncateError {
     },
     Deleted,
     Offline,
-    /// The truncation would go below the log start, or below the compacted end, where older records with the same keys
-    /// are gone. Nothing is cut: the log can only be reset.
+    /// The truncation would go below the log start, or take records in whose favour compaction may have removed older
+    /// ones. Nothing is cut: the log can only be reset.
     OnlyReset,
     /// Another truncation is going on.
     Paused,
@@ -53,6 +53,16 @@ impl Log {
     /// As [`Self::truncate_to`], also below the high watermark: right only after an unclean election. Committed records
     /// are first set aside, where `ottla log dump` reads them, and the high watermark falls with the log's end.
     pub fn truncate_committed_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.truncate(offset, false)
+    }
+
+    /// As [`Self::truncate_committed_to`], for records that may have been acknowledged although this replica has not
+    /// learned that: they are set aside wherever the high watermark is.
+    pub fn truncate_and_set_aside(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.truncate(offset, true)
+    }
+
+    fn truncate(&self, offset: Offset, keeps: bool) -> Ticket<Result<Offset, TruncateError>> {
         let (answer, ticket) = oneshot::channel();
         let mut state = self.state();
         match self.may_change(&state) {
@@ -64,24 +74,47 @@ impl Log {
                 state.epochs.truncate_from_end(end);
                 answer_now(answer, Ok(end));
             }
-            Ok(()) if offset < state.compaction.compacted_end().max(state.ends().log_start) => {
+            Ok(()) if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, keeps) => {
                 answer_now(answer, Err(TruncateError::OnlyReset));
             }
-            Ok(()) => self.plan(state, CutGoal::Truncate { to: offset }, offset, answer),
+            Ok(()) => self.plan(state, CutGoal::Truncate { to: offset }, offset, keeps, answer),
         }
         ticket
+    }
+
+    /// Whether compaction may have removed records below `offset` in favour of records from `offset` on.
+    fn may_lack_older_values(&self, state: &LogState, offset: Offset, may_be_committed: bool) -> bool {
+        let files = state.files();
+        if offset < state.compaction.compacted_end() || files.segments[files.index_of(offset)].generation() > 0 {
+            return true;
+        }
+        // An unfinished run leaves no note of how far its keys reached, and neither does the compaction of a leader from
+        // which this log was copied. Only committed records supersede others. After a crash the high watermark is too
+        // low, but no run has read the active segment.
+        let is_compacted = state.config().compacts || state.compaction.is_replacing() || state.was_compacted();
+        is_compacted
+            && (offset < self.high_watermark_learned() || may_be_committed && offset < files.active().base_offset())
     }
 
     /// Gives up everything that the log holds: the log is then empty, and begins at `start`, where its high watermark
     /// is too. Committed records at `start` or behind it are set aside. Appends pause until that is durable and done;
     /// the answer is `start`.
     pub fn reset_to(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.reset(start, false)
+    }
+
+    /// As [`Self::reset_to`], but all records are set aside, wherever the high watermark is.
+    pub fn reset_and_set_aside(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.reset(start, true)
+    }
+
+    fn reset(&self, start: Offset, keeps: bool) -> Ticket<Result<Offset, TruncateError>> {
         let (answer, ticket) = oneshot::channel();
         let state = self.state();
         match self.may_change(&state) {
             Err(error) => answer_now(answer, Err(error)),
             Ok(()) if start < Offset::ZERO => answer_now(answer, Err(TruncateError::OnlyReset)),
-            Ok(()) => self.plan(state, CutGoal::Reset { start }, start, answer),
+            Ok(()) => self.plan(state, CutGoal::Reset { start }, start, keeps, answer),
         }
         ticket
     }
@@ -97,11 +130,11 @@ impl Log {
         }
     }
 
-    /// Has the flusher plan a change that removes everything from `lost_from` on. Committed records among that are
-    /// kept.
-    fn plan(&self, mut state: LockedLogState<'_>, goal: CutGoal, lost_from: Offset, answer: CutAnswer) {
+    /// Has the flusher plan a change that removes everything from `lost_from` on. That is set aside if `keeps`
+    /// says so, or if committed records are among it.
+    fn plan(&self, mut state: LockedLogState<'_>, goal: CutGoal, lost_from: Offset, keeps: bool, answer: CutAnswer) {
         let committed_end = self.high_watermark_learned().min(state.ends().log_end);
-        let keeps = lost_from < committed_end;
+        let keeps = (keeps || lost_from < committed_end) && state.ends().log_start < state.ends().log_end;
         let is_ordinary = !keeps && matches!(goal, CutGoal::Truncate { .. });
         if state.coming_log_start().is_some_and(|start| !is_ordinary || lost_from < start) {
             answer_now(answer, Err(TruncateError::Paused));
@@ -132,11 +165,6 @@ impl Log {
         // Producers that were rebuilt from records know no high watermark, and would take transactions that ended below
         // it for undecided.
         state.producers.high_watermark_moved(self.high_watermark_learned());
-        if left.generation > 0 {
-            // Nothing is appended to a segment that compaction has written.
-            let now = Timestamp(self.shared.env.clock.wall_ms());
-            self.roll(&mut state, left.end_offset, now);
-        }
         removed
     }
 

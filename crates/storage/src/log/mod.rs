@@ -199,9 +199,7 @@ impl Log {
 
     /// Whether compaction may have removed records between those that the log still holds.
     pub(crate) fn was_compacted(&self) -> bool {
-        let state = self.state();
-        state.compaction.compacted_end() > state.ends().log_start
-            || state.files().segments.iter().any(|segment| segment.generation() > 0)
+        self.state().was_compacted()
     }
 
     /// No compaction begins until `end_copy`: a copy made partly before and partly after a compaction may lack the

@@ -77,5 +77,7 @@ fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::R
     let below = state.compaction.checkpointed.replaceable_below();
     let is_old =
         [below, state.ends().synced.place.segment, state.ends().written.place.segment, state.files().sealed_below];
-    (are_there && is_quiet && is_old.into_iter().all(|bound| end <= bound)).then_some(first..end)
+    // A log that is no longer compacted may have been truncated since the run read its keys.
+    (are_there && is_quiet && state.config().compacts && is_old.into_iter().all(|bound| end <= bound))
+        .then_some(first..end)
 }

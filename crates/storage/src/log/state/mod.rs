@@ -211,6 +211,12 @@ impl LogState {
         self.config.durability == Durability::Relaxed
     }
 
+    /// Whether compaction may have removed records between those that the log still holds.
+    pub fn was_compacted(&self) -> bool {
+        self.compaction.compacted_end() > self.ends.log_start
+            || self.files.segments.iter().any(|segment| segment.generation() > 0)
+    }
+
     pub fn acknowledged_end(&self) -> Offset {
         if self.is_relaxed() { self.ends.lane_end } else { self.ends.durable_end }
     }

@@ -52,10 +52,8 @@ impl Repair {
         let Some(directory) = self.kept_in.as_ref().filter(keeps) else {
             return disk.remove_file(&path).map_err(|error| self.io(error));
         };
-        match disk.create_dir(directory) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(self.io(error)),
-            _ => {}
-        }
+        // The operator may have removed all of `set-aside` since the truncation.
+        env::disk::create_dir_all(disk, directory).map_err(|error| self.io(error))?;
         disk.rename(&path, &directory.join(name)).map_err(|error| self.io(error))?;
         disk.sync_dir(directory).map_err(|error| self.io(error))
     }
