@@ -35,6 +35,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Records in {{ $labels.directory }} are damaged; the broker's log tells which
+      - alert: OttlaRecordsSetAside
+        expr: ottla_log_set_aside_directories > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Records that may have been acknowledged are no longer served; they are in {{ $labels.directory }}/set-aside
+      - alert: OttlaStrayLogs
+        expr: ottla_log_strays > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Logs in {{ $labels.directory }} are kept and not served; the broker's log tells which, and why
       - alert: OttlaOfflinePartitions
         expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0
         for: 1m

@@ -273,10 +273,17 @@ class Cluster:
         return json.loads(self.ottla("cluster", "health", "-o", "json", via=via, seconds=5).stdout or "{}")
 
     def wait_until_healthy(self, seconds=TIMEOUT_SECONDS):
-        """Waits until every running node is ready and `ottla cluster health` finds no problem."""
+        """Waits until every running node is ready and `ottla cluster health` finds no problem.
+
+        Records that are set aside do not count: any outage under load may leave some, and they stay until they are removed.
+        """
+        def is_healthy():
+            health = self.health()
+            return health.get("healthy") or [key for key, value in health.items() if value] == ["brokers_with_records_set_aside"]
+
         for node in self.running():
             node.wait_until_ready(seconds=seconds)
-        wait_until(lambda: self.health().get("healthy"), "the cluster is healthy", seconds)
+        wait_until(is_healthy, "the cluster is healthy", seconds)
 
     def active_controller(self):
         """Waits until exactly one running node says that it is the active controller, and returns its id."""

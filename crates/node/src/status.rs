@@ -137,8 +137,10 @@ impl Status for NodeStatus {
         };
         let strays = match directories.online().map(LogDir::strays_count).sum() {
             0 => None,
-            1 => Some("a partition's log belongs to no known topic; the broker's log names it".to_owned()),
-            count => Some(format!("{count} partitions' logs belong to no known topics; the broker's log names them")),
+            1 => Some("a partition's log is a stray, kept and not served; the broker's log names it".to_owned()),
+            count => {
+                Some(format!("{count} partitions' logs are strays, kept and not served; the broker's log names them"))
+            }
         };
         let lost = match source.broker.replicas.lost_with_directories(&source.broker.image()) {
             0 => None,
@@ -148,6 +150,7 @@ impl Status for NodeStatus {
         };
         let mut notices: Vec<String> = offline.into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
+        notices.extend(directories.online().filter_map(storage::set_aside::notice));
         let notice = (!notices.is_empty()).then(|| notices.join("; "));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
         Health { live: !has_none, not_ready, notice, out_of_sync }

@@ -12,6 +12,7 @@ pub mod moving;
 pub mod partition;
 pub mod placement;
 pub mod replicas;
+pub mod set_aside_field;
 pub mod strays;
 pub mod traffic;
 mod validating;

@@ -18,12 +18,14 @@ use crate::validating::Turns;
 use crate::watch::{Registration, Until, Waiting, Watch};
 
 mod appending;
+mod at_risk;
 mod deleting;
 mod following;
 mod leading;
 mod reading;
 
 pub use appending::{Acks, AppendError};
+pub(crate) use at_risk::last_record_epoch;
 pub use deleting::DeleteRecordsError;
 pub(crate) use following::{FollowError, Position};
 pub use reading::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
@@ -43,6 +45,7 @@ pub struct Partition {
     turns: Arc<Turns>,
     traffic: Arc<Traffic>,
     role: Mutex<Role>,
+    elections: at_risk::Elections,
     /// Set while the replica is copied from its leader to a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Told of every move of the high watermark: the group coordinator of an offsets partition.
@@ -109,6 +112,7 @@ impl Partition {
             turns,
             traffic,
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
+            elections: at_risk::Elections::default(),
             once_filled: Mutex::default(),
             committed_listener: RwLock::default(),
             #[cfg(feature = "mutants")]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use env::Env;
 use metadata::configs::{BrokerConfigs, Durability, TopicConfig};
-use metadata::{Image, Resource, Topic, Update};
+use metadata::{Image, Resource, Topic, Unplaced, Update};
 use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
 use record::{BrokerId, TopicPartition};
@@ -285,7 +285,7 @@ impl Replicas {
             self.brokers_changed(&update.image);
         }
         for topic in &update.delta.topics_deleted {
-            self.delete_topic(topic);
+            self.delete_topic(topic, !update.delta.topics_missing.contains(&topic.id));
         }
         for &(topic_id, index) in &update.delta.partitions {
             let topic = update.image.topics.by_id(topic_id).expect("a delta names partitions of topics that exist");
@@ -309,8 +309,8 @@ impl Replicas {
         self.look_at_followers();
     }
 
-    /// The partition has moved to other brokers, so its replica here is deleted.
-    fn remove_replica(&self, topic: &Topic, index: i32) {
+    /// The cluster no longer counts on this replica: the partition has moved to other brokers, or the replica is damaged.
+    fn remove_replica(&self, topic: &Topic, index: i32, wanted: &metadata::Partition) {
         self.not_found.lock().remove(&(topic.id, index));
         let mut topics = self.topics.write();
         let Some(partitions) = topics.get_mut(&topic.name) else { return };
@@ -324,17 +324,27 @@ impl Replicas {
             self.traffic.forget(&topic.name);
         }
         drop(topics);
-        self.delete(&partition);
+        let reason = "it is no replica any more, but the partition's leader may lack acknowledged records that it has";
+        self.delete(&partition, partition.may_have_only_copy(wanted).then_some(reason));
     }
 
-    fn delete(&self, partition: &Arc<Partition>) {
+    /// Ends the replica. Its log is deleted, unless there is a reason to keep it as a stray.
+    fn delete(&self, partition: &Arc<Partition>, reason_to_keep: Option<&str>) {
         self.fetchers.forget(partition);
         partition.follow(None, partition.leader_epoch());
         partition.abandon_move();
-        drop(partition.directory().delete_log(&partition.log()));
+        match reason_to_keep {
+            Some(reason) => strays::keep(&partition.directory(), &partition.log(), reason),
+            None => drop(partition.directory().delete_log(&partition.log())),
+        }
     }
 
-    fn delete_topic(&self, topic: &Topic) {
+    /// The topic is not in the image any more. Its logs are deleted only on proof that the topic was.
+    fn delete_topic(&self, topic: &Topic, is_proven: bool) {
+        for directory in self.directories().online().filter(|_| is_proven) {
+            let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
+            strays.for_each(|log| drop(directory.delete_log(&log)));
+        }
         self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
         let mut topics = self.topics.write();
         // The name may be another topic's by now.
@@ -346,13 +356,15 @@ impl Replicas {
         topics.remove(&topic.name);
         drop(topics);
         self.traffic.forget(&topic.name);
-        partitions.iter().for_each(|partition| self.delete(partition));
+        let reason_to_keep = (!is_proven).then(|| Unplaced::Topic.reason());
+        partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
     }
 
     fn apply_partition(&self, image: &Image, topic: &Topic, index: i32) {
-        let wanted = topic.partitions.find(index).expect("a delta names partitions that exist");
+        // Metadata that was recovered from an older copy may lack a partition that is here. The next start keeps its log.
+        let Some(wanted) = topic.partitions.find(index) else { return };
         if !wanted.replicas.contains(&self.node_id) {
-            return self.remove_replica(topic, index);
+            return self.remove_replica(topic, index, wanted);
         }
         let config = image.topic_config(&topic.name, self.node_id, &self.broker_configs);
         let Some(partition) = self.replica(topic, index, wanted, &config) else { return };
@@ -361,9 +373,11 @@ impl Replicas {
             partition.note_in_isr();
         }
         self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
+        partition.note_elections(wanted);
         match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);
+                partition.note_match(wanted.leader_epoch);
                 partition.lead(&Leadership {
                     node: self.node_id,
                     assignment: wanted.clone(),
@@ -395,7 +409,7 @@ impl Replicas {
             && partition.topic_id() == topic.id
         {
             if mending::is_given_up(&partition, wanted, self.node_id) {
-                self.remove_replica(topic, index);
+                self.remove_replica(topic, index, wanted);
                 return self.replica(topic, index, wanted, config);
             }
             if let Some(assigned) = wanted.directory_of(self.node_id)
@@ -483,3 +497,6 @@ impl Replicas {
         names.iter().for_each(|name| self.configure_topic(image, name));
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use metadata::{Image, Unplaced};
 use record::{BrokerId, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
-use crate::partition::Location;
+use crate::partition::{Location, last_record_epoch};
 
 /// A log that a start finds.
 #[derive(Clone, Copy, Debug)]
@@ -121,21 +121,22 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
     for (directory, logs) in all {
         let drops = directory.is_to_drop_strays();
         for (found, log) in logs {
-            let reason = match judge.fate(&found) {
+            let fate = match judge.fate(&found) {
+                Some(Fate::Deleted(_))
+                    if !found.is_copy && diverges_from_replica(image, node_id, directories, &log) =>
+                {
+                    Some(Fate::Kept("its replica is in another log directory, and has other records"))
+                }
+                fate => fate,
+            };
+            let reason = match fate {
                 None => continue,
                 Some(Fate::Copy) => {
                     cut_short.push(Location { directory: directory.clone(), log });
                     continue;
                 }
                 Some(Fate::Kept(reason)) if !drops => {
-                    directory.keep_stray(&log);
-                    let ends = log.ends();
-                    tracing::error!(
-                        partition = %log.name(), topic_id = %log.topic_id(), directory = %log.directory().display(),
-                        log_start = ends.log_start.0, log_end = ends.log_end.0,
-                        "a stray log is kept and not served: {reason}. With the metadata that knows it, it is served again; \
-                         to delete it, make a file named drop-strays in the log directory and start again"
-                    );
+                    keep(directory, &log, reason);
                     continue;
                 }
                 Some(Fate::Deleted(reason) | Fate::Kept(reason)) => reason,
@@ -149,6 +150,29 @@ pub(crate) fn settle(image: &Image, node_id: BrokerId, directories: &LogDirs) ->
         }
     }
     cut_short
+}
+
+/// Makes the log a stray, and tells the operator.
+pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
+    directory.keep_stray(log);
+    let ends = log.ends();
+    tracing::error!(
+        partition = %log.name(), topic_id = %log.topic_id(), directory = %log.directory().display(),
+        log_start = ends.log_start.0, log_end = ends.log_end.0,
+        "a stray log is kept and not served: {reason}. `ottla log dump` reads it, and a start with metadata that counts it \
+         as the replica serves it again; to delete it, make a file named drop-strays in the log directory and start again"
+    );
+}
+
+/// Whether the partition's replica on this broker has another record where this log has its last one. The replica may have
+/// been filled by a leader that lacked the records of this log.
+fn diverges_from_replica(image: &Image, node_id: BrokerId, directories: &LogDirs, log: &Log) -> bool {
+    let (topic_id, index) = (log.topic_id(), log.name().partition);
+    let assigned = image.place_of(topic_id, index, node_id).ok();
+    let replica = assigned.and_then(|assigned| directories.by_id(TopicId(assigned.0))?.log(topic_id, index));
+    let (Some(replica), Some(epoch)) = (replica, last_record_epoch(log)) else { return false };
+    let last = Offset(log.ends().log_end.0 - 1);
+    last >= replica.ends().log_start && replica.epoch_at(last) != Some(epoch)
 }
 
 fn found(directory: &LogDir, log: &Log, is_copy: bool) -> FoundLog {

@@ -1,6 +1,7 @@
 //! `ottla cluster health` reports problems of brokers, controllers and replicas. Each kind of problem is one
 //! [`Problem`] in the list that `run` makes.
 mod majority;
+mod set_aside;
 
 use clap::Args;
 use client::Topics;
@@ -59,6 +60,7 @@ impl Health {
                 "partitions with a replica out of sync",
                 named(&|partition| is_led(partition) && partition.isr.len() < partition.replicas.len()),
             ),
+            set_aside::check(&session, brokers.iter().filter(|broker| !is_away(broker))).await,
         ];
         let is_healthy = problems.iter().all(|problem| problem.count == 0);
         match self.output {

@@ -576,6 +576,12 @@ const ENGINE: &[Family] = &[
     )
     .in_unit("bytes"),
     own(Gauge, "ottla_log_faulty_ranges", &["directory"], "Ranges of records that are damaged"),
+    own(
+        Gauge,
+        "ottla_log_set_aside_directories",
+        &["directory"],
+        "Directories in set-aside with records that may have been acknowledged, until the operator removes them",
+    ),
     own(Gauge, "ottla_log_strays", &["directory"], "Logs of which the metadata knows nothing: kept, and not served"),
     own(Gauge, "ottla_log_directory_full", &["directory"], "1 while the file system has no room for produces"),
     own(Gauge, "ottla_log_directory_free_bytes", &["directory"], "Free bytes in the directory's file system")

@@ -133,8 +133,10 @@ impl Fetcher {
         asked: &Position,
     ) -> Result<bool, CallError> {
         let Some(leader_end) = self.offset_at(connection, partition, asked, LATEST).await? else { return Ok(false) };
-        if leader_end < asked.from {
-            let epoch = asked.last_epoch.unwrap_or(LeaderEpoch::NONE);
+        // After a rollback of the metadata this log may have epochs that the leader has not reached. The leader refuses
+        // every fetch until their records are gone.
+        if leader_end < asked.from || asked.last_epoch > Some(asked.leader_epoch) {
+            let epoch = asked.last_epoch.unwrap_or(LeaderEpoch::NONE).min(asked.leader_epoch);
             return Ok(partition.truncate_to_leader(asked, epoch, leader_end).await.is_ok());
         }
         let Some(leader_start) = self.offset_at(connection, partition, asked, EARLIEST).await? else {

@@ -111,6 +111,7 @@ impl Partition {
             return;
         }
         follower.leader_high_watermark = high_watermark;
+        self.note_match(asked.leader_epoch);
         let log = self.log();
         let ends = log.ends();
         let high_watermark = high_watermark.min(ends.log_end);
@@ -142,11 +143,15 @@ impl Partition {
             partition = %self.name, leader_epoch = asked.leader_epoch.0, from = to.0, log_end = ends.log_end.0,
             "records that the leader does not have are cut"
         );
-        // The leader decides, even below what was committed here. Then its election was unclean, and the log sets aside
-        // what is cut, for people to look at, and says so.
-        let cut = match log.truncate_committed_to(to.min(ends.log_end)).await {
-            // The log can only be emptied. All of it is fetched anew, from where the leader's log begins.
-            Ok(Err(TruncateError::OnlyReset)) => log.reset_to(to.min(ends.log_start)).await,
+        // The leader decides, even about records that were acknowledged. The log sets those aside, and says so.
+        let truncation = match self.may_be_acknowledged(&log, to, asked.leader_epoch) {
+            true => log.truncate_and_set_aside(to.min(ends.log_end)),
+            false => log.truncate_committed_to(to.min(ends.log_end)),
+        };
+        let cut = match truncation.await {
+            // The log can only be emptied, which an ordinary failover never needs. All of it is fetched again, from where
+            // the leader's log begins.
+            Ok(Err(TruncateError::OnlyReset)) => log.reset_and_set_aside(to.min(ends.log_start)).await,
             cut => cut,
         };
         self.end_cut(cut.unwrap_or(Err(TruncateError::Offline)))

@@ -11,9 +11,12 @@ use super::*;
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
 fn follower(world: &World) -> Arc<Partition> {
-    let env = world.machine("broker").env();
+    follower_in(&world.machine("broker").env())
+}
+
+fn follower_in(env: &env::Env) -> Arc<Partition> {
     let identity = Identity { cluster_id: None, node_id: 1 };
-    let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
+    let directory = LogDir::open(env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
     let name = TopicPartition::new("letters", 0);
     let log = directory.create_log(name, TopicId([7; 16]), LogConfig::default(), None).expect("it is the first");
     let partition = Partition::new(directory, log, Rules::default(), Arc::default(), Arc::default());
@@ -23,9 +26,13 @@ fn follower(world: &World) -> Arc<Partition> {
 
 /// One batch with `records` records, as a leader sends it.
 fn batch(base: i64, records: i64) -> Bytes {
+    batch_in(EPOCH, base, records)
+}
+
+fn batch_in(epoch: LeaderEpoch, base: i64, records: i64) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.base_offset = Offset(base);
-    batch.partition_leader_epoch = EPOCH;
+    batch.partition_leader_epoch = epoch;
     for _ in 0..records {
         batch.append(Timestamp(1), Some(b"key"), Some(b"value"));
     }
@@ -87,5 +94,54 @@ fn a_leader_that_lacks_committed_records_is_followed() {
         let log = partition.log();
         assert_eq!((log.ends().log_end, log.high_watermark_learned()), (Offset(2), Offset(2)));
         assert_eq!(take(&partition, &batch(2, 1)).await, Offset(3));
+    });
+}
+
+/// The follower has learned no high watermark, as after a crash.
+#[test]
+fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them() {
+    for (case, record_epoch, lossy_epoch, is_kept) in [
+        ("an ordinary failover", 2, 0, false),
+        ("an ordinary failover after an outage", 2, 2, false),
+        ("the leader was elected after an outage", 2, 3, true),
+        ("the leader before it was", 1, 2, true),
+        ("the leader lacks records of its own epoch", 3, 0, true),
+        ("the metadata is older than the records", 4, 0, true),
+    ] {
+        simulate(move |world| async move {
+            let env = world.machine("broker").env();
+            let partition = follower_in(&env);
+            let (record_epoch, lossy_epoch) = (LeaderEpoch(record_epoch), LeaderEpoch(lossy_epoch));
+            partition.note_elections(&metadata::Partition { lossy_epoch, ..Default::default() });
+            take(&partition, &batch_in(LeaderEpoch(0), 0, 2)).await;
+            let dropped = batch_in(record_epoch, 2, 3);
+            take(&partition, &dropped).await;
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.truncate_to_leader(&asked, LeaderEpoch(0), Offset(2)).await.expect("it follows in this epoch");
+            assert_eq!(partition.log().ends().log_end, Offset(2), "{case}");
+            let kept = storage::set_aside::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
+            assert_eq!(kept, Vec::from_iter(is_kept.then(|| dropped.to_vec())), "{case}");
+            assert_eq!(partition.directory().set_aside_count(), usize::from(is_kept), "{case}");
+        });
+    }
+}
+
+#[test]
+fn a_log_that_can_only_be_reset_is_set_aside_whole() {
+    simulate(|world| async move {
+        let env = world.machine("broker").env();
+        let partition = follower_in(&env);
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.begin_at_leader_start(&asked, Offset(100)).await.expect("it follows in this epoch");
+        assert_eq!(partition.directory().set_aside_count(), 0);
+        let batches = [batch(100, 1), batch(101, 1)];
+        take(&partition, &batches.concat().into()).await;
+        partition.log().configure(LogConfig { compacts: true, segment_bytes: 100, ..LogConfig::default() });
+        take(&partition, &batch(102, 1)).await;
+        let asked = partition.position(EPOCH).expect("it follows");
+        partition.truncate_to_leader(&asked, EPOCH, Offset(101)).await.expect("it follows in this epoch");
+        assert_eq!(partition.log().ends().log_end, Offset(100));
+        let kept = storage::set_aside::batches(&*env.disk, "/data".as_ref(), partition.name()).expect("readable");
+        assert_eq!(kept.len(), 3);
     });
 }

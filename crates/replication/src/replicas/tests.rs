@@ -1,0 +1,132 @@
+//! When the log of a replica that ends is deleted, and when it stays as a stray.
+use env::sim::{Settings, World, simulate};
+use metadata::{Delta, MetadataVersion, Partition as Assignment};
+use protocol::remove_topic_record::RemoveTopicRecord;
+use protocol::topic_record::TopicRecord;
+use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId};
+use storage::{ConfiguredDir, Identity};
+
+use super::*;
+
+const NODE: BrokerId = BrokerId(1);
+const OTHER: BrokerId = BrokerId(2);
+const TOPIC: TopicId = TopicId([7; 16]);
+
+struct Broker {
+    replicas: Replicas,
+    image: Image,
+    directories: [LogDir; 2],
+}
+
+impl Broker {
+    fn new(world: &World) -> Self {
+        let env = world.machine("broker").env();
+        let identity = Identity { cluster_id: None, node_id: NODE.0 };
+        let open = |path: &str| LogDir::open(&env, path.as_ref(), &identity, storage::Settings::default()).unwrap();
+        let directories = ["/a", "/b"].map(open);
+        let configured = directories.iter().map(|one| ConfiguredDir::new(one.path().into(), Some(one.clone())));
+        let all = LogDirs::new(configured.collect());
+        let (settings, day) = (ReplicationSettings::default(), Duration::from_secs(86_400));
+        let replicas = Replicas::new(env, NODE, settings, all, BrokerConfigs::default(), day);
+        let mut image = Image::default();
+        let topic = TopicRecord { name: "letters".into(), topic_id: Uuid(TOPIC.0), ..Default::default() };
+        image.apply(topic.into(), &mut Delta::default()).unwrap();
+        Self { replicas, image, directories }
+    }
+
+    /// Makes a log with one record of each of these epochs.
+    fn create_log(&self, directory: usize, epochs: &[i32]) {
+        let name = TopicPartition::new("letters", 0);
+        let log = self.directories[directory].create_log(name, TOPIC, LogConfig::default(), None).unwrap();
+        for (offset, epoch) in (0..).zip(epochs) {
+            let mut batch = BatchBuilder::default();
+            (batch.base_offset, batch.partition_leader_epoch) = (Offset(offset), LeaderEpoch(*epoch));
+            batch.append(Timestamp(1), None, Some(b"value"));
+            log.append_as_follower(&batch.build().into(), Timestamp(1)).unwrap();
+        }
+    }
+
+    fn assignment(&self, replicas: &[BrokerId], leader_epoch: i32, lossy_epoch: i32) -> Assignment {
+        Assignment {
+            replicas: replicas.into(),
+            directories: replicas.iter().map(|_| Uuid(self.directories[0].id().0)).collect(),
+            isr: [OTHER].into_iter().collect(),
+            leader: Some(OTHER),
+            leader_epoch: LeaderEpoch(leader_epoch),
+            lossy_epoch: LeaderEpoch(lossy_epoch),
+            ..Assignment::default()
+        }
+    }
+
+    fn apply(&mut self, record: impl Into<protocol::MetadataRecord>) {
+        let mut delta = Delta::default();
+        self.image.apply(record.into(), &mut delta).unwrap();
+        self.replicas.apply(&Update { image: Arc::new(self.image.clone()), delta });
+    }
+
+    fn assign(&mut self, assignment: &Assignment) {
+        self.apply(assignment.to_record(TOPIC, 0, MetadataVersion::NEWEST));
+    }
+
+    /// How many logs are served, and how many are strays.
+    fn logs(&self) -> (usize, usize) {
+        let sum = |count: fn(&LogDir) -> usize| self.directories.iter().map(count).sum();
+        (sum(LogDir::logs_count), sum(LogDir::strays_count))
+    }
+}
+
+#[test]
+fn a_removed_replica_stays_if_the_leader_may_lack_its_records() {
+    for (case, leader_epoch, lossy_epoch, has_fetched, strays) in [
+        ("only ordinary failovers", 5, 3, false, 0),
+        ("an outage since its last record", 5, 4, false, 1),
+        ("it has fetched since the outage", 5, 4, true, 0),
+        ("the metadata is older than its records", 2, 0, false, 1),
+    ] {
+        simulate(Settings::seed(1), move |world| async move {
+            let mut broker = Broker::new(&world);
+            broker.create_log(0, &[3]);
+            broker.assign(&broker.assignment(&[NODE, OTHER], leader_epoch, lossy_epoch));
+            if has_fetched {
+                let partition = broker.replicas.partition("letters", 0).unwrap();
+                let asked = partition.position(LeaderEpoch(leader_epoch)).unwrap();
+                partition.learn_from_leader(&asked, Offset(1), Offset(0));
+            }
+            broker.assign(&broker.assignment(&[OTHER], leader_epoch, lossy_epoch));
+            assert_eq!(broker.logs(), (0, strays), "{case}");
+            broker.apply(RemoveTopicRecord { topic_id: Uuid(TOPIC.0), ..Default::default() });
+            assert_eq!(broker.logs(), (0, 0), "strays go with their topic: {case}");
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_a_snapshot_lacks_is_deleted_only_on_proof() {
+    for is_proven in [true, false] {
+        simulate(Settings::seed(1), move |world| async move {
+            let mut broker = Broker::new(&world);
+            broker.create_log(0, &[0]);
+            broker.assign(&broker.assignment(&[NODE, OTHER], 0, 0));
+            let removed = metadata::RemovedTopics::of_lines(&if is_proven { TOPIC.to_string() } else { String::new() });
+            let after = Image { removed, ..Image::default() };
+            broker.replicas.apply(&Update { delta: Delta::between(&broker.image, &after), image: Arc::new(after) });
+            assert!(broker.replicas.is_empty());
+            assert_eq!(broker.logs(), (0, usize::from(!is_proven)));
+        });
+    }
+}
+
+#[test]
+fn a_log_in_another_directory_is_deleted_only_if_the_replica_has_its_records() {
+    for (of_replica, strays) in [([1, 1, 2], 0), ([1, 2, 2], 1)] {
+        simulate(Settings::seed(1), move |world| async move {
+            let mut broker = Broker::new(&world);
+            broker.create_log(0, &of_replica);
+            broker.create_log(1, &[1, 1]);
+            let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
+            broker.image.apply(record.into(), &mut Delta::default()).unwrap();
+            broker.replicas.settle_strays(&broker.image);
+            assert_eq!(broker.logs(), (1, strays));
+        });
+    }
+}

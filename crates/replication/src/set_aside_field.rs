@@ -1,0 +1,21 @@
+//! The tagged field by which a DescribeLogDirs response says that a log directory has records set aside, so that
+//! `ottla cluster health` learns it without HTTP. Kafka's clients skip the field.
+use protocol::TaggedField;
+use protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use storage::LogDir;
+
+const TAG: u32 = 0x0774_6c6c;
+/// The first version of DescribeLogDirs with tagged fields.
+pub const VERSION_MIN: i16 = 2;
+
+/// The tagged fields of this directory's result. The value is the notice for the operator.
+pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
+    let notice = storage::set_aside::notice(directory).filter(|_| version >= VERSION_MIN);
+    notice.map(|notice| TaggedField { tag: TAG, value: notice.into() }).into_iter().collect()
+}
+
+/// The notice for the operator, if the directory has records set aside.
+pub fn read(result: &DescribeLogDirsResult) -> Option<String> {
+    let field = result.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?;
+    Some(String::from_utf8_lossy(&field.value).into_owned())
+}
