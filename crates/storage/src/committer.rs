@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 
 use env::{Instant, Next, Worker};
 use record::{LeaderEpoch, Offset};
@@ -341,7 +342,8 @@ impl Worker for Committer {
         if self.shared.is_offline() {
             return Next::Stop;
         }
-        match self.stage {
+        self.shared.observed.is_committing.store(true, Ordering::Relaxed);
+        let next = match self.stage {
             Stage::Gather => self.gather(),
             Stage::WriteDirect { .. } => self.write_direct(),
             Stage::SyncDirect => self.sync_direct(),
@@ -349,7 +351,10 @@ impl Worker for Committer {
             Stage::SyncNextFile { .. } => self.sync_next_file(),
             Stage::Write { .. } => self.write(),
             Stage::Sync => self.sync(),
-        }
+        };
+        let has_work = !matches!(self.stage, Stage::Gather) || !self.backlog.is_empty();
+        self.shared.observed.is_committing.store(has_work, Ordering::Relaxed);
+        next
     }
 }
 

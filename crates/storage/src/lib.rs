@@ -26,6 +26,7 @@
 //! 11. What a log's lock protects is checked each time it is given back (`log::state`). A log's lock is taken before that of
 //!     a queue, and no call of the disk is made under either.
 //! 12. A worker makes at most one write or sync in a step, so that a simulated power loss may come between any two.
+mod activity;
 mod broker_epoch;
 mod budget;
 mod checkpoint;
@@ -60,6 +61,7 @@ mod syncers;
 mod tail;
 pub mod validate;
 
+pub use activity::Activity;
 pub use broker_epoch::BrokerEpoch;
 pub use log::{
     AppendError, AppendedBatch, Ends, FileSlice, Guard, Log, LogListener, LogStartError, Read, ReadError, Slice,

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tally::{Counter, Distribution, Histogram};
 use tokio::sync::Notify;
 
+use crate::activity::Observed;
 use crate::budget::Budget;
 use crate::flusher::FlusherWork;
 use crate::journal::LaneSpace;
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub syncs: Syncs,
     pub counters: Counts,
     pub set_aside: set_aside::Count,
+    pub observed: Observed,
     is_full: AtomicBool,
     /// The operator has accepted that records may be lost. The next checkpoint remembers that.
     pub has_accepted_loss: AtomicBool,
@@ -160,6 +162,7 @@ impl Shared {
             syncs: Syncs::default(),
             counters: Counts::default(),
             set_aside: set_aside::Count::default(),
+            observed: Observed::default(),
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
             lock: Mutex::new(None),
@@ -238,10 +241,10 @@ impl Shared {
         if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
             if is_full {
                 let room = self.env.disk.space(&self.path).ok();
-                let needed_mib = (self.settings.free_bytes_min + self.budget.used() as u64) >> 20;
+                let needed_mib = (self.settings.free_bytes_min + self.budget.used() as u64).div_ceil(1 << 20).max(1);
                 tracing::warn!(
                     directory = %self.path.display(), free_mib = room.map(|room| room.free_bytes >> 20),
-                    "the file system is full: produces are refused until {needed_mib} MiB are free"
+                    "the file system is full: writes wait or are refused until at least {needed_mib} MiB are free"
                 );
             }
             self.budget.room.notify_waiters();

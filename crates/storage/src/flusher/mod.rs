@@ -291,6 +291,7 @@ impl Flusher {
         self.space_at = now + SPACE_CHECK;
         match self.shared.env.disk.space(&self.shared.path) {
             Ok(space) => {
+                self.shared.note_space(space);
                 let needed = self.shared.settings.free_bytes_min + self.shared.budget.used() as u64;
                 // A tmpfs without a size says 0 of 0.
                 let lacks = space.free_bytes < needed && space.total_bytes > 0;
