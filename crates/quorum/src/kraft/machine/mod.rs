@@ -21,6 +21,7 @@ mod requests;
 mod snapshots;
 mod standing;
 mod start_check;
+mod stuck_disk;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -159,6 +160,7 @@ pub struct Machine {
     effects: Vec<Effect>,
     wake_at: Instant,
     is_stopping: bool,
+    is_disk_stuck: bool,
     bug: Option<Bug>,
 }
 
@@ -246,6 +248,7 @@ impl Machine {
             effects: Vec::new(),
             wake_at: now,
             is_stopping: false,
+            is_disk_stuck: false,
             bug,
             config,
         };

@@ -222,7 +222,7 @@ impl Machine {
         let leader = Peer::Replica(self.leader.as_ref().expect("a follower has a leader").id);
         let EpochState::Follower(following) = &self.state else { unreachable!("only in its state") };
         let download = following.download;
-        if !self.may_fetch() || download.is_some_and(|download| download.is_storing) {
+        if !(self.may_fetch() || self.may_read_ahead()) || download.is_some_and(|download| download.is_storing) {
             return Instant::NEVER;
         }
         if self.peers.is_busy() {
@@ -246,7 +246,7 @@ impl Machine {
 
     /// A voter, or a replica that may become one, fetches more only once it has synced everything: its fetch tells the
     /// leader so.
-    fn may_fetch(&self) -> bool {
+    pub(super) fn may_fetch(&self) -> bool {
         let is_synced = self.log.durable_end == self.log.end || self.has(Bug::FetchBeforeSync);
         is_synced || !(self.config.may_become_voter || self.is_voter())
     }
@@ -332,7 +332,7 @@ impl Machine {
         let until = now + self.config.timing.request_timeout.max(wait * 2);
         let correlation = self.peers.ask(peer, asked, until);
         let request =
-            QuorumRequest { from: self.config.own.key, cluster_id: self.cluster_id.clone(), epoch: self.epoch, ask };
+            QuorumRequest { from: self.sender_of(asked), cluster_id: self.cluster_id.clone(), epoch: self.epoch, ask };
         self.effects.push(Effect::Send { address, correlation, request });
     }
 

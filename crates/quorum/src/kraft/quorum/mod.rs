@@ -181,6 +181,18 @@ impl Quorum {
         self.core.event(AtHand::default(), |machine, now| machine.resign(epoch, now));
     }
 
+    /// The directory of the metadata log, for the monitor of its disk.
+    pub fn directory(&self) -> &storage::LogDir {
+        self.core.store.directory()
+    }
+
+    /// Says whether the disk of the metadata log is stuck. Meanwhile a follower goes on reading the log into memory.
+    pub fn set_disk_stuck(&self, is_stuck: bool) {
+        if self.core.state.lock().machine.is_disk_stuck() != is_stuck {
+            self.core.event(AtHand::default(), |machine, now| machine.set_disk_stuck(is_stuck, now));
+        }
+    }
+
     pub fn role(&self) -> Role {
         let state = self.core.state.lock();
         let machine = &state.machine;

@@ -58,6 +58,10 @@ fn create_log(dir: &LogDir, start: Offset) -> Result<Arc<Log>, Offline> {
 }
 
 impl Store {
+    pub fn directory(&self) -> &LogDir {
+        &self.dir
+    }
+
     pub fn log(&self) -> Arc<Log> {
         self.log.lock().clone()
     }
