@@ -48,7 +48,7 @@ const PURPOSES: usize = 6;
 /// The pause before another try, while no leader is known or the node that was asked does not lead.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How often to look, while an answer is awaited, whether its controller still leads.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long a request is sent again, to whoever leads then, if the answer is NOT_CONTROLLER or there is none.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
