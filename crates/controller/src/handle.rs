@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use env::{Clock, Instant};
 use metadata::Image;
+use metadata::disks::DiskReport;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -273,6 +274,8 @@ impl Handle {
         if !self.sessions.heard(broker, request.broker_epoch, &self.image.load(), now) {
             return brokers::heartbeat_refused(&request, ErrorCode::NotController);
         }
+        let disks = DiskReport::from_fields(&request.unknown_tagged_fields);
+        self.sessions.disks.heard(broker, request.broker_epoch, disks, &self.image.load(), now);
         self.decide(now + HEARTBEAT_WAIT_MAX, request, brokers::heartbeat, brokers::heartbeat_refused).await
     }
 

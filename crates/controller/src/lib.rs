@@ -15,6 +15,7 @@ mod configs;
 mod controllers;
 mod decision;
 mod delegation_tokens;
+mod disks;
 mod features;
 mod follower;
 mod handle;

@@ -20,10 +20,22 @@ pub fn place(machine: &Machine, partitions: Range<usize>, replication_factor: i1
     // A broker keeps the mark of a controlled shutdown after it has stopped. From then on it counts like any fenced broker.
     let usable = brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.takes_replicas());
     let usable: Vec<&Broker> = usable.collect();
+    let demoted = with_demoted_as_fenced(machine, &usable);
+    let usable = demoted.as_ref().map_or(usable, |brokers| brokers.iter().collect());
     match machine.options.placement {
         Placement::RackAware => place_in_racks(&usable, partitions.len(), replication_factor, &*machine.rng),
         Placement::RoundRobin => place_in_turn(&usable, partitions, replication_factor),
     }
+}
+
+/// A broker whose disks are all demoted is placed like a fenced one: last, and never as the leader. Returns `None` if there
+/// is no such broker, or no better one.
+fn with_demoted_as_fenced(machine: &Machine, brokers: &[&Broker]) -> Option<Vec<Broker>> {
+    let is_avoided = |broker: &Broker| broker.fenced || machine.sessions.disks.is_wholly_demoted(broker);
+    let has_choice = brokers.iter().any(|broker| is_avoided(broker) != broker.fenced)
+        && !brokers.iter().all(|broker| is_avoided(broker));
+    has_choice
+        .then(|| brokers.iter().map(|broker| Broker { fenced: is_avoided(broker), ..(*broker).clone() }).collect())
 }
 
 /// Partition i is led by broker i mod n, and its replica j is on broker (i + j) mod n.

@@ -9,10 +9,14 @@ use env::Instant;
 use metadata::Image;
 use record::BrokerId;
 
+use crate::disks::Disks;
+
 #[derive(Debug)]
 pub struct Sessions {
     /// `broker.session.timeout.ms`
     pub max: Duration,
+    /// What the heartbeats have said about the brokers' disks.
+    pub disks: Disks,
     /// `None` while this node does not lead.
     contacts: Mutex<Option<BTreeMap<BrokerId, Contact>>>,
 }
@@ -28,7 +32,7 @@ struct Contact {
 
 impl Sessions {
     pub fn new(max: Duration) -> Self {
-        Self { max, contacts: Mutex::default() }
+        Self { max, disks: Disks::default(), contacts: Mutex::default() }
     }
 
     fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, Contact>>> {
@@ -38,6 +42,7 @@ impl Sessions {
     /// Begins when this node starts to lead. It does not know when the brokers last sent a heartbeat, so each unfenced
     /// one gets a whole session, even if it is dead and will never send one (KAFKA-18138).
     pub fn begin(&self, image: &Image, now: Instant) {
+        self.disks.forget_all();
         let unfenced = image.brokers.unfenced();
         *self.contacts() = Some(
             unfenced.map(|broker| (broker.id, Contact { epoch: broker.epoch, at: now, is_heard: false })).collect(),
@@ -72,6 +77,7 @@ impl Sessions {
     }
 
     pub fn remove(&self, broker: BrokerId) {
+        self.disks.forget(broker);
         if let Some(contacts) = &mut *self.contacts() {
             contacts.remove(&broker);
         }

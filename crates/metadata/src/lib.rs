@@ -10,6 +10,7 @@ mod brokers;
 pub mod configs;
 mod controllers;
 mod delta;
+pub mod disks;
 mod features;
 pub mod format1;
 mod hosts;

@@ -213,7 +213,7 @@ pub(crate) fn replication(config: &Config) -> ReplicationSettings {
     let set = &config.replication;
     ReplicationSettings {
         inter_broker_listener: config.inter_broker_listener.clone(),
-        lag_max: LagMax { time: set.lag_max, messages: set.lag_messages_max },
+        lag_max: LagMax { time: set.lag_max, messages: set.lag_messages_max, stall: set.stall_timeout },
         fetch: FetchSettings {
             backoff_max: set.backoff_max,
             partition_bytes_max: set.fetch_partition_bytes_max,

@@ -10,6 +10,7 @@ mod controller_contact;
 mod controller_link;
 mod controller_registration;
 mod directories;
+mod disk_monitor;
 mod dynamic_configs;
 mod engine;
 mod entrances;

@@ -7,11 +7,12 @@ use std::time::Duration;
 use client::CallError;
 use env::{Env, Instant};
 use metadata::Image;
+use metadata::disks::FailingDisk;
 use parking_lot::Mutex;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, TaggedField, Uuid};
 use record::BrokerId;
 use server::to_controller::{Purpose, ToController};
 use tokio::sync::Notify;
@@ -59,6 +60,10 @@ struct State {
     may_shut_down: bool,
     /// How many of the offline directories the controller knows.
     offline_told: usize,
+    /// What the disk monitor has last measured.
+    disk_reports: Option<TaggedField>,
+    /// The failing disks of the cluster, by the controller's last answer.
+    failing_disks: Vec<FailingDisk>,
 }
 
 /// The first pause after the controller could not be reached, or did not accept this broker. Each further pause is twice as long.
@@ -87,6 +92,8 @@ impl Lifecycle {
             is_fenced: true,
             may_shut_down: false,
             offline_told: 0,
+            disk_reports: None,
+            failing_disks: Vec::new(),
         };
         Arc::new(Self {
             env,
@@ -193,7 +200,7 @@ impl Lifecycle {
                 want_shut_down: state.wants_shutdown,
                 offline_log_dirs: state.offline_directories.clone(),
                 cordoned_log_dirs: state.cordoned_directories.clone(),
-                ..Default::default()
+                unknown_tagged_fields: state.disk_reports.iter().cloned().collect(),
             };
             (request, state.offline_directories.len())
         };
@@ -221,6 +228,7 @@ impl Lifecycle {
                 }
                 state.is_fenced = answer.is_fenced;
                 state.may_shut_down = answer.should_shut_down;
+                state.failing_disks = FailingDisk::from_fields(&answer.unknown_tagged_fields);
                 state.offline_told = state.offline_told.max(offline_told);
                 drop(state);
                 self.answered.notify_waiters();
@@ -309,6 +317,18 @@ impl Lifecycle {
             drop(state);
             self.wake.notify_one();
         }
+    }
+
+    /// Sets what the heartbeats say about this broker's disks. If that is urgent, the next one is sent at once.
+    pub fn report_disks(&self, reports: TaggedField, is_urgent: bool) {
+        self.state.lock().disk_reports = Some(reports);
+        if is_urgent {
+            self.wake.notify_one();
+        }
+    }
+
+    pub fn failing_disks(&self) -> Vec<FailingDisk> {
+        self.state.lock().failing_disks.clone()
     }
 
     /// Reports a failed log directory. Waits until the controller knows, and so gives the leaderships there to others.

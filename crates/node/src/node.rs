@@ -39,6 +39,7 @@ use crate::cluster_metadata::ClusterMetadata;
 use crate::config::Config;
 use crate::controller_link::ControllerLink;
 use crate::directories::{self, Directories, MetadataDir};
+use crate::disk_monitor::{self, BrokerParts};
 use crate::failure::{Failure, Watch};
 use crate::lifecycle::{Lifecycle, Times};
 use crate::listeners::{self, advertised};
@@ -261,6 +262,8 @@ impl Node {
             failure: failure.clone(),
         };
         watch.start();
+        let parts = BrokerParts { lifecycle: lifecycle.clone(), replicas: replicas.clone() };
+        let disks = disk_monitor::start(&env, config, &controller, &quorum, Some(parts));
 
         let broker = Arc::new(Broker {
             env: env.clone(),
@@ -314,6 +317,7 @@ impl Node {
             frame_memory: reception.limits.memory.clone(),
             closing: reception.limits.closing.clone(),
             started_ms: env.clock.wall_ms(),
+            disks,
         };
         pages.show(status::of_broker(&env, config, source, lifecycle.clone()));
         let http = pages.address();

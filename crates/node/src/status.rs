@@ -119,16 +119,13 @@ impl Status for NodeStatus {
         let directories = source.broker.replicas.directories();
         let has_none = directories.online().next().is_none();
         let is_full = directories.online().any(LogDir::refuses_produce);
-        let not_ready = match (has_none, source.closing.is_closed(), is_full) {
+        // The monitor names a full disk a moment after it has begun to refuse produces.
+        let of_disks = source.disks.not_ready().or_else(|| is_full.then(|| "the disk is full".to_owned()));
+        let not_ready = match (has_none, source.closing.is_closed(), of_disks) {
             (true, _, _) => Some("every log directory is offline".to_owned()),
             (_, true, _) => Some("the broker is stopping".to_owned()),
-            (_, _, true) => Some("the disk is full".to_owned()),
+            (_, _, Some(problem)) => Some(problem),
             _ => self.lifecycle.not_ready(&source.broker.image()),
-        };
-        let offline = match directories.offline_count() {
-            0 => None,
-            1 => Some("a log directory is offline; the broker's log names it".to_owned()),
-            count => Some(format!("{count} log directories are offline; the broker's log names them")),
         };
         let faulty = match directories.online().map(LogDir::faulty_ranges).sum() {
             0 => None,
@@ -148,7 +145,8 @@ impl Status for NodeStatus {
                 Some(format!("{count} partitions have no leader: their log directory is not in log.dirs any more"))
             }
         };
-        let mut notices: Vec<String> = offline.into_iter().chain(faulty).chain(strays).chain(lost).collect();
+        let mut notices: Vec<String> =
+            source.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(storage::set_aside::notice));
         let notice = (!notices.is_empty()).then(|| notices.join("; "));

@@ -10,6 +10,7 @@ mod configuration_page;
 mod every_door;
 mod every_version;
 mod failed_load;
+mod failing_disks;
 mod fuzz;
 mod kafka_configs;
 mod log_dirs;

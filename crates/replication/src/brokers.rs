@@ -1,12 +1,16 @@
 //! Which brokers live, as the metadata has it: whom a leader may take into an in-sync set, and where followers find their
 //! leaders.
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use metadata::{Endpoint, Image};
+use protocol::Uuid;
 use record::BrokerId;
 
+use crate::failing_disks::FailingDisks;
+
 #[derive(Clone, Debug, Default)]
-pub struct LiveBrokers(BTreeMap<BrokerId, Live>);
+pub struct LiveBrokers(BTreeMap<BrokerId, Live>, Arc<FailingDisks>);
 
 #[derive(Clone, Debug)]
 struct Live {
@@ -19,11 +23,21 @@ struct Live {
 
 impl LiveBrokers {
     pub fn of(image: &Image, inter_broker_listener: &str) -> Self {
-        let live = |broker: &std::sync::Arc<metadata::Broker>| {
+        let live = |broker: &Arc<metadata::Broker>| {
             let endpoint = broker.endpoint(inter_broker_listener).cloned();
             (broker.id, Live { epoch: broker.epoch, is_active: broker.is_active(), endpoint })
         };
-        Self(image.brokers.iter().map(live).collect())
+        Self(image.brokers.iter().map(live).collect(), Arc::default())
+    }
+
+    /// Adds what is known of the brokers' disks, which changes independently of the metadata.
+    pub fn with_disks(self, disks: Arc<FailingDisks>) -> Self {
+        Self(self.0, disks)
+    }
+
+    /// Whether the controller keeps the replica that `broker` has in `directory` out of the ISR because of its disk.
+    pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
+        self.1.is_demoted(broker, directory)
     }
 
     /// Whether a follower that fetches with this epoch may be in sync (`Partition.isReplicaIsrEligible`). -1 stands for

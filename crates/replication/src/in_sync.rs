@@ -48,6 +48,16 @@ impl Doubtful {
         self.wake.notify_one();
     }
 
+    /// Waits until a partition has been pushed since the last wait.
+    pub async fn pushed(&self) {
+        self.wake.notified().await;
+    }
+
+    pub fn take_all(&self) -> Vec<Arc<Partition>> {
+        let taken = std::mem::take(&mut *self.partitions.lock());
+        taken.into_values().filter_map(|partition| partition.upgrade()).collect()
+    }
+
     fn take(&self) -> Vec<Arc<Partition>> {
         let mut partitions = self.partitions.lock();
         let behind = partitions.keys().nth(PARTITIONS_MAX).copied();

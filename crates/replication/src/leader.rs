@@ -6,10 +6,15 @@ use std::time::Duration;
 
 use env::Instant;
 use metadata::Replicas;
+use protocol::Uuid;
 use record::{BrokerId, LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
+use self::stall::Stall;
+pub use self::stall::{STALL_CHECKS, StallCheck};
 use crate::brokers::LiveBrokers;
+
+mod stall;
 
 /// A partition in the hands of its leader.
 #[derive(Debug)]
@@ -37,6 +42,8 @@ pub struct Leader {
     brokers: Arc<LiveBrokers>,
     /// The latest time that a caller has named.
     now: Instant,
+    /// Whether the followers are being checked for stalls.
+    is_checked: bool,
 }
 
 /// Another replica, as its Fetches show it in this epoch.
@@ -56,6 +63,9 @@ struct Follower {
     log_end_then: Offset,
     /// When the follower last had everything that there was.
     caught_up_at: Option<Instant>,
+    /// The log directory that the metadata names for this replica.
+    directory: Uuid,
+    stall: Stall,
 }
 
 /// What a follower's Fetch says, once its epochs were found to fit.
@@ -79,12 +89,15 @@ pub struct LagMax {
     pub time: Duration,
     /// `replica.lag.max.messages`; `None`: any number.
     pub messages: Option<i64>,
+    /// `ottla.replica.stall.timeout.ms`: how long records may wait for a follower that does not fetch, if enough others
+    /// keep up. `None`: only `time` counts.
+    pub stall: Option<Duration>,
 }
 
 impl Default for LagMax {
     /// Kafka's defaults.
     fn default() -> Self {
-        Self { time: Duration::from_secs(30), messages: None }
+        Self { time: Duration::from_secs(30), messages: None, stall: None }
     }
 }
 
@@ -147,6 +160,7 @@ impl Leader {
             lag_max: LagMax::default(),
             brokers,
             now,
+            is_checked: false,
         };
         leader.assign(assignment);
         leader
@@ -164,7 +178,8 @@ impl Leader {
         }
         self.partition_epoch = assignment.partition_epoch;
         self.pending = None;
-        self.isr = assignment.isr.clone();
+        let before = std::mem::replace(&mut self.isr, assignment.isr.clone());
+        self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
         let node = self.node;
         self.followers.retain(|follower| assignment.replicas.contains(&follower.id));
@@ -179,8 +194,13 @@ impl Leader {
                     log_end_then: Offset::NONE,
                     // A replica that was in sync has until the limit to fetch.
                     caught_up_at: self.isr.contains(&id).then_some(self.now),
+                    directory: Uuid::ZERO,
+                    stall: Stall::default(),
                 });
             }
+        }
+        for follower in &mut self.followers {
+            follower.directory = assignment.directory_of(follower.id).unwrap_or(Uuid::ZERO);
         }
     }
 
@@ -239,6 +259,7 @@ impl Leader {
             return None;
         }
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.follower)?;
+        follower.end_stall(fetch, self.lag_max.stall);
         follower.broker_epoch = fetch.broker_epoch;
         if fetch.from >= fetch.log_end {
             follower.caught_up_at = Some(fetch.at);
@@ -265,6 +286,7 @@ impl Leader {
                 && has_enough
                 && self.is_caught_up(follower)
                 && self.brokers.is_eligible(follower.id, follower.broker_epoch)
+                && !self.is_kept_out(follower)
         };
         let joined = self.followers.iter().find(joins).map(|follower| follower.id);
         let isr: Replicas = match joined {
@@ -274,7 +296,7 @@ impl Leader {
                     let follower = self.followers.iter().find(|follower| follower.id == *id);
                     follower.is_none_or(|follower| self.is_caught_up(follower))
                 };
-                self.isr.iter().copied().filter(stays).collect()
+                self.without_stalled(self.isr.iter().copied().filter(stays).collect())
             }
         };
         if isr == self.isr {
@@ -299,7 +321,9 @@ impl Leader {
     /// The controller has answered the change that was made for this epoch of the partition.
     pub fn isr_change_answered(&mut self, partition_epoch: i32, outcome: IsrOutcome) {
         if partition_epoch == self.partition_epoch && outcome == IsrOutcome::Refused {
-            self.pending = None;
+            let mut refused = self.pending.take().unwrap_or_default();
+            refused.retain(|id| !self.isr.contains(id));
+            self.back_off(|id| refused.contains(&id));
         }
     }
 
@@ -329,35 +353,41 @@ impl Leader {
     /// Whether the follower had everything at some time within the limit. One that is behind for longer has stopped, or
     /// is too slow.
     fn is_caught_up(&self, follower: &Follower) -> bool {
-        let has_all = follower.safe_end.is_some_and(|end| end >= self.local_end);
         let had_all = || follower.caught_up_at.is_some_and(|at| self.now.since(at) <= self.lag_max.time);
         let is_near = || {
             let missing = follower.safe_end.map_or(i64::MAX, |end| self.local_end - end);
             self.lag_max.messages.is_none_or(|most| missing <= most)
         };
-        has_all || had_all() && is_near()
+        self.has_all(follower) || had_all() && is_near()
+    }
+
+    fn has_all(&self, follower: &Follower) -> bool {
+        follower.safe_end.is_some_and(|end| end >= self.local_end)
+    }
+
+    /// Whether the high watermark waits for this follower.
+    fn counts(&self, follower: &Follower) -> bool {
+        let is_member = self.isr.contains(&follower.id)
+            || self.pending.as_ref().is_some_and(|pending| pending.contains(&follower.id));
+        is_member
+            || self.brokers.is_eligible(follower.id, follower.broker_epoch)
+                && follower.safe_end.is_some()
+                && self.is_caught_up(follower)
+                && !self.is_kept_out(follower)
     }
 
     /// Moves the high watermark to the least safe end of all replicas that are in sync, or may be: a replica that is to
     /// join counts already, and one that is to leave counts until it has left. One that has caught up counts too, or it
     /// would chase the high watermark for ever. Nothing moves while the in-sync set is smaller than wanted (Kafka 4's
     /// strict min ISR).
-    fn advance_high_watermark(&mut self) -> Option<Offset> {
+    pub(crate) fn advance_high_watermark(&mut self) -> Option<Offset> {
         assert!(self.high_watermark <= self.local_end, "what is committed is safe here");
         if !self.is_enough_in_sync() || self.local_end <= self.high_watermark {
             return None;
         }
         let mut least = self.local_end;
-        for follower in &self.followers {
-            let is_member = self.isr.contains(&follower.id)
-                || self.pending.as_ref().is_some_and(|pending| pending.contains(&follower.id));
-            let counts = is_member
-                || self.brokers.is_eligible(follower.id, follower.broker_epoch)
-                    && follower.safe_end.is_some()
-                    && self.is_caught_up(follower);
-            if counts {
-                least = least.min(follower.safe_end?);
-            }
+        for follower in self.followers.iter().filter(|follower| self.counts(follower)) {
+            least = least.min(follower.safe_end?);
         }
         (least > self.high_watermark).then(|| {
             self.high_watermark = least;

@@ -3,6 +3,7 @@
 pub mod acknowledged;
 mod brokers;
 mod config;
+pub mod failing_disks;
 mod fetcher;
 pub mod in_sync;
 pub mod leader;
@@ -13,6 +14,7 @@ pub mod partition;
 pub mod placement;
 pub mod replicas;
 pub mod set_aside_field;
+mod stalled_followers;
 pub mod strays;
 pub mod traffic;
 mod validating;

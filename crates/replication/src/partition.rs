@@ -28,6 +28,7 @@ pub use appending::{Acks, AppendError};
 pub(crate) use at_risk::last_record_epoch;
 pub use deleting::DeleteRecordsError;
 pub(crate) use following::{FollowError, Position};
+pub use leading::FetchEffects;
 pub use reading::{Fetch, Fetched, LeaderEnds, ReadError, Visibility};
 
 pub struct Partition {
@@ -241,9 +242,13 @@ impl Partition {
             Role::Follower(follower) => follower.is_cutting,
             Role::Leader(_) => false,
         };
-        *role = Role::Follower(Follower { is_cutting, ..Follower::of(leader, epoch) });
+        let before =
+            std::mem::replace(&mut *role, Role::Follower(Follower { is_cutting, ..Follower::of(leader, epoch) }));
         drop(role);
         self.watch.abandon();
+        if matches!(before, Role::Leader(_)) {
+            self.location.load().directory.room().notify_waiters(); // A stuck disk would never wake those who wait for room.
+        }
     }
 
     pub fn is_leader(&self) -> bool {

@@ -11,6 +11,8 @@ use record::{TopicId, TopicPartition};
 use storage::{Log, LogDir, LogDirs};
 use tokio::sync::Notify;
 
+use crate::failing_disks::FailingDisks;
+
 /// At most this many wishes of clients are kept for partitions that are not here yet. Kafka remembers any number.
 const PREFERENCES_MAX: usize = 10_000;
 
@@ -24,6 +26,7 @@ pub struct Placement {
     /// In which directory clients want partitions that are not here yet (AlterReplicaLogDirs).
     preferences: Mutex<BTreeMap<TopicPartition, TopicId>>,
     assignments: Arc<Assignments>,
+    failing_disks: Arc<FailingDisks>,
 }
 
 /// In which directories replicas are, as far as the controller does not know it yet.
@@ -55,7 +58,13 @@ pub enum Missing {
 
 impl Placement {
     pub fn new(directories: LogDirs) -> Self {
-        Self { directories, cordoned: Mutex::default(), preferences: Mutex::default(), assignments: Arc::default() }
+        Self {
+            directories,
+            cordoned: Mutex::default(),
+            preferences: Mutex::default(),
+            assignments: Arc::default(),
+            failing_disks: Arc::default(),
+        }
     }
 
     /// Replaces the set of cordoned directories (`cordoned.log.dirs`, KIP-1066).
@@ -73,6 +82,10 @@ impl Placement {
 
     pub fn assignments(&self) -> &Arc<Assignments> {
         &self.assignments
+    }
+
+    pub fn failing_disks(&self) -> &Arc<FailingDisks> {
+        &self.failing_disks
     }
 
     /// Whether this node no longer has a directory that the metadata names: its disk was replaced, or it was taken out
@@ -146,11 +159,13 @@ impl Placement {
         }
     }
 
-    /// The emptiest directory that is not cordoned. If all are cordoned, the emptiest: the controller chose this broker
-    /// before it knew.
+    /// The emptiest directory that is not cordoned, and whose disk does not fail if there is such a one. If all are
+    /// cordoned, the emptiest: the controller chose this broker before it knew.
     fn emptiest(&self) -> Option<LogDir> {
         let is_free = |directory: &LogDir| !self.is_cordoned(directory.path());
-        self.directories.emptiest(is_free).or_else(|| self.directories.emptiest(|_| true)).cloned()
+        let is_good = |directory: &LogDir| is_free(directory) && !self.failing_disks.is_avoided(Uuid(directory.id().0));
+        let free = self.directories.emptiest(is_good).or_else(|| self.directories.emptiest(is_free));
+        free.or_else(|| self.directories.emptiest(|_| true)).cloned()
     }
 
     fn online_by_id(&self, id: Uuid) -> Option<LogDir> {

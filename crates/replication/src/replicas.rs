@@ -22,8 +22,9 @@ use crate::in_sync::{self, Controller, Doubtful, IsrChanges};
 use crate::leader::{FollowerFetch, LagMax};
 use crate::mending;
 use crate::moving::{MoveError, Moves};
-use crate::partition::{Leadership, Location, Partition};
+use crate::partition::{FetchEffects, Leadership, Location, Partition};
 use crate::placement::{Missing, Placement, Replica, ReplicaPlace};
+use crate::stalled_followers;
 use crate::strays;
 use crate::traffic::{TrafficByTopic, TrafficSums};
 use crate::validating::Turns;
@@ -38,6 +39,8 @@ pub struct Replicas {
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
     doubtful: Arc<Doubtful>,
+    /// Partitions whose high watermark waits for a follower.
+    waiting: Arc<Doubtful>,
     isr_changes: Arc<IsrChanges>,
     broker_configs: BrokerConfigs,
     /// `producer.id.expiration.ms`
@@ -96,6 +99,7 @@ impl Replicas {
             image: ArcSwap::default(),
             brokers: ArcSwap::default(),
             doubtful: Arc::default(),
+            waiting: Arc::default(),
             isr_changes: Arc::default(),
             placement: Placement::new(directories),
             broker_configs,
@@ -120,6 +124,10 @@ impl Replicas {
         let told = in_sync::tell_controller(env.clone(), replicas.clone(), controller, self.isr_changes.clone());
         env.clone().spawn.task("in-sync sets", Box::pin(told));
         env.spawn.task("damaged replicas", Box::pin(mending::look(env.clone(), replicas.clone())));
+        if let Some(timeout) = self.settings.lag_max.stall {
+            let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
+            env.spawn.task("stalled followers", Box::pin(watch));
+        }
         env.clone()
             .spawn
             .task("followers", Box::pin(in_sync::watch_followers(env, replicas, self.settings.lag_max.time)));
@@ -142,8 +150,12 @@ impl Replicas {
 
     /// A follower has fetched from this partition.
     pub fn follower_fetched(&self, partition: &Arc<Partition>, fetch: &FollowerFetch) {
-        if partition.follower_fetched(fetch) {
+        let FetchEffects { may_join, awaits_others } = partition.follower_fetched(fetch);
+        if may_join {
             self.doubtful.push(partition);
+        }
+        if awaits_others {
+            self.waiting.push(partition);
         }
     }
 
@@ -303,7 +315,8 @@ impl Replicas {
     }
 
     fn brokers_changed(&self, image: &Image) {
-        let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener));
+        let disks = self.placement.failing_disks().clone();
+        let brokers = Arc::new(LiveBrokers::of(image, &self.settings.inter_broker_listener).with_disks(disks));
         self.brokers.store(brokers.clone());
         self.fetchers.cluster_changed(Cluster { brokers, metadata_version: image.metadata_version() });
         self.look_at_followers();

@@ -1,5 +1,6 @@
 //! `ottla cluster health` reports problems of brokers, controllers and replicas. Each kind of problem is one
 //! [`Problem`] in the list that `run` makes.
+mod disks;
 mod majority;
 mod set_aside;
 
@@ -50,6 +51,7 @@ impl Health {
             controllers.missing_majority(),
             Problem::list("brokers_away", "brokers away", brokers.iter().filter(is_away).map(|broker| broker.id)),
             Problem::list("controllers_away", "controllers away", controllers.away()),
+            disks::failing(&session).await?,
             Problem::list(
                 "partitions_leaderless",
                 "partitions without a leader",

@@ -1,6 +1,7 @@
 //! BrokerHeartbeat: a broker says which state it wants, and hears which one it has
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
+use metadata::disks::FailingDisk;
 use metadata::{Broker, JournalPositions, PartitionId, replica_log};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -11,7 +12,7 @@ use record::BrokerId;
 use super::fence::fence;
 use crate::decision::{Decision, Draft, Note};
 use crate::machine::Machine;
-use crate::partitions::{Leaving, elect_leaderless, leave, take_reports};
+use crate::partitions::{Leaving, demote, elect_leaderless, leave, take_reports};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum State {
@@ -74,7 +75,7 @@ pub fn heartbeat(machine: &Machine, request: &BrokerHeartbeatRequest) -> Decisio
             }
             leave(machine, &mut draft, id, Leaving::Whole, |_| true);
         }
-        State::Unfenced => {}
+        State::Unfenced => demote(machine, &mut draft, id),
     }
     take_reports(machine, &mut draft, id, request.broker_epoch, replica_log::reports(request));
     if let Some(positions) = new_journal_positions(machine, broker, request) {
@@ -86,6 +87,7 @@ pub fn heartbeat(machine: &Machine, request: &BrokerHeartbeatRequest) -> Decisio
         is_caught_up,
         is_fenced: matches!(next, State::Fenced | State::MayGo),
         should_shut_down: next == State::MayGo,
+        unknown_tagged_fields: FailingDisk::to_field(&machine.sessions.disks.failing()).into_iter().collect(),
         ..Default::default()
     };
     let (offset, is_leaving) = (request.current_metadata_offset, next == State::ControlledShutdown);

@@ -8,6 +8,7 @@ use protocol::{ErrorCode, TaggedField};
 use record::{BrokerId, LeaderEpoch, TopicId};
 
 use super::Changing;
+use super::demote::adds_demoted;
 use crate::decision::{Decision, Draft, Note};
 use crate::machine::Machine;
 
@@ -78,6 +79,9 @@ fn alter_one(
     let topic = draft.image().topics.by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
     let before = topic.partitions.find(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?.clone();
     let isr = check(changing.machine, sender, &before, wanted)?;
+    if adds_demoted(changing, id, &before, &isr) {
+        return Err(ErrorCode::IneligibleReplica);
+    }
     let record = changing.change(draft, id, |change, rules| {
         change.isr = isr;
         change.is_recovering = wanted.leader_recovery_state == 1;

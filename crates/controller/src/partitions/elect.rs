@@ -137,7 +137,8 @@ impl Electing<'_> {
 
 /// Leads partitions back to their preferred leaders.
 pub fn lead_as_preferred(machine: &Machine) -> Decision<Outcome> {
-    hold(machine, machine.image.topics.not_led_as_preferred(), |_| Some(Election::Preferred))
+    let due = machine.image.topics.not_led_as_preferred().filter(|id| !super::demote::prefers_demoted(machine, *id));
+    hold(machine, due, |_| Some(Election::Preferred))
 }
 
 /// Lets any replica lead a partition without a leader, if its topic allows unclean elections.

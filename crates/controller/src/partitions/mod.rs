@@ -5,12 +5,13 @@ mod alter;
 mod assign;
 mod change;
 mod compare;
+mod demote;
 mod elect;
 mod leaderless;
 mod leave;
 mod reassign;
 
-use metadata::{Image, Partition, PartitionId, directory_id};
+use metadata::{Image, Partition, PartitionId, Replicas, directory_id};
 use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
@@ -18,6 +19,7 @@ use record::BrokerId;
 pub use self::alter::{alter, alter_refused, attempt, set_attempt};
 pub use self::assign::{assign, assign_refused};
 use self::change::{Change, Election, Rules};
+pub use self::demote::demote;
 pub use self::elect::{elect, elect_refused, elect_uncleanly, lead_as_preferred};
 pub use self::leaderless::{Leaderless, take_reports};
 pub use self::leave::{Leaving, elect_leaderless, leave};
@@ -31,11 +33,13 @@ struct Changing<'m> {
     rules: RulesOnce,
     /// This broker leads nothing from now on, whatever the image still says of it.
     gone: Option<BrokerId>,
+    /// These replicas of the next partition are not elected, since a better one can be.
+    passed_over: Replicas,
 }
 
 impl<'m> Changing<'m> {
     fn new(machine: &'m Machine, gone: Option<BrokerId>) -> Self {
-        Self { machine, rules: RulesOnce::default(), gone }
+        Self { machine, rules: RulesOnce::default(), gone, passed_over: Replicas::new() }
     }
 
     /// Makes the change that `want` asks for, with all that follows from it. Returns the record, which is in the draft
@@ -55,7 +59,9 @@ impl<'m> Changing<'m> {
             version: self.machine.image.metadata_version(),
             keeps_eligible: self.machine.keeps_eligible(),
             min_isr: topic.min_isr,
-            can_lead: &|broker| self.gone != Some(broker) && can_lead(image, &partition, broker),
+            can_lead: &|broker| {
+                self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
+            },
             default_directory: &|broker| default_directory(image, broker),
         };
         let mut change = Change::of(&partition);

@@ -17,6 +17,9 @@ use super::security::{ListenerSecurity, OwnLogin, TO_CONTROLLERS};
 use super::settings::Settings;
 use crate::metrics::{Detail, Vocabulary, Wanted};
 
+/// A shorter `ottla.replica.stall.timeout.ms` counts as this one, since disks and followers are checked eight times within it.
+const STALL_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+
 #[derive(Clone, Debug)]
 pub struct Config {
     pub profile: Profile,
@@ -101,6 +104,8 @@ pub struct ReplicationConfig {
     /// `replica.lag.max.messages`
     pub lag_messages_max: Option<i64>,
     pub request_timeout: Duration,
+    /// `ottla.replica.stall.timeout.ms`
+    pub stall_timeout: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -212,6 +217,9 @@ pub(super) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
             lag_max: ms("replica.lag.time.max.ms"),
             lag_messages_max: Some(settings.number("replica.lag.max.messages")).filter(|most| *most >= 0),
             request_timeout: ms("replica.socket.timeout.ms"),
+            stall_timeout: Some(ms("ottla.replica.stall.timeout.ms"))
+                .filter(|timeout| !timeout.is_zero())
+                .map(|timeout| timeout.max(STALL_TIMEOUT_MIN)),
         },
         http,
         network: NetworkConfig {

@@ -12,6 +12,7 @@ use super::report::Report;
 use super::wanted::Wanted;
 use crate::cluster_metadata::ClusterMetadata;
 use crate::config::Config;
+use crate::disk_monitor::{self, DiskHealth};
 
 pub(crate) struct ControllerStatus {
     controller: Handle,
@@ -19,6 +20,7 @@ pub(crate) struct ControllerStatus {
     cluster_id: String,
     node_id: String,
     started_ms: i64,
+    disks: Arc<DiskHealth>,
     /// The metrics that a scrape gets if it asks for no others.
     usual: Wanted,
 }
@@ -28,7 +30,8 @@ impl ControllerStatus {
         let (controller, quorum) = (metadata.controller.clone(), metadata.quorum.clone());
         let (cluster_id, node_id) = (cluster_id.to_owned(), config.node_id.to_string());
         let (started_ms, usual) = (env.clock.wall_ms(), config.metrics.clone());
-        Arc::new(Self { controller, quorum, cluster_id, node_id, started_ms, usual })
+        let disks = disk_monitor::start(env, config, &controller, &quorum, None);
+        Arc::new(Self { controller, quorum, cluster_id, node_id, started_ms, disks, usual })
     }
 
     async fn write(&self, report: &mut Report) -> Result<(), Gone> {
@@ -37,6 +40,7 @@ impl ControllerStatus {
         let labels = &[("cluster_id", &*self.cluster_id), ("node_id", &self.node_id)];
         report.family("ottla_node_info", |samples| samples.add(labels, 1)).await?;
         write_decisions(report, &self.controller, &self.quorum).await?;
+        super::engine::write_disks(report, &self.disks).await?;
         write_process(report, self.started_ms).await
     }
 }
@@ -45,7 +49,12 @@ impl Status for ControllerStatus {
     fn health(&self) -> Health {
         let has_leader = self.quorum.role().leader_id.is_some();
         let not_ready = (!has_leader).then(|| "nobody leads the controllers".to_owned());
-        Health { live: true, not_ready, notice: None, out_of_sync: None }
+        Health {
+            live: true,
+            not_ready: self.disks.not_ready().or(not_ready),
+            notice: self.disks.notice(),
+            out_of_sync: None,
+        }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {

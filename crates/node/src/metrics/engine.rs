@@ -1,9 +1,11 @@
 //! The log engine: directories, commits, checkpoints, compaction, memory.
 use admin::text::Gone;
+use metadata::disks::DiskState;
 use storage::{Counters, LogDir};
 
 use super::report::{Column, Report};
 use super::{Reading, Source};
+use crate::disk_monitor::DiskHealth;
 
 /// A log directory, with its counters as they were read.
 struct Row {
@@ -73,6 +75,20 @@ async fn write_counters(report: &mut Report, rows: &[Row]) -> Result<(), Gone> {
     Ok(())
 }
 
+pub async fn write_disks(report: &mut Report, disks: &DiskHealth) -> Result<(), Gone> {
+    let disks = disks.statuses();
+    report
+        .rows("ottla_disk_failing", &disks, |samples, disk| {
+            for state in DiskState::FAILING {
+                samples.add(&[("directory", &disk.path), ("problem", state.name())], disk.state == state);
+            }
+        })
+        .await?;
+    report
+        .rows("ottla_disk_demoted", &disks, |samples, disk| samples.add(&[("directory", &disk.path)], disk.is_demoted))
+        .await
+}
+
 async fn write_state(report: &mut Report, source: &Source, rows: &[Row]) -> Result<(), Gone> {
     let state: &[Column<LogDir, u64>] = &[
         ("ottla_log_tails_max_bytes", |directory| directory.memory_bytes_max() as u64),
@@ -84,6 +100,7 @@ async fn write_state(report: &mut Report, source: &Source, rows: &[Row]) -> Resu
     for (name, value) in state {
         report.rows(name, rows, |samples, row| samples.add(&[("directory", &row.path)], value(&row.directory))).await?;
     }
+    write_disks(report, &source.disks).await?;
     let space = |row: &Row| source.broker.env.disk.space(row.directory.path()).ok();
     let rows: Vec<_> = rows.iter().filter_map(|row| Some((&row.path, space(row)?))).collect();
     report

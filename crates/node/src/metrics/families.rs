@@ -584,6 +584,13 @@ const ENGINE: &[Family] = &[
     ),
     own(Gauge, "ottla_log_strays", &["directory"], "Logs of which the metadata knows nothing: kept, and not served"),
     own(Gauge, "ottla_log_directory_full", &["directory"], "1 while the file system has no room for produces"),
+    own(Gauge, "ottla_disk_failing", &["directory", "problem"], "1 while the disk is slow, stuck, full or offline"),
+    own(
+        Gauge,
+        "ottla_disk_demoted",
+        &["directory"],
+        "1 while replicas on the disk are kept from leading and out of ISRs",
+    ),
     own(Gauge, "ottla_log_directory_free_bytes", &["directory"], "Free bytes in the directory's file system")
         .in_unit("bytes"),
     own(Gauge, "ottla_log_directory_size_bytes", &["directory"], "Size of the directory's file system")

@@ -48,6 +48,7 @@ pub(crate) struct Source {
     /// Closed when the node stops.
     pub closing: Arc<Semaphore>,
     pub started_ms: i64,
+    pub disks: Arc<crate::disk_monitor::DiskHealth>,
 }
 
 impl Source {

@@ -24,7 +24,9 @@ fn a_controller_without_a_broker_serves_one_beside_it() {
     let mut controller = node(&home, 1, "controller", &listener, port).spawn().unwrap();
     let said = Listened::to(controller.stderr.take().unwrap());
     let health = address_after(&said.wait_for("health on"), "metrics on http://");
-    assert_eq!(http(health, "/health/ready"), (200, "ready\n".to_owned()));
+    let (status, body) = http(health, "/health/ready");
+    // A notice follows if this machine's disk is nearly full.
+    assert!(status == 200 && body.starts_with("ready"), "{status} {body}");
     assert!(http(health, "/metrics").1.contains("kafka_controller_kafkacontroller_activecontrollercount 1"));
 
     let broker = Broker::spawn(node(&home, 2, "broker", "PLAINTEXT://127.0.0.1:0", port));

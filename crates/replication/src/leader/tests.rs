@@ -230,3 +230,61 @@ fn a_follower_may_be_so_many_records_behind_if_somebody_wants_that() {
     leader.local_advanced(Offset(16));
     assert_eq!(leader.next_isr_change().map(|change| members(&change)), Some(vec![LEADER]));
 }
+
+/// Has all of 20 records on itself and on `FIRST`, while `SECOND` has fetched 10 and stops. The stall timeout is 2 s.
+fn leader_with_silent_follower(isr: &[BrokerId], in_sync_min: usize) -> Leader {
+    let mut leader = leader(isr);
+    leader.configure(in_sync_min, LagMax { stall: Some(Duration::from_secs(2)), ..LagMax::default() });
+    fetch(&mut leader, SECOND, 10, 10, 100);
+    leader.local_advanced(Offset(20));
+    fetch(&mut leader, FIRST, 20, 20, 100);
+    leader
+}
+
+/// Makes the checks of a whole timeout, and returns the followers that they find stalled.
+fn stalled(leader: &mut Leader, is_own_disk_stalling: bool, seconds: u64) -> Vec<BrokerId> {
+    (0..=STALL_CHECKS).flat_map(|_| leader.check_stalls(is_own_disk_stalling, at(seconds)).stalled).collect()
+}
+
+#[test]
+fn a_silent_follower_leaves_early_and_rejoins_after_a_backoff() {
+    let mut leader = leader_with_silent_follower(&[LEADER, FIRST, SECOND], 2);
+    assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
+    assert_eq!(members(&leader.next_isr_change().expect("it leaves")), [LEADER, FIRST]);
+    assert_eq!(leader.look(brokers(&[]), at(102)), None, "it counts until the metadata says otherwise");
+    leader.assign(&assignment(&[LEADER, FIRST], 1));
+    assert_eq!(leader.look(brokers(&[]), at(110)), Some(Offset(20)));
+    fetch(&mut leader, SECOND, 20, 20, 110);
+    assert_eq!(leader.next_isr_change(), None);
+    fetch(&mut leader, SECOND, 20, 20, 112);
+    assert_eq!(members(&leader.next_isr_change().expect("it rejoins")), [LEADER, FIRST, SECOND]);
+}
+
+#[test]
+fn an_early_removal_keeps_min_isr_and_two_replicas() {
+    assert_eq!(stalled(&mut leader_with_silent_follower(&[LEADER, FIRST, SECOND], 3), false, 102), []);
+    assert_eq!(stalled(&mut leader_with_silent_follower(&[LEADER, SECOND], 1), false, 102), []);
+    let mut leader = leader_with_silent_follower(&[LEADER, FIRST, SECOND], 1);
+    assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
+    leader.assign(&assignment(&[LEADER, SECOND], 1));
+    assert_eq!(leader.next_isr_change(), None, "FIRST was fenced before the change was asked for");
+}
+
+#[test]
+fn a_follower_is_not_stalled_if_it_fetches_or_the_leader_was_paused_or_its_disk_stalls() {
+    let mut leader = leader_with_silent_follower(&[LEADER, FIRST, SECOND], 2);
+    assert_eq!(leader.check_stalls(false, at(110)).stalled[..], [], "ten seconds are one check");
+    assert_eq!(stalled(&mut leader, true, 112), []);
+    for second in 112..128 {
+        fetch(&mut leader, SECOND, 11, 20, second);
+        (0..4).for_each(|_| assert_eq!(leader.check_stalls(false, at(second)).stalled[..], []));
+    }
+}
+
+#[test]
+fn a_silent_follower_outside_the_isr_stops_holding_back_the_high_watermark() {
+    let mut leader = leader_with_silent_follower(&[LEADER, FIRST], 2);
+    assert_eq!(leader.high_watermark(), Offset(10), "SECOND had caught up");
+    assert_eq!(stalled(&mut leader, false, 102), [SECOND]);
+    assert_eq!(leader.look(brokers(&[]), at(102)), Some(Offset(20)));
+}

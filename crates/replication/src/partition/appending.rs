@@ -44,7 +44,15 @@ impl Partition {
         match self.has_room_for(bytes)? {
             true => Ok(()),
             // Boxed, since it is rare to wait: the future of an append stays small.
-            false => Box::pin(self.wait_for_room(bytes)).await,
+            false => Box::pin(self.wait_for_room(bytes, || true)).await,
+        }
+    }
+
+    /// As [`Self::room_for`], but for a producer: if the disk is full or stuck and another replica leads, it is told so.
+    pub async fn room_to_produce(&self, bytes: usize) -> Result<(), AppendError> {
+        match self.has_room_for(bytes) {
+            Ok(true) => Ok(()),
+            _ => Box::pin(self.wait_for_room(bytes, || self.is_offline() || self.is_leader())).await,
         }
     }
 
@@ -59,16 +67,19 @@ impl Partition {
         Ok(location.directory.admits(bytes))
     }
 
-    async fn wait_for_room(&self, bytes: usize) -> Result<(), AppendError> {
-        while !self.has_room_for(bytes)? {
+    async fn wait_for_room(&self, bytes: usize, may_append: impl Fn() -> bool) -> Result<(), AppendError> {
+        loop {
             let directory = self.directory();
             let mut room = pin!(directory.room().notified());
             room.as_mut().enable();
-            if !directory.admits(bytes) {
-                room.await;
+            if !may_append() {
+                return Err(AppendError::NotLeader);
             }
+            if self.has_room_for(bytes)? {
+                return Ok(());
+            }
+            room.await;
         }
-        Ok(())
     }
 
     /// As [`Self::append`], but lets others run while a batch that inflates is checked, and waits while the log is being

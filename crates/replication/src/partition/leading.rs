@@ -6,23 +6,45 @@ use record::Offset;
 
 use super::{Partition, Role};
 use crate::brokers::LiveBrokers;
-use crate::leader::{FollowerFetch, IsrChange, IsrOutcome};
+use crate::leader::{FollowerFetch, IsrChange, IsrOutcome, Leader};
+
+/// What may follow from a follower's fetch.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FetchEffects {
+    /// The follower is not in the ISR, and may have caught up.
+    pub may_join: bool,
+    /// The high watermark has begun to wait for other replicas, which must be checked for stalls.
+    pub awaits_others: bool,
+}
 
 impl Partition {
-    /// A follower has asked for what lies behind `fetch.from`, in this epoch and with a log that fits. Returns whether
-    /// the in-sync set may change by that.
-    pub fn follower_fetched(&self, fetch: &FollowerFetch) -> bool {
+    /// A follower has asked for what lies behind `fetch.from`, in this epoch and with a log that fits.
+    pub fn follower_fetched(&self, fetch: &FollowerFetch) -> FetchEffects {
         let mut role = self.role.lock();
-        let Role::Leader(leader) = &mut *role else { return false };
+        let Role::Leader(leader) = &mut *role else { return FetchEffects::default() };
         let advanced = leader.follower_fetched(fetch);
         let may_join = !leader.isr().contains(&fetch.follower);
+        let awaits_others = leader.begin_stall_checks(fetch);
         let low_watermark = leader.low_watermark(fetch.log_start);
         drop(role);
         self.watch.deleted_advanced(low_watermark);
         if let Some(high_watermark) = advanced {
             self.committed(high_watermark);
         }
-        may_join
+        FetchEffects { may_join, awaits_others }
+    }
+
+    /// Calls `change` if this replica leads, and then commits what no longer waits for any follower.
+    pub(crate) fn with_leader<T>(&self, change: impl FnOnce(&mut Leader) -> T) -> Option<T> {
+        let mut role = self.role.lock();
+        let Role::Leader(leader) = &mut *role else { return None };
+        let outcome = change(leader);
+        let advanced = leader.advance_high_watermark();
+        drop(role);
+        if let Some(high_watermark) = advanced {
+            self.committed(high_watermark);
+        }
+        Some(outcome)
     }
 
     /// Time has passed, or other brokers live than before.
@@ -45,11 +67,11 @@ impl Partition {
     }
 
     pub(crate) fn isr_change_answered(&self, change: &IsrChange, outcome: IsrOutcome) {
-        if let Role::Leader(leader) = &mut *self.role.lock()
-            && leader.epoch() == change.leader_epoch
-        {
-            leader.isr_change_answered(change.partition_epoch, outcome);
-        }
+        self.with_leader(|leader| {
+            if leader.epoch() == change.leader_epoch {
+                leader.isr_change_answered(change.partition_epoch, outcome);
+            }
+        });
     }
 
     pub(crate) fn has_followers(&self) -> bool {

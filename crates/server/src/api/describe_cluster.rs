@@ -1,5 +1,6 @@
 //! DescribeCluster tells admin clients which nodes there are (KIP-700).
 use client::known_voters;
+use metadata::disks::FailingDisk;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
@@ -41,8 +42,11 @@ fn cluster(call: &Call, request: &DescribeClusterRequestView<'_>) -> DescribeClu
     });
     let wants_voters = known_voters::find(&request.unknown_tagged_fields.to_fields(&[])).is_some();
     let voters = || known_voters::response(call.broker.quorum.voters().iter().map(|voter| voter.key.id.0));
+    // The disks are named by their paths, which DescribeLogDirs also shows only to those who may describe the cluster.
+    let failing_disks = FailingDisk::to_field(&call.broker.replicas.placement().failing_disks().of_cluster());
+    let failing_disks = failing_disks.filter(|_| call.cluster_operations(true) != 0);
     DescribeClusterResponse {
-        unknown_tagged_fields: wants_voters.then(voters).into_iter().collect(),
+        unknown_tagged_fields: failing_disks.into_iter().chain(wants_voters.then(voters)).collect(),
         cluster_id: call.broker.cluster_id.clone(),
         controller_id: call.broker.node_id.0,
         brokers: brokers.collect(),

@@ -160,7 +160,10 @@ impl Appender<'_> {
         }
         let partition = broker.replica(&topic.name, index).map_err(Refused::Code)?;
         if !records.is_empty() {
-            partition.room_for(records.len()).await.map_err(|error| Refused::Append(partition.clone(), error))?;
+            partition
+                .room_to_produce(records.len())
+                .await
+                .map_err(|error| Refused::Append(partition.clone(), error))?;
         }
         let origin = verified.origin(&topic.name, index, self.call.version).map_err(Refused::Code)?;
         let now = Timestamp(broker.env.clock.wall_ms());

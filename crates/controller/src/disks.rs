@@ -1,0 +1,170 @@
+//! Judges the disks of brokers by what their heartbeats report. A disk that is stuck, full or slow is demoted while another
+//! broker's disk is good, and stays so until it has been good for a while. The verdicts are in memory only: a new
+//! controller reaches them again from the next heartbeats. `partitions::demote` acts on them.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use env::Instant;
+use metadata::disks::{DiskReport, DiskState, FailingDisk, may_hold};
+use metadata::{Broker, Image};
+use protocol::Uuid;
+use record::BrokerId;
+
+/// A failure counts once two heartbeats this far apart have reported it. When a stall of all disks ends, the heartbeats
+/// that it has held up arrive in any order, and the first one must not be judged against old reports of the others.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
+/// A disk is slow only if its commits take longer than this.
+const SLOW_MS_MIN: u32 = 100;
+/// A disk is slow only if its commits take this many times as long as the median of the other brokers' disks.
+const SLOW_FACTOR: u32 = 5;
+/// How long a demoted disk must be good before it is used again. Each relapse doubles the time.
+const BACKOFF_MIN: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(320);
+/// A demotion is a relapse if the last one has ended within this time.
+const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub struct Disks(Mutex<BTreeMap<BrokerId, BrokerDisks>>);
+
+#[derive(Debug)]
+struct BrokerDisks {
+    /// The epoch of the registration that has reported these disks.
+    epoch: i64,
+    /// Empty for a broker that reports nothing, as Kafka's do. Its disks count as good.
+    disks: Vec<Disk>,
+}
+
+#[derive(Debug)]
+struct Disk {
+    report: DiskReport,
+    /// The reported state, or [`DiskState::Slow`].
+    state: DiskState,
+    history: History,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct History {
+    failing_since: Option<Instant>,
+    is_demoted: bool,
+    /// When the demotion ends unless the disk fails again, or when the last one has ended.
+    demoted_until: Option<Instant>,
+    backoff: Duration,
+}
+
+impl Disks {
+    fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, BrokerDisks>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner) // The next heartbeats replace whatever a panic has left.
+    }
+
+    /// Takes the reports of a heartbeat, unless it names an old registration.
+    pub fn heard(&self, broker: BrokerId, epoch: i64, reports: Vec<DiskReport>, image: &Image, now: Instant) {
+        if image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
+            return;
+        }
+        let mut brokers = self.brokers();
+        let before = brokers.remove(&broker).filter(|before| before.epoch == epoch).map(|before| before.disks);
+        let peers = || brokers.iter().filter(|(id, _)| image.brokers.is_active(**id)).map(|(_, peer)| peer);
+        let judge = |report: DiskReport| {
+            let state = if is_slow(&report, peers()) { report.state.max(DiskState::Slow) } else { report.state };
+            let known = before.iter().flatten().find(|known| known.report.path == report.path);
+            let mut history = known.map(|known| known.history).unwrap_or_default();
+            let was_demoted = history.is_demoted;
+            let has_failed = report.may_demote && state.is_failing() && state != DiskState::Offline;
+            history.advance(has_failed, || peers().any(BrokerDisks::has_good_disk), now);
+            match (was_demoted, history.is_demoted) {
+                (false, true) => tracing::warn!(
+                    %broker, directory = report.path,
+                    "the disk of this broker is {}: its replicas give up leading and leave the ISR where enough others remain",
+                    state.name()
+                ),
+                (true, false) => {
+                    tracing::info!(%broker, directory = report.path, "the replicas on this disk may rejoin the ISR");
+                }
+                _ => {}
+            }
+            Disk { report, state, history }
+        };
+        let disks = reports.into_iter().map(judge).collect();
+        brokers.insert(broker, BrokerDisks { epoch, disks });
+    }
+
+    pub fn forget(&self, broker: BrokerId) {
+        self.brokers().remove(&broker);
+    }
+
+    pub fn forget_all(&self) {
+        self.brokers().clear();
+    }
+
+    /// All disks that fail or are demoted.
+    pub fn failing(&self) -> Vec<FailingDisk> {
+        let brokers = self.brokers();
+        let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));
+        let failing = all.filter(|(_, disk)| disk.state.is_failing() || disk.history.is_demoted);
+        let describe = |(broker, disk): (BrokerId, &Disk)| FailingDisk {
+            broker,
+            directory: disk.report.directory,
+            path: disk.report.path.clone(),
+            state: disk.state,
+            is_demoted: disk.history.is_demoted,
+        };
+        failing.map(describe).collect()
+    }
+
+    /// Whether the broker's replica in `directory` is known to be on a disk that works.
+    pub fn is_good(&self, broker: BrokerId, directory: Uuid) -> bool {
+        let is_bad = |disk: &Disk| disk.state != DiskState::Good && may_hold(disk.report.directory, directory);
+        self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
+    }
+
+    pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
+        let demotes = |disk: &Disk| disk.history.is_demoted && may_hold(disk.report.directory, directory);
+        self.brokers().get(&broker).is_some_and(|known| known.disks.iter().any(demotes))
+    }
+
+    /// Whether a new replica on this broker could only go to a demoted disk.
+    pub fn is_wholly_demoted(&self, broker: &Broker) -> bool {
+        let mut directories = broker.directories.iter().peekable();
+        match directories.peek() {
+            Some(_) => directories.all(|directory| self.is_demoted(broker.id, *directory)),
+            None => self.is_demoted(broker.id, metadata::directory_id::MIGRATING),
+        }
+    }
+}
+
+impl BrokerDisks {
+    fn has_good_disk(&self) -> bool {
+        let is_good = |disk: &Disk| disk.state == DiskState::Good && !disk.report.directory.is_zero();
+        self.disks.is_empty() || self.disks.iter().any(is_good)
+    }
+}
+
+impl History {
+    fn advance(&mut self, has_failed: bool, is_any_peer_good: impl FnOnce() -> bool, now: Instant) {
+        self.failing_since = has_failed.then(|| self.failing_since.unwrap_or(now));
+        let Some(since) = self.failing_since else {
+            self.is_demoted &= self.demoted_until.is_some_and(|until| now < until);
+            return;
+        };
+        if !self.is_demoted && now - since >= CONFIRMED_AFTER && is_any_peer_good() {
+            let is_relapse = self.demoted_until.is_some_and(|until| now < until + RELAPSE_WITHIN);
+            self.backoff = if is_relapse { (self.backoff * 2).min(BACKOFF_MAX) } else { BACKOFF_MIN };
+            self.is_demoted = true;
+        }
+        if self.is_demoted {
+            self.demoted_until = Some(now + self.backoff);
+        }
+    }
+}
+
+/// Compares the best recent commit time of a disk with the worst ones of its peers. So no disk is slow when all of them
+/// slow down or recover together, whichever reports that first.
+fn is_slow<'a>(report: &DiskReport, peers: impl Iterator<Item = &'a BrokerDisks>) -> bool {
+    let Some(own_ms) = report.commit_ms_low.filter(|ms| *ms > SLOW_MS_MIN) else { return false };
+    let disks = peers.flat_map(|peer| &peer.disks).filter(|disk| !disk.report.directory.is_zero());
+    let mut others_ms: Vec<u32> = disks.filter_map(|disk| disk.report.commit_ms_high).collect();
+    others_ms.sort_unstable();
+    others_ms.get(others_ms.len() / 2).is_some_and(|median_ms| own_ms > median_ms.saturating_mul(SLOW_FACTOR))
+}

@@ -1,0 +1,194 @@
+//! The state of brokers' disks, as it travels in tagged fields: from a broker to the controller in BrokerHeartbeat, back to
+//! all brokers in the response, and on to `ottla cluster health` in DescribeCluster. Kafka's nodes and clients skip these
+//! fields. None of this is in the metadata log, so no verdict outlives the controller that has reached it.
+
+use bytes::{Buf, BufMut, Bytes};
+use protocol::{TaggedField, Uuid};
+use record::BrokerId;
+
+use crate::directory_id;
+
+const REPORTS_TAG: u32 = 0x0774_6c66;
+const FAILING_TAG: u32 = 0x0774_6c67;
+/// At most this many disks are read from one field.
+const DISKS_MAX: usize = 4096;
+/// Stands for a commit time that was not measured.
+const NOT_MEASURED: u32 = u32::MAX;
+
+/// What a broker has measured of one of its directories.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct DiskReport {
+    /// The id of the log directory. It is zero if the directory holds only the metadata log, or could not be opened.
+    pub directory: Uuid,
+    pub path: String,
+    /// Never [`DiskState::Slow`]: only the controller can compare a disk with those of other brokers.
+    pub state: DiskState,
+    /// Whether the controller may take leaderships and ISR memberships from the replicas in this directory.
+    pub may_demote: bool,
+    /// The mean commit time, less the time that the written bytes explain, has lately never been below this.
+    pub commit_ms_low: Option<u32>,
+    /// The mean commit time has lately never been above this.
+    pub commit_ms_high: Option<u32>,
+}
+
+/// A disk that fails, or that has failed so recently that the controller still avoids it.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct FailingDisk {
+    pub broker: BrokerId,
+    pub directory: Uuid,
+    pub path: String,
+    pub state: DiskState,
+    /// Whether the replicas on this disk are kept from leading and out of ISRs, wherever enough others remain.
+    pub is_demoted: bool,
+}
+
+/// The states are ordered by severity. Their numbers are sent between nodes.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum DiskState {
+    Good = 0,
+    /// A write has lately had to wait. The disk has not failed, but it is no replacement for one that has.
+    Stalling = 1,
+    /// Commits take much longer than on the disks of other brokers.
+    Slow = 2,
+    /// A write or a sync does not return.
+    Stuck = 3,
+    Full = 4,
+    /// A write or a sync has failed, and the directory is not used again before the next start.
+    Offline = 5,
+}
+
+impl DiskState {
+    pub const FAILING: [DiskState; 4] = [Self::Slow, Self::Stuck, Self::Full, Self::Offline];
+
+    pub fn is_failing(self) -> bool {
+        self >= Self::Slow
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Stalling => "stalling",
+            Self::Slow => "slow",
+            Self::Stuck => "stuck",
+            Self::Full => "full",
+            Self::Offline => "offline",
+        }
+    }
+
+    fn from_code(code: u8) -> Option<Self> {
+        [Self::Good, Self::Stalling].into_iter().chain(Self::FAILING).find(|state| *state as u8 == code)
+    }
+}
+
+impl DiskReport {
+    pub fn to_field(reports: &[DiskReport]) -> TaggedField {
+        let mut bytes = Vec::new();
+        for report in reports {
+            put_disk(&mut bytes, report.directory, &report.path, report.state, report.may_demote);
+            bytes.put_u32(report.commit_ms_low.unwrap_or(NOT_MEASURED));
+            bytes.put_u32(report.commit_ms_high.unwrap_or(NOT_MEASURED));
+        }
+        TaggedField { tag: REPORTS_TAG, value: bytes.into() }
+    }
+
+    /// The reports among the tagged fields of a heartbeat. Kafka's brokers send none.
+    pub fn from_fields(fields: &[TaggedField]) -> Vec<DiskReport> {
+        read_all(fields, REPORTS_TAG, |bytes| {
+            let (directory, path, state, may_demote) = get_disk(bytes)?;
+            let mut commit_ms = || Some(Some(bytes.try_get_u32().ok()?).filter(|ms| *ms != NOT_MEASURED));
+            let (commit_ms_low, commit_ms_high) = (commit_ms()?, commit_ms()?);
+            Some(DiskReport { directory, path, state, may_demote, commit_ms_low, commit_ms_high })
+        })
+    }
+}
+
+impl FailingDisk {
+    /// Returns `None` if there are no such disks, so that the responses of a healthy cluster are exactly Kafka's.
+    pub fn to_field(disks: &[FailingDisk]) -> Option<TaggedField> {
+        let mut bytes = Vec::new();
+        for disk in disks {
+            put_disk(&mut bytes, disk.directory, &disk.path, disk.state, disk.is_demoted);
+            bytes.put_i32(disk.broker.0);
+        }
+        (!disks.is_empty()).then(|| TaggedField { tag: FAILING_TAG, value: bytes.into() })
+    }
+
+    pub fn from_fields(fields: &[TaggedField]) -> Vec<FailingDisk> {
+        read_all(fields, FAILING_TAG, |bytes| {
+            let (directory, path, state, is_demoted) = get_disk(bytes)?;
+            Some(FailingDisk { broker: BrokerId(bytes.try_get_i32().ok()?), directory, path, state, is_demoted })
+        })
+    }
+
+    /// Whether the replica that `broker` has in `directory` is demoted with this disk.
+    pub fn demotes(&self, broker: BrokerId, directory: Uuid) -> bool {
+        self.is_demoted && self.broker == broker && may_hold(self.directory, directory)
+    }
+
+    /// One word for what is wrong with the disk.
+    pub fn problem(&self) -> &'static str {
+        if self.state.is_failing() { self.state.name() } else { "recovering" }
+    }
+}
+
+/// Whether a broker's `disk` may hold its replica that the metadata has in `directory`. If the metadata does not name the
+/// directory, any log directory may.
+pub fn may_hold(disk: Uuid, directory: Uuid) -> bool {
+    !disk.is_zero() && (disk == directory || directory_id::is_reserved(directory))
+}
+
+/// How many replicas stay in the ISR when one is removed early: `min.insync.replicas`, and at least two.
+pub fn isr_floor(min_isr: usize) -> usize {
+    min_isr.max(2)
+}
+
+fn put_disk(bytes: &mut Vec<u8>, directory: Uuid, path: &str, state: DiskState, flag: bool) {
+    let path = &path.as_bytes()[..path.len().min(u16::MAX.into())];
+    bytes.put_slice(&directory.0);
+    bytes.put_u16(path.len() as u16);
+    bytes.put_slice(path);
+    bytes.put_slice(&[state as u8, flag.into()]);
+}
+
+fn get_disk(bytes: &mut Bytes) -> Option<(Uuid, String, DiskState, bool)> {
+    let directory = Uuid(bytes.try_get_u128().ok()?.to_be_bytes());
+    let length = usize::from(bytes.try_get_u16().ok()?);
+    let path = String::from_utf8_lossy(bytes.get(..length)?).into_owned();
+    bytes.advance(length);
+    Some((directory, path, DiskState::from_code(bytes.try_get_u8().ok()?)?, bytes.try_get_u8().ok()? != 0))
+}
+
+/// Reads entries until the field ends, or until one cannot be read.
+fn read_all<T>(fields: &[TaggedField], tag: u32, read: impl Fn(&mut Bytes) -> Option<T>) -> Vec<T> {
+    let mut bytes = fields.iter().find(|field| field.tag == tag).map(|field| field.value.clone()).unwrap_or_default();
+    std::iter::from_fn(|| read(&mut bytes)).take(DISKS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disks_are_read_as_they_were_written_and_a_truncated_field_yields_its_whole_entries() {
+        let (directory, path) = (Uuid([7; 16]), "/var/lib/ottla".to_owned());
+        let stuck = DiskReport {
+            directory,
+            path: path.clone(),
+            state: DiskState::Stuck,
+            may_demote: true,
+            commit_ms_low: None,
+            commit_ms_high: Some(12),
+        };
+        let reports = [stuck.clone(), DiskReport { state: DiskState::Good, may_demote: false, ..stuck }];
+        let field = DiskReport::to_field(&reports);
+        for length in 0..=field.value.len() {
+            let truncated = TaggedField { tag: field.tag, value: field.value.slice(..length) };
+            assert_eq!(DiskReport::from_fields(&[truncated]), reports[..length * 2 / field.value.len()]);
+        }
+
+        let failing = [FailingDisk { broker: BrokerId(3), directory, path, state: DiskState::Full, is_demoted: true }];
+        let fields = [field, FailingDisk::to_field(&failing).expect("a disk fails")];
+        assert_eq!(FailingDisk::from_fields(&fields), failing);
+        assert!(FailingDisk::to_field(&[]).is_none());
+    }
+}

@@ -1,0 +1,146 @@
+//! Turns readings of a directory's counters into the state of its disk and its recent commit times. It has no clock and no
+//! directory of its own: the monitor brings both.
+use std::time::Duration;
+
+use metadata::disks::DiskState;
+use storage::Activity;
+
+/// Commit times are judged over this many windows.
+const WINDOWS: usize = 3;
+/// A commit may take as long as its bytes need at this rate before that says anything about the disk. So a broker that
+/// writes much more than its peers, as in a catch-up, is not slow.
+const BYTES_PER_SECOND_MIN: f64 = (20 << 20) as f64;
+
+/// Measures for how long the commits of one directory have not advanced.
+#[derive(Debug, Default)]
+pub struct StallGauge {
+    last: Option<Activity>,
+    stuck_for: Duration,
+    full_for: Duration,
+    /// The disk counts as stalling for this much longer. So a stall of all disks is known until it has ended on each.
+    stalling_for: Duration,
+}
+
+impl StallGauge {
+    /// Takes a reading. `interval` is the planned time between two readings and not the true one: a process that did not
+    /// run has learned nothing about its disk.
+    pub fn read(&mut self, activity: Activity, is_full: bool, interval: Duration, timeout: Duration) -> DiskState {
+        let has_stalled = self.last.replace(activity) == Some(activity) && activity.has_work;
+        self.stuck_for = if has_stalled { self.stuck_for + interval } else { Duration::ZERO };
+        self.full_for = if is_full { self.full_for + interval } else { Duration::ZERO };
+        self.stalling_for = match is_full || self.stuck_for >= timeout / 4 {
+            true => timeout,
+            false => self.stalling_for.saturating_sub(interval),
+        };
+        match () {
+            // A full disk is certain, but the other brokers need a moment to notice that theirs are full as well.
+            () if self.full_for > timeout / 2 => DiskState::Full,
+            () if self.stuck_for >= timeout => DiskState::Stuck,
+            () if !self.stalling_for.is_zero() => DiskState::Stalling,
+            () => DiskState::Good,
+        }
+    }
+
+    pub fn stuck_for(&self) -> Duration {
+        self.stuck_for
+    }
+}
+
+/// The sums of a directory's commits since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Commits {
+    pub count: u64,
+    pub time: Duration,
+    pub bytes: u64,
+}
+
+/// The mean commit time of one window, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Mean {
+    total_ms: u32,
+    /// The part that the size of the commits does not explain.
+    unexplained_ms: u32,
+}
+
+impl Commits {
+    /// `None` if nothing was committed since `earlier`.
+    pub fn mean_since(&self, earlier: &Commits) -> Option<Mean> {
+        let count = self.count.checked_sub(earlier.count).filter(|count| *count > 0)?;
+        let time = self.time.saturating_sub(earlier.time);
+        let explained = Duration::from_secs_f64(self.bytes.saturating_sub(earlier.bytes) as f64 / BYTES_PER_SECOND_MIN);
+        let mean_ms = |time: Duration| (time.as_millis() / u128::from(count)) as u32;
+        Some(Mean { total_ms: mean_ms(time), unexplained_ms: mean_ms(time.saturating_sub(explained)) })
+    }
+}
+
+/// The mean commit times of the last windows.
+#[derive(Debug, Default)]
+pub struct CommitWindows([Option<Mean>; WINDOWS]);
+
+impl CommitWindows {
+    pub fn push(&mut self, mean: Option<Mean>) {
+        self.0.rotate_left(1);
+        self.0[WINDOWS - 1] = mean;
+    }
+
+    /// `None` unless every window had commits.
+    pub fn low_ms(&self) -> Option<u32> {
+        self.0.iter().map(|mean| mean.map(|mean| mean.unexplained_ms)).min().flatten()
+    }
+
+    pub fn high_ms(&self) -> Option<u32> {
+        self.0.iter().flatten().map(|mean| mean.total_ms).max()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes one reading for each letter, 250 ms apart, and returns the first letters of the states. `.` is an idle disk,
+    /// `c` a completed commit with more work behind it, `w` work that waits, and `f` a full disk.
+    fn states(readings: &str) -> String {
+        let (mut gauge, mut groups) = (StallGauge::default(), 0);
+        let read = |reading: char| {
+            groups += u64::from(reading == 'c');
+            let activity = Activity { groups, has_work: matches!(reading, 'c' | 'w') };
+            match gauge.read(activity, reading == 'f', Duration::from_millis(250), Duration::from_secs(2)) {
+                DiskState::Good => '.',
+                DiskState::Stalling => 's',
+                DiskState::Stuck => 'S',
+                DiskState::Full => 'F',
+                state => panic!("a gauge does not say {state:?}"),
+            }
+        };
+        readings.chars().map(read).collect()
+    }
+
+    #[test]
+    fn a_disk_that_is_idle_or_always_busy_is_good() {
+        assert_eq!(states("............cccccccccccccwcwcw"), "..............................");
+    }
+
+    #[test]
+    fn a_disk_is_stuck_only_while_it_is_and_stalling_for_a_while_afterwards() {
+        assert_eq!(states(".wwwwwwwwwwc........"), "...ssssssSSsssssss..");
+        assert_eq!(states(".ffffff........."), ".ssssFFsssssss..");
+    }
+
+    #[test]
+    fn large_commits_and_one_bad_window_do_not_make_a_disk_slow() {
+        let mean = |ms: u64, mib: u64| {
+            Commits { count: 10, time: Duration::from_millis(10 * ms), bytes: (10 * mib) << 20 }
+                .mean_since(&Commits::default())
+        };
+        let mut windows = CommitWindows::default();
+        let mut push = |mean| {
+            windows.push(mean);
+            (windows.low_ms(), windows.high_ms())
+        };
+        assert_eq!(push(mean(900, 0)), (None, Some(900)));
+        assert_eq!(push(mean(300, 0)), (None, Some(900)));
+        assert_eq!(push(mean(400, 0)), (Some(300), Some(900)));
+        assert_eq!(push(mean(350, 8)), (Some(0), Some(400)));
+        assert_eq!(push(None), (None, Some(400)));
+    }
+}

@@ -1,0 +1,281 @@
+//! Three simulated nodes, of which one has a stuck, full or slow disk, or is frozen. Data and metadata share each disk. A
+//! producer that never gives up on a request writes all the time, and measures how long each record takes.
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use env::sim::{Machine, Settings, World};
+use node::config::{Config, Profile, Sources};
+use node::{Node, Resources};
+use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use record::BrokerId;
+
+use crate::wire::Wire;
+use crate::wire::records::{batch_of, produce_request};
+
+const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
+const TOPIC: &str = "letters";
+const ABOUT_THREE_SECONDS: Duration = Duration::from_millis(3200);
+
+fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// Node `i` is at index `i` of both lists.
+struct Cluster {
+    world: World,
+    client: Machine,
+    machines: Vec<Machine>,
+    nodes: Vec<Node>,
+    /// The node that gets the fault.
+    victim: usize,
+    /// The values that were acknowledged, by partition.
+    written: Vec<Vec<String>>,
+}
+
+/// Runs `test` twice: once the victim is the active controller, and once it is another node.
+fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'static str], test: fn(Cluster) -> F) {
+    for after_controller in [0, 1] {
+        env::sim::simulate(Settings::seed(22), |world: World| async move {
+            test(Box::pin(Cluster::start(world, keys, after_controller)).await).await;
+        });
+    }
+}
+
+impl Cluster {
+    async fn start(world: World, keys: &[&str], after_controller: usize) -> Cluster {
+        let machines: Vec<Machine> = (0..3).map(|id| world.machine(&format!("node-{id}"))).collect();
+        let voters: Vec<String> = (0..3).map(|id| format!("{id}@{}:9093", machines[id].ip())).collect();
+        let start = async |id: usize| {
+            let ip = machines[id].ip();
+            let own = [
+                format!("node.id={id}"),
+                format!("listeners=PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093"),
+                format!("controller.quorum.voters={}", voters.join(",")),
+            ];
+            let common = [
+                "process.roles=broker,controller",
+                "controller.listener.names=CONTROLLER",
+                "log.dirs=/data",
+                "min.insync.replicas=2",
+                "ottla.http.listener=",
+            ];
+            let overrides: Vec<String> = common.iter().chain(keys).map(|key| (*key).to_owned()).chain(own).collect();
+            let sources = Sources {
+                profile: Profile::Dev,
+                file: None,
+                variables: &[],
+                overrides: &overrides,
+                strict: true,
+                ephemeral: false,
+            };
+            let config = Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
+            Node::start(machines[id].env(), &config, RESOURCES).await.expect("it starts")
+        };
+        let nodes: Vec<Node> = <[Node; 3]>::from(tokio::join!(biased; start(0), start(1), start(2))).into();
+        let controller = nodes[0].broker().quorum.role().leader_id.expect("a controller has unfenced the brokers");
+        let victim = (controller.0 as usize + after_controller) % 3;
+        Cluster { client: world.machine("client"), world, machines, nodes, victim, written: Vec::new() }
+    }
+
+    /// The node that comes `places` after the victim.
+    fn node(&self, places: usize) -> usize {
+        (self.victim + places) % 3
+    }
+
+    async fn connect(&self, node: usize) -> Wire {
+        let address = SocketAddr::new(self.machines[node].ip(), 9092);
+        Wire::new(self.client.env().net.connect(address).await.expect("it listens"))
+    }
+
+    async fn create(&self, topic: CreatableTopic) {
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let response = self.connect(self.node(1)).await.ask(&request, 7).await.expect("a response");
+        assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+        self.world.sleep(seconds(1)).await;
+    }
+
+    /// Creates the topic with a partition for each of `leaders`, which count from the victim.
+    async fn create_led_by(&mut self, leaders: &[usize]) {
+        let assignment = |(index, leader): (usize, &usize)| CreatableReplicaAssignment {
+            partition_index: index as i32,
+            broker_ids: (0..3).map(|replica| self.node(leader + replica) as i32).collect(),
+            ..Default::default()
+        };
+        let assignments = leaders.iter().enumerate().map(assignment).collect();
+        let name = TOPIC.to_owned();
+        self.create(CreatableTopic {
+            name,
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments,
+            ..Default::default()
+        })
+        .await;
+        self.written = vec![Vec::new(); leaders.len()];
+        self.write_for(seconds(3)).await;
+    }
+
+    /// The partitions of a topic, as a node without a fault knows them.
+    fn partitions(&self, topic: &str) -> Vec<metadata::Partition> {
+        let image = self.nodes[self.node(1)].broker().image();
+        let topic = image.topics.by_name(topic).expect("it was created");
+        topic.partitions.iter().map(|(_, partition)| (**partition).clone()).collect()
+    }
+
+    /// In how many ISRs the victim is. It leads only where it is in the ISR.
+    fn isrs_with_victim(&self) -> usize {
+        let victim = BrokerId(self.victim as i32);
+        self.partitions(TOPIC).iter().filter(|partition| partition.isr.contains(&victim)).count()
+    }
+
+    /// Writes to one partition after the other, and returns how long the slowest round through all of them has taken.
+    async fn write_for(&mut self, span: Duration) -> Duration {
+        let (until, mut slowest) = (self.world.now() + span, Duration::ZERO);
+        while self.world.now() < until {
+            let began = self.world.now();
+            for index in 0..self.written.len() {
+                let value = self.written[index].len().to_string();
+                let request = produce_request(TOPIC, index as i32, batch_of(&value));
+                loop {
+                    let leader = self.partitions(TOPIC)[index].leader.expect("a leader").0 as usize;
+                    if self.connect(leader).await.produce(&request).await.is_ok() {
+                        break;
+                    }
+                    assert!(self.world.now() - began < seconds(120), "partition {index} takes no records");
+                    self.world.sleep(Duration::from_millis(100)).await;
+                }
+                self.written[index].push(value);
+            }
+            slowest = slowest.max(self.world.now() - began);
+            self.world.sleep(Duration::from_millis(200)).await;
+        }
+        slowest
+    }
+
+    /// Lets each write and sync of a node take up to 400 ms, for `span`.
+    fn slow_down(&self, node: usize, span: Duration) {
+        let (world, machine, until) = (self.world.clone(), self.machines[node].clone(), self.world.now() + span);
+        let stall = async move {
+            while world.now() < until {
+                machine.stall_disk(Duration::from_millis(400));
+                world.sleep(Duration::from_millis(400)).await;
+            }
+        };
+        self.world.env().spawn.task("slow disk", Box::pin(stall));
+    }
+
+    /// Checks that the victim returns to all ISRs without delaying the producer, and that no record is lost.
+    async fn expect_return(mut self) {
+        let slowest = self.write_for(seconds(30)).await;
+        assert!(slowest < seconds(1), "a round has taken {slowest:?} during the return");
+        assert_eq!(self.isrs_with_victim(), self.written.len());
+        for (index, partition) in self.partitions(TOPIC).iter().enumerate() {
+            let mut wire = self.connect(partition.leader.expect("a leader").0 as usize).await;
+            let mut values: Vec<String> = Vec::new();
+            while let read = wire.fetch(TOPIC, index as i32, values.len() as i64).await.expect("records")
+                && !read.is_empty()
+            {
+                values.extend(read.into_iter().map(|(_, value)| value));
+            }
+            values.dedup(); // The producer is not idempotent.
+            assert_eq!(values, self.written[index]);
+        }
+    }
+
+    fn partition_epochs(&self) -> Vec<i32> {
+        self.partitions(TOPIC).iter().map(|partition| partition.partition_epoch).collect()
+    }
+}
+
+#[test]
+fn a_stuck_disk_costs_three_seconds_and_gets_no_new_leaderships() {
+    with_cluster(&[], |mut cluster| async move {
+        cluster.create_led_by(&[0, 1, 2]).await;
+        cluster.machines[cluster.victim].stall_disk(seconds(40));
+        let slowest = cluster.write_for(seconds(30)).await;
+        assert!(slowest < ABOUT_THREE_SECONDS, "a round has taken {slowest:?}");
+        assert_eq!(cluster.isrs_with_victim(), 0);
+
+        let name = "new".to_owned();
+        cluster.create(CreatableTopic { name, num_partitions: 6, replication_factor: 2, ..Default::default() }).await;
+        let victim = BrokerId(cluster.victim as i32);
+        assert!(cluster.partitions("new").iter().all(|partition| !partition.replicas.contains(&victim)));
+        cluster.expect_return().await;
+    });
+}
+
+#[test]
+fn a_full_disk_costs_three_seconds() {
+    with_cluster(&[], |mut cluster| async move {
+        cluster.create_led_by(&[0, 1, 2]).await;
+        let disk = cluster.machines[cluster.victim].disk();
+        disk.set_free_bytes(0);
+        let slowest = cluster.write_for(seconds(20)).await;
+        assert!(slowest < ABOUT_THREE_SECONDS, "a round has taken {slowest:?}");
+        assert_eq!(cluster.isrs_with_victim(), 0);
+        let epochs = cluster.partition_epochs();
+        cluster.write_for(seconds(30)).await;
+        assert_eq!(cluster.partition_epochs(), epochs, "the ISRs flap");
+        disk.set_free_bytes(1 << 40);
+        cluster.expect_return().await;
+    });
+}
+
+#[test]
+fn a_slow_disk_is_left_out_within_thirty_seconds_and_for_as_long_as_it_is_slow() {
+    with_cluster(&[], |mut cluster| async move {
+        cluster.create_led_by(&[0, 1, 2]).await;
+        cluster.slow_down(cluster.victim, seconds(72));
+        cluster.write_for(seconds(27)).await;
+        assert_eq!(cluster.isrs_with_victim(), 0);
+        let epochs = cluster.partition_epochs();
+        let slowest = cluster.write_for(seconds(43)).await;
+        assert!(slowest < Duration::from_millis(200), "a round has taken {slowest:?}");
+        assert_eq!(cluster.partition_epochs(), epochs, "the ISRs flap");
+        cluster.expect_return().await;
+    });
+}
+
+#[test]
+fn a_frozen_follower_costs_three_seconds_however_many_partitions_it_follows() {
+    with_cluster(&[], |mut cluster| async move {
+        cluster.create_led_by(&[1; 5]).await;
+        let controller = cluster.nodes[0].broker().quorum.role().leader_id;
+        // The controllers may need a second round to elect a successor.
+        let election = if controller == Some(BrokerId(cluster.victim as i32)) { seconds(2) } else { Duration::ZERO };
+        cluster.machines[cluster.victim].pause();
+        let slowest = cluster.write_for(seconds(6)).await;
+        assert!(slowest < ABOUT_THREE_SECONDS + election, "a round has taken {slowest:?}");
+        assert_eq!(cluster.isrs_with_victim(), 0);
+        cluster.machines[cluster.victim].resume();
+        cluster.expect_return().await;
+    });
+}
+
+#[test]
+fn nobody_resigns_if_all_disks_stall_or_are_slow() {
+    with_cluster(&[], |mut cluster| async move {
+        cluster.create_led_by(&[0, 1, 2]).await;
+        let epochs = cluster.partition_epochs();
+        for stall_ms in [2300, 2800, 7000] {
+            for (node, machine) in cluster.machines.iter().enumerate() {
+                machine.stall_disk(Duration::from_millis(stall_ms + 100 * node as u64));
+            }
+            cluster.write_for(seconds(12)).await;
+        }
+        (0..3).for_each(|node| cluster.slow_down(node, seconds(30)));
+        cluster.write_for(seconds(50)).await;
+        assert_eq!(cluster.partition_epochs(), epochs);
+    });
+}
+
+#[test]
+fn a_timeout_of_zero_leaves_only_the_rules_of_kafka() {
+    with_cluster(&["ottla.replica.stall.timeout.ms=0"], |mut cluster| async move {
+        cluster.create_led_by(&[1, 0]).await;
+        let epochs = cluster.partition_epochs();
+        cluster.machines[cluster.victim].stall_disk(seconds(20));
+        assert!(cluster.write_for(seconds(1)).await > seconds(19));
+        assert_eq!(cluster.partition_epochs(), epochs);
+    });
+}
