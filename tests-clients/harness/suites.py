@@ -812,6 +812,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
 SUITES += [
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
+    Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
