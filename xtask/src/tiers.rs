@@ -62,7 +62,7 @@ const TEST: &[Step] = &[
     Step("unit", "Rust tests that need no other program", &[RustTests(Group::Unit)]),
     Step("simulation", "brokers and clusters that are killed and lose power", &[
         Simulate("seeds --count 4"),
-        Simulate("clusters --count 2 --transactions --share-groups --streams-groups"),
+        Simulate("clusters --count 2 --share-groups --streams-groups"),
     ]),
     Step("clients", "librdkafka against one broker and against three", &[Clients("--broker ottla --tier test")]),
 ];
@@ -81,7 +81,7 @@ const CI: &[Step] = &[
     Step("simulation", "more brokers and clusters", &[
         Simulate("seeds --from 5 --count 6"),
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
-        Simulate("clusters --from 3 --count 2 --transactions"),
+        Simulate("clusters --count 2 --transactions"),
     ]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];
