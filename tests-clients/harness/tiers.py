@@ -1,5 +1,7 @@
 """Says which command runs each suite: `cargo xtask test`, `ci` or `long`. A suite that is not named here runs in `ci`."""
 
+import re
+
 from .cache import HERE
 from .suite import Suite
 
@@ -47,5 +49,6 @@ def problems(suites):
     for name in sorted({kind.name for kind in subclasses(Suite) if kind.name} - set(names)):
         yield f"the suite {name} is in no tier; add it to SUITES in harness/suites.py"
     for script in sorted((HERE / "operations").glob("*.py")):
-        if '\nif __name__ == "__main__":' in script.read_text() and f"operations-{script.stem}" not in names:
+        has_scenarios = re.search(r'^if __name__ == "__main__":$.*^ +(nodes\.)?run\(', script.read_text(), re.MULTILINE | re.DOTALL)
+        if has_scenarios and f"operations-{script.stem}" not in names:
             yield f"operations/{script.name} is in no tier; add a suite for it to harness/suites.py"
