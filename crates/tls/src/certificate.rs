@@ -1,5 +1,8 @@
 //! Reads a certificate (X.509): its subject, its other names, its time, its key, and whether it may sign others. `trust` decides
 //! whether it is good.
+use rustls::CertificateError;
+use rustls::pki_types::UnixTime;
+
 use crate::der::{self, Malformed, Reader, SEQUENCE};
 
 const UTC_TIME: u8 = 0x17;
@@ -62,7 +65,8 @@ impl<'a> Certificate<'a> {
         let Extensions { mut alternative_names, is_authority } = match inner.optional(der::context(3))? {
             Some(_) if is_old => return Err(Malformed),
             Some(extensions) => Extensions::parse(Reader::new(extensions))?,
-            None => Extensions { alternative_names: Vec::new(), is_authority: is_old },
+            // Version 1 has no extension that marks a CA. Old root CAs are self-signed; a leaf is not.
+            None => Extensions { alternative_names: Vec::new(), is_authority: is_old && subject == issuer },
         };
         alternative_names.sort_unstable();
         Ok(Self {
@@ -78,6 +82,14 @@ impl<'a> Certificate<'a> {
             algorithm,
             signature,
         })
+    }
+
+    pub fn check_validity(&self, now: UnixTime) -> Result<(), CertificateError> {
+        match i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000) {
+            now_ms if now_ms < self.begins_ms => Err(CertificateError::NotValidYet),
+            now_ms if now_ms > self.expires_ms => Err(CertificateError::Expired),
+            _ => Ok(()),
+        }
     }
 
     pub fn names_hosts(&self) -> bool {

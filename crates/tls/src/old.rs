@@ -20,13 +20,7 @@ pub fn check(
     now: UnixTime,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<(), CertificateError> {
-    let now_ms = i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000);
-    if now_ms < own.begins_ms {
-        return Err(CertificateError::NotValidYet);
-    }
-    if now_ms > own.expires_ms {
-        return Err(CertificateError::Expired);
-    }
+    own.check_validity(now)?;
     let has_signed = |issuer: &Certificate<'_>| {
         let mut fitting = algorithms.all.iter().filter(|algorithm| *algorithm.signature_alg_id() == *own.algorithm);
         issuer.is_authority

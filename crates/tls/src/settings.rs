@@ -112,7 +112,8 @@ pub fn compare(old: &Identity, new: &Identity, may_differ: MayDiffer) -> Result<
 
 fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<Trusted, String> {
     match truststore {
-        Some(truststore) => Trusted::new(store::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)"),
+        Some(truststore) => Trusted::new(store::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
+            .inspect(Trusted::warn_of_version_1_cas),
         None => Trusted::new(of_system()?, "the system"),
     }
 }

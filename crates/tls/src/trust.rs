@@ -1,5 +1,5 @@
 //! Decides which certificates are good. The rules are those of the web (webpki), with three exceptions from Java: a certificate that
-//! is itself in the truststore is always good, but has signed others only if it is an authority; one that names no host may have the
+//! is itself in the truststore is good until it expires, but has signed others only if it is an authority; one that names no host may have the
 //! host as its common name; and certificates of version 1 are taken.
 use std::sync::Arc;
 
@@ -39,6 +39,17 @@ impl Trusted {
         }
     }
 
+    /// Warns of each version 1 certificate that counts as a CA: it may be a client's own, which can then sign for any name.
+    pub fn warn_of_version_1_cas(&self) {
+        for ca in self.listed.iter().filter_map(old::parse).filter(|certificate| certificate.is_authority) {
+            tracing::warn!(
+                common_name = ?name::common_name(ca.subject),
+                "the truststore has a self-signed version 1 certificate, which counts as a CA: its owner can sign for any \
+                 name. If it is no CA, replace it with a version 3 certificate"
+            );
+        }
+    }
+
     /// Whether a server with this chain of certificates, its own first, would be trusted now.
     pub fn accepts(&self, chain: &[CertificateDer<'_>], provider: &CryptoProvider) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };
@@ -53,7 +64,7 @@ impl Trusted {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Error> {
         if self.lists(own) {
-            return Ok(());
+            return Ok(Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?.check_validity(now)?);
         }
         if let Some(own) = old::parse(own) {
             return Ok(old::check(&own, &self.listed, now, algorithms)?);

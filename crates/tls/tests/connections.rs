@@ -88,9 +88,10 @@ fn a_server_must_be_the_one_that_was_meant() {
         assert_eq!(outcome("other-host.pem", "not a name", false, trusted).await, Ok(()));
         // As in Java: a common name counts if no host is named beside it.
         assert_eq!(outcome("only-name.pem", "localhost", true, trusted).await, Ok(()));
-        // As in Java: what stands in the truststore is good, an authority as well as a certificate that has ended.
+        // As in Java, what stands in the truststore is good, even a CA. Unlike in Java, it expires.
         assert_eq!(outcome("alone.pem", "localhost", true, "alone.pem").await, Ok(()));
-        assert_eq!(outcome("expired.p12", "localhost", true, "expired.p12").await, Ok(()));
+        let error = outcome("expired.p12", "localhost", true, "expired.p12").await.unwrap_err();
+        assert!(error.contains("has expired"), "{error}");
         let error = outcome("other-host.pem", "localhost", true, trusted).await.unwrap_err();
         assert!(error.contains("other.example") && error.contains("not for localhost"), "{error}");
         let error = outcome("server.pem", "example.org", true, trusted).await.unwrap_err();

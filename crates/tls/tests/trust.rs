@@ -103,6 +103,26 @@ fn a_client_whose_own_certificate_is_trusted_is_no_authority() {
     });
 }
 
+#[test]
+fn a_trusted_version_1_certificate_that_a_ca_has_signed_is_no_ca() {
+    let written = std::fs::read_to_string(support::path("version-1.pem")).unwrap();
+    let (key, certificate) = written.split_at(written.find("-----BEGIN CERTIFICATE").unwrap());
+    let mut parameters = CertificateParams::new(Vec::new()).unwrap();
+    parameters.distinguished_name = rcgen::DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::OrganizationName, "Ottla");
+    parameters.distinguished_name.push(DnType::CommonName, "localhost");
+    let leaf = Made { key: KeyPair::from_pem(key).unwrap(), parameters, certificate: certificate.to_owned() };
+    let forged = leaf.signs(Made::parameters("admin"));
+    run(async |env| {
+        for version in VERSIONS {
+            let own = judged(&env, &leaf.truststore(), leaf.keystore(), version).await;
+            assert_eq!(own.as_deref(), Ok("CN=localhost,O=Ottla"));
+            let error = judged(&env, &leaf.truststore(), forged.keystore(), version).await.unwrap_err();
+            assert!(error.contains(NOBODY), "{error}");
+        }
+    });
+}
+
 /// The certificate of `version-1.pem` with another name in it.
 fn forged() -> Store {
     let written = std::fs::read_to_string(support::path("version-1.pem")).unwrap();
