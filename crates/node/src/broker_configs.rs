@@ -46,6 +46,11 @@ impl NodeConfigs {
         self.listeners.iter().any(|known| known == lower_case)
     }
 
+    /// The value that the broker was started with.
+    pub fn static_value(&self, name: &str) -> Option<&str> {
+        self.fixed.value(name)
+    }
+
     /// The value that counts at present.
     pub fn value(&self, image: &Image, name: &str) -> Option<String> {
         let layers = Layers::of_broker(&image.configs, self.node_id, &self.fixed);

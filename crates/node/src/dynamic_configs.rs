@@ -143,7 +143,19 @@ fn check(
 /// come.
 fn check_of_listener(configs: &NodeConfigs, name: &str, value: &str) -> Result<(), String> {
     let Some((listener, base)) = of_listener(name) else { return Ok(()) };
-    let (Some(key), true) = (broker_key(base), configs.has_listener(listener)) else { return Ok(()) };
+    if !configs.has_listener(listener) {
+        return Ok(());
+    }
+    // Only key stores and trust stores are read again. A new password that was accepted would leave the old one in force.
+    let is_security = ["sasl.", "ssl.", "principal.", "connections.max.reauth"].iter().any(|part| base.contains(part));
+    if is_security && !PER_LISTENER.contains(&base) && configs.static_value(name) != Some(value) {
+        return Err(invalid_dynamic(&format!(
+            "Configs cannot be updated dynamically for existing listener ListenerName({}), restart broker or create a new \
+             listener for update",
+            listener.to_uppercase()
+        )));
+    }
+    let Some(key) = broker_key(base) else { return Ok(()) };
     parse(key, value).map_err(|error| invalid_dynamic(&error))?;
     let is_none = || value.trim().parse().is_ok_and(|number: i64| number <= 0);
     match POSITIVE.contains(&base) && is_none() {

@@ -11,6 +11,9 @@ use node::config::{Config, Profile, Sources};
 use node::{MereController, Resources};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use protocol::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::sasl_authenticate_request::SaslAuthenticateRequest;
 use protocol::sasl_authenticate_response::SaslAuthenticateResponse;
@@ -100,6 +103,34 @@ fn who_does_not_log_in_is_waited_for_half_a_minute_and_may_not_say_much() {
             wire.send(said).await;
             assert!(wire.receive().await.is_none(), "{said:?} has an answer");
             assert_eq!((home.world.now() - began).as_secs(), seconds, "{said:?}");
+        }
+        node.stop().await;
+    });
+}
+
+#[test]
+fn security_settings_that_would_stay_as_they_are_cannot_be_altered() {
+    home::story(|home| async move {
+        let node = home.start_with(&config(&[PLAIN, USERS])).await.expect("an empty disk");
+        let mut wire =
+            Wire::new(home.client.env().net.connect(SocketAddr::new(home.machine.ip(), 9092)).await.unwrap());
+        let users = USERS.split_once('=').unwrap().1.replace("a-secret", "b-secret");
+        for (name, value, error) in [
+            ("listener.name.clients.plain.sasl.jaas.config", users.as_str(), ErrorCode::InvalidRequest),
+            ("listener.name.clients.ssl.client.auth", "required", ErrorCode::InvalidRequest),
+            ("listener.name.clients.sasl.enabled.mechanisms", "SCRAM-SHA-256", ErrorCode::InvalidRequest),
+            ("listener.name.clients.plain.connections.max.reauth.ms", "1000", ErrorCode::InvalidRequest),
+            ("ssl.client.auth", "required", ErrorCode::InvalidRequest),
+            ("sasl.enabled.mechanisms", "SCRAM-SHA-256", ErrorCode::InvalidRequest),
+            ("listener.name.clients.max.connections", "5", ErrorCode::None),
+        ] {
+            let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
+            let resource_name = node.broker().node_id.to_string();
+            let resource = AlterConfigsResource { resource_type: 4, resource_name, configs, ..Default::default() };
+            let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+            let response = wire.ask(&request, 1).await.expect("a response").responses.remove(0);
+            assert_eq!(response.error_code, error.code(), "{name}");
+            assert!(error == ErrorCode::None || response.error_message.unwrap().contains("restart"), "{name}");
         }
         node.stop().await;
     });
