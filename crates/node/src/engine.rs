@@ -186,7 +186,7 @@ pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Opt
         node_id: BrokerId(config.node_id),
         may_lead: config.cluster.is_controller,
         defaults: topic_defaults(config),
-        placement: Placement::default(),
+        placement: placement(config),
         broker_configs: broker_configs(config),
         check_broker,
         features: features.map(|feature| (feature.name, feature.versions.clone())).collect(),
@@ -222,5 +222,12 @@ pub(crate) fn replication(config: &Config) -> ReplicationSettings {
             wait_max: set.fetch_wait_max,
             request_timeout: set.request_timeout,
         },
+    }
+}
+
+pub(crate) fn placement(config: &Config) -> Placement {
+    match config.settings.text("ottla.replica.placement") {
+        Some("round-robin") => Placement::RoundRobin,
+        _ => Placement::RackAware,
     }
 }

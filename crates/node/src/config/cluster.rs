@@ -185,6 +185,12 @@ fn collect<T>(
     parsed
 }
 
+/// This node's entry in `controller.quorum.voters`.
+pub(super) fn own_voter_address(settings: &Settings) -> Option<Address> {
+    let mut voters = settings.list("controller.quorum.voters").into_iter().filter_map(voter);
+    voters.find(|voter| voter.id == super::typed::node_id(settings)).map(|voter| voter.address)
+}
+
 fn voter(text: &str) -> Option<Voter> {
     let (id, at) = text.split_once('@')?;
     let id = id.parse().ok().filter(|id| *id >= 0)?;

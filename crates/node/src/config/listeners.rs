@@ -3,6 +3,7 @@
 //! no name and binds nothing.
 use client::Address;
 
+use super::cluster::own_voter_address;
 use super::problem::Problem;
 use super::settings::Settings;
 
@@ -128,7 +129,12 @@ impl Listeners {
         let controllers = of_controllers.iter().map(listener).collect::<Result<Vec<_>, Problem>>()?;
         for bound in &controllers {
             if controllers_advertised.iter().all(|advertised| advertised.name != bound.name) {
-                controllers_advertised.push(bound.endpoint());
+                // The machine's own name may be one that the others cannot resolve (KAFKA-20380).
+                let is_unnamed = bound.host.is_none() && Some(&bound.name) == controllers_named.first();
+                controllers_advertised.push(match own_voter_address(settings).filter(|_| is_unnamed) {
+                    Some(Address { host, port }) => Endpoint { name: bound.name.clone(), host: Some(host), port },
+                    None => bound.endpoint(),
+                });
             }
         }
         let advertised = match advertised.is_empty() {

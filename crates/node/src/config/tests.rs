@@ -267,6 +267,28 @@ fn listeners_follow_kafkas_rules() {
 }
 
 #[test]
+fn a_controller_without_a_host_advertises_its_entry_in_the_list_of_voters() {
+    let file = "node.id=2\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\n\
+                controller.quorum.voters=1@kafka-1:9093,2@kafka-2:19093";
+    for (listener, host, port) in
+        [(":9093", "kafka-2", 19093), ("0.0.0.0:9093", "kafka-2", 19093), ("own:9093", "own", 9093)]
+    {
+        let config = server(file).overridden(&format!("listeners=CONTROLLER://{listener}")).config();
+        assert_eq!(
+            config.controller_advertised,
+            [Endpoint { name: "CONTROLLER".into(), host: Some(host.into()), port }]
+        );
+    }
+}
+
+#[test]
+fn the_round_robin_placement_can_be_chosen() {
+    let placement = |file| crate::engine::placement(&server(file).config());
+    assert_eq!(placement(""), controller::Placement::RackAware);
+    assert_eq!(placement("ottla.replica.placement=round-robin"), controller::Placement::RoundRobin);
+}
+
+#[test]
 fn old_names_count_where_the_new_ones_are_not_set() {
     assert_eq!(server("broker.id=7").config().node_id, 7);
     assert_eq!(server("broker.id=7\nnode.id=7").config().node_id, 7);

@@ -335,7 +335,7 @@ fn strange_listeners(settings: &Settings, listeners: &[Listener], of_controllers
 }
 
 /// `node.id`, or its old name `broker.id` if only that was set.
-fn node_id(settings: &Settings) -> i32 {
+pub(super) fn node_id(settings: &Settings) -> i32 {
     let old = settings.number("broker.id");
     match settings.is_written("node.id") || old < 0 {
         true => settings.number("node.id") as i32,
