@@ -222,6 +222,11 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
                 let mut request = vec![0; 1000];
                 let len = connection.receiver.read(&mut request).await.expect("a request");
                 assert!(request[..len].starts_with(b"GET /keys HTTP/1.1\r\n"));
+                let headers = String::from_utf8_lossy(&request[..len]);
+                assert!(
+                    headers.contains("application/jwk-set+json") && headers.contains("user-agent: ottla/"),
+                    "{headers}"
+                );
                 if !answer.is_empty() {
                     connection.sender.write_all(answer.as_bytes()).await.expect("it is read");
                     connection.sender.shutdown().await.expect("it is read");

@@ -8,7 +8,7 @@ use env::tls::TlsSettings;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST};
+use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, USER_AGENT};
 use hyper::{Method, Request, Uri};
 use hyper_util::rt::TokioIo;
 
@@ -68,7 +68,12 @@ async fn exchange(env: &Env, question: Question<'_>) -> Result<Answer, String> {
     let path = url.path_and_query().map_or("/", |path| path.as_str());
     let mut request =
         Request::builder().uri(path).header(HOST, authority.as_str().rsplit('@').next().unwrap_or_default());
-    request = request.header(ACCEPT, "application/json").header(CACHE_CONTROL, "no-cache").header(CONNECTION, "close");
+    // Kubernetes serves its keys only as a JWK set, and web firewalls refuse requests without a user agent.
+    request = request.header(ACCEPT, "application/json, application/jwk-set+json");
+    request = request
+        .header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")))
+        .header(CACHE_CONTROL, "no-cache")
+        .header(CONNECTION, "close");
     for (name, value) in question.headers {
         request = request.header(*name, value);
     }

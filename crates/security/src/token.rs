@@ -153,8 +153,10 @@ impl Key {
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
+        // Some providers write a zero byte in front, as Java's `BigInteger` does (RFC 7518, 6.3.1.1).
+        let unpadded = |name: &str| Some(number(name)?.into_iter().skip_while(|byte| *byte == 0).collect());
         let public = match key["kty"].as_str()? {
-            "RSA" => PublicKey::Rsa { modulus: number("n")?, exponent: number("e")? },
+            "RSA" => PublicKey::Rsa { modulus: unpadded("n")?, exponent: unpadded("e")? },
             "EC" => PublicKey::Ec { curve: text("crv")?, x: number("x")?, y: number("y")? },
             _ => return None,
         };
@@ -190,6 +192,14 @@ mod tests {
     /// Checks a token whose signature is right if it is the text `signed`.
     fn check(header: &Value, claims: &Value, signature: &str) -> Result<Proven, String> {
         rules().check(&token(header, claims, signature), NOW_MS, &|_, _, _, signature| signature == b"signed")
+    }
+
+    #[test]
+    fn a_zero_byte_before_the_modulus_is_left_out() {
+        let keys = |modulus| {
+            KeySet::parse(json!({"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]}).to_string().as_bytes())
+        };
+        assert_eq!(keys(BASE64.encode([0, 200, 0, 1])), keys(BASE64.encode([200, 0, 1])));
     }
 
     #[test]
