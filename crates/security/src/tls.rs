@@ -31,7 +31,11 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         text.split(',').map(|element| element.trim().to_owned()).filter(|element| !element.is_empty()).collect()
     };
     let protocols: Vec<String> = list("ssl.enabled.protocols");
-    if let Some(other) = protocols.iter().find(|protocol| !["TLSv1.2", "TLSv1.3"].contains(&protocol.as_str())) {
+    // Kafka's own guide lists old versions beside TLSv1.2. Java does not use them either.
+    let is_served = |protocol: &String| ["TLSv1.2", "TLSv1.3"].contains(&protocol.as_str());
+    let is_skipped =
+        |protocol: &String| OBSOLETE_PROTOCOLS.contains(&protocol.as_str()) && protocols.iter().any(is_served);
+    if let Some(other) = protocols.iter().find(|protocol| !is_served(protocol) && !is_skipped(protocol)) {
         let rule = format!("must be any of TLSv1.2, TLSv1.3, and {other} is none of them");
         return Err(("ssl.enabled.protocols", rule, "take it out".to_owned()));
     }
@@ -45,6 +49,9 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         is_between_nodes: false,
     })
 }
+
+/// Versions that `ssl.enabled.protocols` may name, and that are never used (`jdk.tls.disabledAlgorithms`).
+const OBSOLETE_PROTOCOLS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// The configuration keys of a keystore or a truststore.
 struct StoreKeys {
@@ -104,4 +111,16 @@ fn store(
         return wrong(keys.password, "must be set", "write the password of the store");
     }
     Ok(Some(Store { kind, source, password, key_password }))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn obsolete_versions_may_stand_beside_one_that_is_served() {
+        let is_taken = |list: &str| {
+            super::tls_settings(&|key: &str| (key == "ssl.enabled.protocols").then(|| list.to_owned())).is_ok()
+        };
+        assert!(is_taken("TLSv1.2,TLSv1.1,TLSv1"));
+        assert!(!is_taken("TLSv1.1,TLSv1") && !is_taken("TLSv1.2,TLSv1.4"));
+    }
 }

@@ -161,11 +161,16 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, String> {
     let mut provider = aws_lc_rs::default_provider();
     if !settings.cipher_suites.is_empty() {
         let names: Vec<String> = provider.cipher_suites.iter().map(|suite| java_name(suite.suite())).collect();
-        if let Some(unknown) = settings.cipher_suites.iter().find(|wanted| !names.contains(wanted)) {
+        let unknown: Vec<&str> =
+            settings.cipher_suites.iter().filter(|it| !names.contains(it)).map(String::as_str).collect();
+        if unknown.len() == settings.cipher_suites.len() {
+            let (unknown, names) = (unknown.join(", "), names.join(", "));
             return Err(format!(
-                "ssl.cipher.suites has {unknown}, which is not supported: take some of {}",
-                names.join(", ")
+                "ssl.cipher.suites has only {unknown}, which Ottla does not support: take some of {names}"
             ));
+        }
+        if !unknown.is_empty() {
+            tracing::warn!(?unknown, "ssl.cipher.suites has suites that Ottla does not support; it uses the others");
         }
         provider.cipher_suites.retain(|suite| settings.cipher_suites.contains(&java_name(suite.suite())));
     }

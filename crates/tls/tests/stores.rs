@@ -174,4 +174,5 @@ fn wrong_words_in_the_settings_are_named() {
     let none_left = TlsSettings { protocols: words(&["TLSv1.2"]), ..suites(&["TLS_AES_128_GCM_SHA256"]) };
     assert!(refusal(none_left).contains("ssl.cipher.suites"));
     assert!(provider().server(&protocols(&["TLSv1", "TLSv1.2"])).is_ok());
+    assert!(provider().server(&suites(&["TLS_DHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_AES_128_GCM_SHA256"])).is_ok());
 }
