@@ -177,8 +177,10 @@ impl Challenged {
         let text = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = text.rsplit_once(",p=")?;
         let proof = BASE64.decode(proof).ok()?;
-        let is_answer =
-            attribute(without_proof, "c=") == Some(&*binding) && attribute(without_proof, "r=") == Some(&*nonce);
+        // librdkafka before 2.6.1 puts its own nonce in front once more. The proof still covers the server's.
+        let repeats_nonce = |sent: &str| sent.strip_suffix(&nonce).is_some_and(|front| nonce.starts_with(front));
+        let is_answer = attribute(without_proof, "c=") == Some(&*binding)
+            && attribute(without_proof, "r=").is_some_and(repeats_nonce);
         let exchanged = format!("{exchanged},{without_proof}");
         let signature = hash.hmac(&credential.stored_key, exchanged.as_bytes());
         if !is_answer || proof.len() != signature.len() {

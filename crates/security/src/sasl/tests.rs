@@ -158,6 +158,24 @@ fn the_last_message_belongs_to_its_challenge() {
 }
 
 #[test]
+fn the_nonce_of_an_old_librdkafka_is_accepted() {
+    use base64::Engine;
+    let Mechanism::Scram(hash) = SCRAM else { unreachable!() };
+    for (front, is_accepted) in [("", true), ("abc", true), ("xyz", false)] {
+        let mut server = Exchange::new(SCRAM);
+        let Step::Challenge(challenge) = server.answer(b"n,,n=alice,r=abc", &Users) else {
+            panic!("a challenge is due")
+        };
+        let challenge = String::from_utf8(challenge).unwrap();
+        let last = format!("c=biws,r={front}{}", scram::attribute(&challenge, "r=").unwrap());
+        let salted = hash.salted(b"a-secret", &[1; 16], ITERATIONS);
+        let (proof, _) = hash.proof(&salted, format!("n=alice,r=abc,{challenge},{last}").as_bytes());
+        let last = format!("{last},p={}", base64::engine::general_purpose::STANDARD.encode(proof));
+        assert_eq!(matches!(server.answer(last.as_bytes(), &Users), Step::Proven { .. }), is_accepted, "{front}");
+    }
+}
+
+#[test]
 fn an_unknown_user_is_challenged_like_a_known_one() {
     let [challenge, failed] = &texts(SCRAM, &["n,,n=eve,r=abc", "c=biws,r=abc,p=AAAA"])[..] else { panic!("two") };
     assert!(challenge.contains(",i=4096") && failed == INVALID);
