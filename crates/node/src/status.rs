@@ -149,6 +149,10 @@ impl Status for NodeStatus {
             source.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(storage::set_aside::notice));
+        notices.extend(match source.broker.replicas.leaderless_count() {
+            0 => None,
+            count => Some(format!("{count} partitions of this broker have no leader; `ottla cluster health` says why")),
+        });
         let notice = (!notices.is_empty()).then(|| notices.join("; "));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
         Health { live: !has_none, not_ready, notice, out_of_sync }

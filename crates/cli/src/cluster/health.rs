@@ -1,6 +1,7 @@
 //! `ottla cluster health` reports problems of brokers, controllers and replicas. Each kind of problem is one
 //! [`Problem`] in the list that `run` makes.
 mod disks;
+mod elections;
 mod majority;
 mod set_aside;
 
@@ -47,6 +48,7 @@ impl Health {
         let is_led = |partition: &client::Partition| {
             partition.leader >= 0 && !controllers.unreachable_brokers.contains(&partition.leader)
         };
+        let [unelectable, waiting] = elections::check(&session, &cluster).await;
         let problems = [
             controllers.missing_majority(),
             Problem::list("brokers_away", "brokers away", brokers.iter().filter(is_away).map(|broker| broker.id)),
@@ -63,6 +65,8 @@ impl Health {
                 named(&|partition| is_led(partition) && partition.isr.len() < partition.replicas.len()),
             ),
             set_aside::check(&session, brokers.iter().filter(|broker| !is_away(broker))).await,
+            unelectable,
+            waiting,
         ];
         let is_healthy = problems.iter().all(|problem| problem.count == 0);
         match self.output {
