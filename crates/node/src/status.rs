@@ -89,7 +89,17 @@ pub(crate) async fn begin(env: &Env, config: &Config, quorum: &Quorum) -> Result
     };
     let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
     let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
-    let listener = env.net.listen(*address, Listening::with_backlog(64)).map_err(failed)?;
+    let listener = match env.net.listen(*address, Listening::with_backlog(64)) {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && wanted.is_default => {
+            tracing::warn!(
+                %address,
+                "the default address for HTTP is taken, so this node serves neither /metrics nor /health; set \
+                 ottla.http.listener"
+            );
+            return Ok(Pages { address: None, status });
+        }
+        listener => listener.map_err(failed)?,
+    };
     let local = listener.local_address();
     let (clock, served, login) = (env.clock.clone(), status.clone(), wanted.login.clone());
     let serving = async move {

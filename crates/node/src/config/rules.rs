@@ -143,7 +143,7 @@ pub(super) fn cautions(settings: &Settings, stays_alone: bool) -> Vec<String> {
              is 1"
         ));
     }
-    if let Ok(Some(HttpListener { host, port, login: None })) = http(settings)
+    if let Ok(Some(HttpListener { host, port, login: None, .. })) = http(settings)
         && !["localhost", "127.0.0.1", "::1"].contains(&host.as_str())
     {
         notes.push(format!(

@@ -72,6 +72,8 @@ pub struct Config {
 pub struct HttpListener {
     pub host: String,
     pub port: u16,
+    /// Nobody has asked for this address, so the node starts without it if it is taken.
+    pub is_default: bool,
     /// `name:password`, for all but the node's health.
     pub login: Option<Secret>,
 }
@@ -368,7 +370,7 @@ pub(super) fn http(settings: &Settings) -> Result<Option<HttpListener>, Problem>
         Some((host, port)) if !host.is_empty() => {
             let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
             let login = settings.secret("ottla.http.login");
-            Ok(Some(HttpListener { host, port, login }))
+            Ok(Some(HttpListener { host, port, is_default: !settings.is_written("ottla.http.listener"), login }))
         }
         _ => Err(Problem {
             subject: settings.subject("ottla.http.listener"),

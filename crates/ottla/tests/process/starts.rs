@@ -110,6 +110,17 @@ fn kafkas_own_server_properties_starts() {
 }
 
 #[test]
+fn a_default_http_port_that_is_taken_is_only_a_warning() {
+    let home = Home::new("http-taken");
+    // If this fails, something else has the port.
+    let _taken = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 9644));
+    let arguments = ["server", "--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", "log.dirs=ottla-data"];
+    let broker = Broker::start_with(&home, &arguments);
+    broker.err.wait_for("the default address for HTTP is taken");
+    broker.stop(Signal::TERM);
+}
+
+#[test]
 fn health_and_metrics_are_served() {
     let home = Home::new("health");
     let listeners = "listeners=PLAINTEXT://127.0.0.1:0";
