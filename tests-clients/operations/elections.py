@@ -71,7 +71,7 @@ def a_complete_replica_leads_when_the_last_leader_stays_away(cluster):
 
 def health_names_the_command_that_elects_the_best_of_the_stale_replicas(cluster):
     start_brokers_apart(cluster)
-    cluster.ottla("topic", "alter", "letters", "--set", "min.insync.replicas=1", "--yes", via=BROKERS).check_returncode()
+    cluster.ottla("topic", "alter", "letters", "--set", "min.insync.replicas=1", via=BROKERS).check_returncode()
     written = cluster.produce("letters", 100, via=BROKERS)
     cluster.stop(4)
     written += cluster.produce("letters", 100, via=[5, 6])
