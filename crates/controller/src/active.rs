@@ -78,6 +78,7 @@ impl Active {
             quorum: log.quorum(),
             now,
             wall_ms: env.clock.wall_ms(),
+            expiry_ms: env.clock.expiry_ms(),
             next_offset: log.next_offset(),
             heartbeats: Default::default(),
             attempts: Default::default(),
@@ -121,6 +122,7 @@ impl Active {
     /// Updates what decisions see beside the image: the time, the end of the log, and the quorum.
     fn look_around(&mut self) {
         (self.machine.now, self.machine.wall_ms) = (self.clock.now(), self.clock.wall_ms());
+        self.machine.expiry_ms = self.clock.expiry_ms();
         self.machine.next_offset = self.log.next_offset();
         self.machine.quorum = self.log.quorum();
     }

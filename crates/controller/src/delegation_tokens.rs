@@ -212,7 +212,8 @@ fn changed(machine: &Machine, token: Result<DelegationTokenRecord, ErrorCode>) -
 
 /// Removes expired tokens.
 pub fn sweep(machine: &Machine) -> Decision<Outcome> {
-    let expired = machine.image.delegation_tokens.iter().filter(|token| is_expired(token, machine.wall_ms));
+    let Some(now_ms) = machine.expiry_ms else { return Decision::nothing(Outcome::Done) };
+    let expired = machine.image.delegation_tokens.iter().filter(|token| is_expired(token, now_ms));
     let expired: Vec<_> = expired.take(REMOVED_MAX).collect();
     if expired.is_empty() {
         return Decision::nothing(Outcome::Done);
@@ -287,6 +288,11 @@ mod tests {
 
         machine.wall_ms += 21 * HOUR_MS;
         assert_eq!(by(&machine, "bob").answer.error_code, ErrorCode::DelegationTokenExpired.code());
+        for in_doubt in [None, Some(token.issue_timestamp_ms)] {
+            machine.expiry_ms = in_doubt;
+            assert!(sweep(&machine).draft.records().is_empty(), "it is kept while the clock may be ahead");
+        }
+        machine.expiry_ms = Some(machine.wall_ms);
         let decision = sweep(&machine);
         apply(&mut machine, decision);
         assert_eq!(by(&machine, "bob").answer.error_code, ErrorCode::DelegationTokenNotFound.code());

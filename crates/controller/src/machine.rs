@@ -28,6 +28,8 @@ pub struct Machine {
     pub now: Instant,
     /// The time of day, in milliseconds since 1970. It may jump.
     pub wall_ms: i64,
+    /// The time by which delegation tokens are removed, or `None` while the cluster time is unknown.
+    pub expiry_ms: Option<i64>,
     /// The offset that the first record of the next decision will have.
     pub next_offset: Offset,
     pub heartbeats: BTreeMap<BrokerId, Heartbeat>,

@@ -15,7 +15,7 @@ use protocol::txn_offset_commit_request::{
 
 use crate::support::{self, MemoryLog, caller, error_code};
 
-const NOW: Now = Now { at: env::Instant(0), wall_ms: 1000 };
+const NOW: Now = Now { at: env::Instant(0), wall_ms: 1000, expiry_ms: 1000 };
 
 #[test]
 fn while_loading_everyone_is_told_so_but_the_heartbeat() {

@@ -44,7 +44,7 @@ const ID: &str = "transfers";
 
 impl World {
     fn new(version: i16) -> World {
-        let now = Now { at: Instant(1_000_000_000), wall_ms: 1_000_000 };
+        let now = Now { at: Instant(1_000_000_000), wall_ms: 1_000_000, expiry_ms: 1_000_000 };
         let shard = TransactionShard::new(Arc::new(TransactionConfig::default()), version);
         let log = MemoryLog::default();
         let mut world = World { log, shard, now, version, next_producer_id: 100, is_committing: true, tickets: 0 };
@@ -115,6 +115,7 @@ impl World {
     fn passes(&mut self, seconds: u64) {
         self.now.at = self.now.at + Duration::from_secs(seconds);
         self.now.wall_ms += seconds as i64 * 1000;
+        self.now.expiry_ms = self.now.wall_ms;
         self.shard.tick(&mut self.log, self.now);
         if self.shard.take_lacks_producer_id() {
             self.next_producer_id += 1;
@@ -264,6 +265,20 @@ fn what_takes_too_long_is_aborted() {
     world.passes(71);
     world.complete();
     assert_eq!(world.end(who, true), Err(ErrorCode::ProducerFenced));
+}
+
+#[test]
+fn a_transaction_that_was_stamped_by_a_clock_that_was_ahead_still_times_out() {
+    let mut world = World::new(2);
+    world.now.wall_ms += 86_400_000;
+    let who = world.init(None).unwrap();
+    world.add(who, P0).unwrap();
+    world.now.wall_ms -= 86_400_000;
+    world.passes(10);
+    world.passes(59);
+    assert_eq!(world.state(), TransactionState::Ongoing);
+    world.passes(12);
+    assert_eq!(world.state(), TransactionState::PrepareAbort);
 }
 
 #[test]

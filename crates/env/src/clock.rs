@@ -7,10 +7,44 @@ use crate::BoxFuture;
 
 pub trait Clock: Send + Sync {
     fn now(&self) -> Instant;
-    /// Milliseconds since the Unix epoch.
+    /// Milliseconds since the Unix epoch, for timestamps. On a node of a cluster this is the cluster time; if that is in
+    /// doubt, it is the latest time that may be right. Whatever deletes by age uses [`Clock::expiry_ms`] instead.
     fn wall_ms(&self) -> i64;
     /// Ready once `now() >= at`. Dropping it costs nothing.
     fn sleep_until(&self, at: Instant) -> BoxFuture<()>;
+
+    /// What the machine's own wall clock shows, even if the cluster has found it wrong.
+    fn machine_ms(&self) -> i64 {
+        self.wall_ms()
+    }
+
+    fn cluster_time(&self) -> ClusterTime {
+        ClusterTime::Unchecked
+    }
+
+    /// The earliest time that may be right, by which things may be deleted for their age. `None` if nothing may be.
+    fn expiry_ms(&self) -> Option<i64> {
+        match self.cluster_time() {
+            ClusterTime::Confirmed { now_ms } => Some(now_ms),
+            ClusterTime::Disputed { earliest_ms, .. } => Some(earliest_ms),
+            ClusterTime::Unchecked => Some(self.wall_ms()),
+            ClusterTime::Unknown { .. } => None,
+        }
+    }
+}
+
+/// What a node knows about the time from comparing its wall clock with those of the other nodes.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ClusterTime {
+    /// A majority of the clocks agrees on this time, or did so earlier and the monotonic clock has carried it forward.
+    Confirmed { now_ms: i64 },
+    /// The clocks disagree, and nothing shows which of them is right. `confirmed_ms` is the time that this node has carried
+    /// forward since a majority last agreed.
+    Disputed { earliest_ms: i64, latest_ms: i64, confirmed_ms: Option<i64> },
+    /// No other node can report its clock, so the machine's clock is trusted.
+    Unchecked,
+    /// There may be other nodes, but none of them responds.
+    Unknown { since: Instant },
 }
 
 /// Nanoseconds of the monotonic clock since some fixed point before this node started.

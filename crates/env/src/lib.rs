@@ -21,7 +21,7 @@ pub mod tls;
 use std::sync::Arc;
 
 pub use buffer::AlignedBuffer;
-pub use clock::{Clock, Instant};
+pub use clock::{Clock, ClusterTime, Instant};
 pub use disk::{Disk, File, OpenOptions};
 pub use net::{Connection, Listener, Listening, Net};
 pub use rng::Rng;

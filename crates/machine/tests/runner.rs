@@ -82,7 +82,7 @@ impl Stage {
     fn new(tickets_max: usize) -> Stage {
         let limits = Limits { tickets_max, commit_timeout: Duration::from_secs(5) };
         let runner = Runner::new(Sum::default(), Offset(0), Offset(0), limits);
-        Stage { log: Numbers::default(), runner, now: Now { at: Instant(0), wall_ms: 0 } }
+        Stage { log: Numbers::default(), runner, now: Now { at: Instant(0), wall_ms: 0, expiry_ms: 0 } }
     }
 
     fn add(&mut self, number: i64, ticket: &'static str) -> Vec<(&'static str, Said)> {
@@ -196,7 +196,8 @@ fn what_was_loaded_but_is_not_committed_is_waited_for() {
     let limits = Limits { tickets_max: 10, commit_timeout: Duration::from_secs(5) };
     let machine = Sum { sum: 7, ..Sum::default() };
     let mut runner = Runner::new(machine, Offset(2), Offset(1), limits);
-    let (mut log, now) = (Numbers { numbers: vec![3, 4], fails: None }, Now { at: Instant(0), wall_ms: 0 });
+    let (mut log, now) =
+        (Numbers { numbers: vec![3, 4], fails: None }, Now { at: Instant(0), wall_ms: 0, expiry_ms: 0 });
     let read = |sum: &mut Sum, ticket, step: &mut Step<Sum>| step.answer(ticket, Said(Ok(sum.sum)));
     assert_eq!(runner.request(&mut log, now, "r", read).unwrap(), []);
     assert_eq!(runner.committed(Offset(2)), [("r", Said(Ok(7)))]);

@@ -13,6 +13,7 @@ use server::to_controller::{FindActive, ToController};
 use crate::audit_log::AuditLog;
 use crate::broker_configs::NodeConfigs;
 use crate::cluster_metadata::{ClusterMetadata, controller_listener};
+use crate::cluster_time::{ClockSync, ClusterClock};
 use crate::config::Config;
 use crate::controller_registration;
 use crate::directories::MetadataDir;
@@ -32,12 +33,20 @@ pub(crate) struct Beginning {
     pub metadata: ClusterMetadata,
     pub to_controller: Arc<ToController>,
     pub pages: Pages,
+    pub clock_sync: Arc<ClockSync>,
     /// Where this node listens for controllers and brokers.
     pub addresses: Vec<(String, SocketAddr)>,
 }
 
 impl Beginning {
-    pub async fn of(env: &Env, config: &Config, place: &MetadataDir, memory: &Memory) -> Result<Beginning, StartError> {
+    /// `clock` is the clock of `env`.
+    pub async fn of(
+        env: &Env,
+        clock: Arc<ClusterClock>,
+        config: &Config,
+        place: &MetadataDir,
+        memory: &Memory,
+    ) -> Result<Beginning, StartError> {
         let configs = Arc::new(NodeConfigs::new(config));
         let entrances = Entrances::open(env, config, &configs.certificates).await?;
         let audit = audit_log(env, config)?;
@@ -75,7 +84,17 @@ impl Beginning {
             );
             env.spawn.task("controller registration", Box::pin(registers));
         }
-        Ok(Beginning { configs, to_brokers: ways.to_brokers, reception, metadata, to_controller, pages, addresses })
+        let clock_sync = ClockSync::start(clock, &ways, config, &metadata);
+        Ok(Beginning {
+            configs,
+            to_brokers: ways.to_brokers,
+            reception,
+            metadata,
+            to_controller,
+            pages,
+            clock_sync,
+            addresses,
+        })
     }
 }
 

@@ -38,6 +38,7 @@ pub(crate) fn settings(config: &Config, memory: &Memory, open_files_max: u64) ->
         group_bytes_max: memory.group_bytes,
         open_segments_max: of_one_directory.clamp(OPEN_SEGMENTS_MIN, OPEN_SEGMENTS_MAX) as usize,
         retention_check: config.log.retention_check_interval,
+        producer_expiration_check: config.log.producer_expiration_check_interval,
         compaction: storage::CompactionSettings {
             is_enabled: config.log.cleaner.is_enabled,
             // Without a pause the compactor would look for work all the time.

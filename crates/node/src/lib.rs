@@ -4,6 +4,7 @@ mod beginning;
 mod broker_configs;
 mod certificates;
 mod cluster_metadata;
+mod cluster_time;
 pub mod config;
 mod connection_limits;
 mod controller_contact;

@@ -8,6 +8,7 @@ use env::disk::Lock;
 use storage::Identity;
 
 use crate::beginning::Beginning;
+use crate::cluster_time::ClusterClock;
 use crate::config::Config;
 use crate::directories::{self, MetadataDir};
 use crate::memory::Memory;
@@ -29,10 +30,11 @@ pub struct MereController {
 
 impl MereController {
     pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<MereController, StartError> {
+        let (env, clock) = ClusterClock::install(env);
         let memory = Memory::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
         let place = MetadataDir::find(&env, config).await?;
-        let begun = Beginning::of(&env, config, &place, &memory).await?;
+        let begun = Beginning::of(&env, clock, config, &place, &memory).await?;
         let Beginning { reception, metadata, pages, addresses, .. } = begun;
         let controller = metadata.controller.clone();
         let claimed = async {

@@ -36,6 +36,7 @@ use storage::LogDirs;
 
 use crate::beginning::Beginning;
 use crate::cluster_metadata::ClusterMetadata;
+use crate::cluster_time::ClusterClock;
 use crate::config::Config;
 use crate::controller_link::ControllerLink;
 use crate::directories::{self, Directories, MetadataDir};
@@ -111,6 +112,7 @@ impl Node {
         resources: Resources,
         mut tuning: Tuning,
     ) -> Result<Node, StartError> {
+        let (env, clock) = ClusterClock::install(env);
         let memory = Memory::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
         let settings = || {
@@ -122,7 +124,7 @@ impl Node {
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
             directories::check_without_metadata(&env, config, &place, settings.clone()).await?;
         }
-        let begun = Beginning::of(&env, config, &place, &memory).await?;
+        let begun = Beginning::of(&env, clock, config, &place, &memory).await?;
         let controller = begun.metadata.controller.clone();
         let started = async {
             let cluster_id = begun.metadata.cluster_id(&env).await?;
@@ -147,7 +149,8 @@ impl Node {
     async fn start_in(parts: Parts, env: Env, config: &Config, tuning: Tuning) -> Result<Node, StartError> {
         let node_id = BrokerId(config.node_id);
         let Parts { cluster_id, directories, begun, memory } = parts;
-        let Beginning { configs, to_brokers: to_others, reception, metadata, to_controller, pages, .. } = begun;
+        let Beginning { configs, to_brokers: to_others, reception, metadata, to_controller, pages, clock_sync, .. } =
+            begun;
         let ClusterMetadata { quorum, controller, audience, removed_topics, doubts } = metadata;
         #[cfg_attr(not(feature = "mutants"), allow(unused_mut))]
         let mut replicas = Replicas::new(
@@ -247,6 +250,7 @@ impl Node {
             written.await;
         }
         env.spawn.task("heartbeats", Box::pin(lifecycle.clone().run(to_controller.clone())));
+        clock_sync.wait_for_time().await;
         lifecycle.enter().await;
         listeners::open(&mut listeners)?;
 

@@ -6,6 +6,7 @@ mod wire;
 
 // Tests.
 mod access;
+mod clocks;
 mod configuration_page;
 mod every_door;
 mod every_version;

@@ -346,4 +346,8 @@ impl storage::LogListener for LogEvents {
             partition.watch.abandon();
         }
     }
+
+    fn is_follower(&self) -> bool {
+        !self.0.upgrade().is_some_and(|partition| partition.is_leader())
+    }
 }

@@ -8,6 +8,7 @@ pub mod authorizer;
 pub mod auto_creation;
 mod batches;
 pub mod broker;
+pub mod clock_report;
 pub mod connection;
 pub mod controller_api;
 mod coordinators;

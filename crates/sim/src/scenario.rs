@@ -157,6 +157,7 @@ pub fn settings(chance: &mut Chance) -> Settings {
             ..CompactionSettings::default()
         },
         retention_check: Duration::from_millis(50),
+        producer_expiration_check: Duration::from_millis(50),
         free_bytes_min: FREE_BYTES_MIN,
         ..Settings::default()
     }

@@ -36,12 +36,15 @@ pub struct RetainedLog<'a> {
     pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
+    /// A follower leaves it to its leader which records are too old, and learns that from the leader's log start. If it
+    /// went by a wrong clock of its own, all replicas would take over its log start once it leads.
+    pub is_follower: bool,
 }
 
 /// The reason for each segment that goes, from the oldest on. If it is as many as there are segments, the log rolls
 /// before it lets them go. Each of Kafka's three passes stops at the first segment that it keeps, and the next pass
-/// begins there.
-pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Timestamp) -> Vec<Reason> {
+/// begins there. Without a time, nothing goes for its age.
+pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timestamp>) -> Vec<Reason> {
     let mut reasons = Vec::new();
     pass(log, &mut reasons, Reason::LogStart, |_, next| next.is_some_and(|next| next.base_offset <= log.log_start));
     if !rules.deletes {
@@ -57,7 +60,9 @@ pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Timestamp) ->
             left.is_some()
         });
     }
-    if rules.retention_ms >= 0 {
+    // Of a follower's segments only the active one can be left to go here: the first pass has taken the others.
+    let may_go_by_time = !log.is_follower || log.log_end <= log.log_start;
+    if let Some(now) = now.filter(|_| rules.retention_ms >= 0 && may_go_by_time) {
         pass(log, &mut reasons, Reason::Time, |segment, _| now.since(segment.largest_timestamp) > rules.retention_ms);
     }
     reasons
@@ -99,8 +104,36 @@ mod tests {
 
     fn expired_of(segments: &[Retained], ends: (i64, i64), rules: RetentionRules, now: i64) -> Vec<Reason> {
         let (log_start, high_watermark) = (Offset(ends.0), Offset(ends.1));
-        let log = RetainedLog { segments, log_start, log_end: Offset(40), high_watermark };
-        expired(&log, &rules, Timestamp(now))
+        let log = RetainedLog { segments, log_start, log_end: Offset(40), high_watermark, is_follower: false };
+        expired(&log, &rules, Some(Timestamp(now)))
+    }
+
+    #[test]
+    fn a_follower_deletes_by_time_only_what_its_leader_has_deleted() {
+        let (segments, end, rules) = (segments(), Offset(40), RetentionRules { retention_ms: 0, ..NEVER });
+        let of_follower = |log_start, rules| {
+            let log =
+                RetainedLog { segments: &segments, log_start, log_end: end, high_watermark: end, is_follower: true };
+            expired(&log, &rules, Some(Timestamp(99_999)))
+        };
+        assert_eq!(of_follower(Offset(0), rules), []);
+        assert_eq!(of_follower(Offset(39), rules), [Reason::LogStart; 3]);
+        assert_eq!(of_follower(end, rules), [Reason::LogStart, Reason::LogStart, Reason::LogStart, Reason::Time]);
+        assert_eq!(of_follower(Offset(0), RetentionRules { retention_bytes: 300, ..rules }), [Reason::Size]);
+    }
+
+    #[test]
+    fn without_a_time_only_the_size_counts() {
+        let (segments, end) = (segments(), Offset(40));
+        let log = RetainedLog {
+            segments: &segments,
+            log_start: Offset(0),
+            log_end: end,
+            high_watermark: end,
+            is_follower: false,
+        };
+        let rules = RetentionRules { deletes: true, retention_ms: 0, retention_bytes: 300 };
+        assert_eq!(expired(&log, &rules, None), [Reason::Size]);
     }
 
     #[test]

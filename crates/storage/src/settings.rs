@@ -40,6 +40,8 @@ pub struct Settings {
     pub syncers: usize,
     /// `log.retention.check.interval.ms`
     pub retention_check: Duration,
+    /// `producer.id.expiration.check.interval.ms`
+    pub producer_expiration_check: Duration,
     pub compaction: CompactionSettings,
     /// Produces are refused if less space than this is free, beside what is not yet flushed.
     pub free_bytes_min: u64,
@@ -68,6 +70,7 @@ impl Default for Settings {
             open_segments_max: 10_000,
             syncers: 8,
             retention_check: Duration::from_secs(300),
+            producer_expiration_check: Duration::from_secs(600),
             compaction: CompactionSettings::default(),
             free_bytes_min: 64 << 20,
             #[cfg(feature = "mutants")]

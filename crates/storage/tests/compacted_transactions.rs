@@ -12,7 +12,8 @@ use crate::rig::{self, NOW, Rig, contents, idempotent_batch, settings};
 use crate::transaction_model::{DELETE_RETENTION_MS, Found, Model, config};
 
 fn quick() -> Settings {
-    let mut settings = Settings { retention_check: Duration::from_millis(300), ..settings() };
+    let check = Duration::from_millis(300);
+    let mut settings = Settings { retention_check: check, producer_expiration_check: check, ..settings() };
     settings.compaction.backoff = Duration::from_millis(20);
     settings
 }

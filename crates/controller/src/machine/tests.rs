@@ -52,6 +52,7 @@ pub fn machine(image: Image) -> Machine {
         quorum: Quorum { cluster_id: CLUSTER.into(), voters: vec![BrokerId(1)], kraft_version: 1 },
         now: Instant(0),
         wall_ms: 0,
+        expiry_ms: None,
         next_offset: Offset(100),
         heartbeats: BTreeMap::new(),
         attempts: BTreeMap::new(),

@@ -30,14 +30,21 @@ impl<T> Transactions<T> {
     }
 
     fn abort_late(&mut self, now: Now, step: &mut Step<Self>) {
-        let is_late = |(_, transaction): &(&Arc<str>, &Transaction)| {
-            transaction.state == TransactionState::Ongoing
-                && transaction.timeout_ms != WITHOUT_TIMEOUT
-                && transaction.started_ms.saturating_add(transaction.timeout_ms.into()) < now.wall_ms
-        };
-        let late = self.entries.iter().filter(is_late).take(RECORDS_MAX);
-        let late: Vec<(Arc<str>, Transaction)> =
-            late.map(|(id, transaction)| (id.clone(), transaction.clone())).collect();
+        let seen_before = std::mem::take(&mut self.first_seen);
+        let mut late: Vec<(Arc<str>, Transaction)> = Vec::new();
+        for (transactional_id, transaction) in &self.entries {
+            if transaction.state != TransactionState::Ongoing || transaction.timeout_ms == WITHOUT_TIMEOUT {
+                continue;
+            }
+            let key = (transactional_id.clone(), transaction.started_ms);
+            let first_seen = seen_before.get(&key).copied().unwrap_or(now.at);
+            self.first_seen.insert(key, first_seen);
+            let seen_ms = (now.at - first_seen).as_millis() as i64;
+            let age_ms = now.expiry_ms.saturating_sub(transaction.started_ms).max(seen_ms);
+            if age_ms > transaction.timeout_ms.into() && late.len() < RECORDS_MAX {
+                late.push((transactional_id.clone(), transaction.clone()));
+            }
+        }
         let has_more = late.len() == RECORDS_MAX;
         for (transactional_id, transaction) in late {
             if self.fence(&transactional_id, &transaction, now.wall_ms, step) {
@@ -56,7 +63,7 @@ impl<T> Transactions<T> {
 
     fn forget_unused(&mut self, now: Now, step: &mut Step<Self>) {
         let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let unused_since_ms = now.wall_ms.saturating_sub(self.config.expiration.as_millis() as i64);
+        let unused_since_ms = now.expiry_ms.saturating_sub(self.config.expiration.as_millis() as i64);
         for (transactional_id, transaction) in self.entries.range::<Arc<str>, _>((from, Bound::Unbounded)) {
             let is_idle = transaction.state != TransactionState::Ongoing && !transaction.state.is_prepared();
             if is_idle && transaction.updated_ms <= unused_since_ms {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use env::Instant;
 use machine::{Failure, Machine, Now, Step, Timers};
 use record::ProducerId;
 
@@ -18,6 +19,9 @@ pub(crate) struct Transactions<T> {
     pub(super) timers: Timers<Timer>,
     /// The sweep for ids that nobody uses any more goes on behind this one.
     pub(super) expired_up_to: Option<Arc<str>>,
+    /// When a sweep first saw each ongoing transaction, by its id and start time. By this a transaction also times out
+    /// while the cluster time is in doubt, or if a clock that was ahead has stamped its start.
+    pub(super) first_seen: BTreeMap<(Arc<str>, i64), Instant>,
     /// Ids whose outcome the last records decide. Their partitions are told once these records are committed.
     prepared: Vec<Arc<str>>,
     /// Producer ids that were given for requests that did not use them. The next requests take them.
@@ -64,6 +68,7 @@ impl<T> Transactions<T> {
             entries: BTreeMap::new(),
             timers: Timers::default(),
             expired_up_to: None,
+            first_seen: BTreeMap::new(),
             prepared: Vec::new(),
             spares: Vec::new(),
             lacks_producer_id: false,

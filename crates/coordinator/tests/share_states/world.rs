@@ -53,7 +53,7 @@ impl World {
     pub fn new(updates_per_snapshot: u32) -> World {
         let config = ShareStateConfig { updates_per_snapshot, ..ShareStateConfig::default() };
         let shard = ShareStateShard::new(Arc::new(config.clone()));
-        let now = Now { at: Instant(1_000_000_000), wall_ms: 1_000_000 };
+        let now = Now { at: Instant(1_000_000_000), wall_ms: 1_000_000, expiry_ms: 1_000_000 };
         let mut world = World { config, log: MemoryLog::default(), shard, now, is_committing: true, tickets: 0 };
         world.moves();
         world
@@ -106,6 +106,7 @@ impl World {
     pub fn passes(&mut self, span: Duration) -> Option<Offset> {
         self.now.at = self.now.at + span;
         self.now.wall_ms += span.as_millis() as i64;
+        self.now.expiry_ms = self.now.wall_ms;
         self.shard.tick(&mut self.log, self.now);
         self.commit();
         self.shard.take_prunable()

@@ -89,7 +89,7 @@ impl World {
     pub fn new(config: GroupConfig) -> World {
         let rng = Arc::new(CountingRng::default());
         let shard = GroupShard::new(Arc::new(config.clone()), rng.clone(), Arc::default());
-        let now = Now { at: Instant(1_000_000_000), wall_ms: START_MS };
+        let now = Now { at: Instant(1_000_000_000), wall_ms: START_MS, expiry_ms: START_MS };
         let (log, high_watermark) = (MemoryLog::default(), Offset(0));
         let mut world = World { config, log, shard, now, held: false, high_watermark, image: Arc::default(), rng };
         assert!(world.load().is_empty());
@@ -177,6 +177,7 @@ impl World {
 
     fn pass(&mut self, at: Instant) {
         self.now.wall_ms += at.since(self.now.at).as_millis() as i64;
+        self.now.expiry_ms = self.now.wall_ms;
         self.now.at = at;
     }
 }

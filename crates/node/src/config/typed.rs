@@ -121,6 +121,7 @@ pub struct TopicDefaults {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LogConfig {
     pub retention_check_interval: Duration,
+    pub producer_expiration_check_interval: Duration,
     pub cleaner: CleanerConfig,
 }
 
@@ -241,6 +242,7 @@ pub(super) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         },
         log: LogConfig {
             retention_check_interval: ms("log.retention.check.interval.ms"),
+            producer_expiration_check_interval: ms("producer.id.expiration.check.interval.ms"),
             cleaner: CleanerConfig {
                 is_enabled: settings.boolean("log.cleaner.enable"),
                 backoff: ms("log.cleaner.backoff.ms"),

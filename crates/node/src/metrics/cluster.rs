@@ -1,6 +1,7 @@
 //! The cluster as this node sees it, its controller, and the process.
 use admin::text::Gone;
 use controller::Handle;
+use env::{Clock, ClusterTime};
 use quorum::kraft::Quorum;
 
 use super::report::Report;
@@ -39,6 +40,7 @@ pub async fn write(report: &mut Report, source: &Source, now: &Reading, before: 
     report.one("kafka_server_kafkaserver_brokerstate", state).await?;
     write_decisions(report, &broker.controller, &broker.quorum).await?;
     write_commits(report, source, now, before).await?;
+    write_clock(report, &*broker.env.clock).await?;
     write_process(report, source.started_ms).await
 }
 
@@ -78,6 +80,12 @@ async fn write_commits(report: &mut Report, source: &Source, now: &Reading, befo
     let fetched = if source.broker.quorum.role().leads { 0.0 } else { (now.log_end - before.log_end) as f64 };
     report.one("kafka_server_raftmetrics_fetch_records_rate", rate(fetched)).await?;
     report.family("ottla_metadata_commit_seconds", |samples| samples.histogram(&[], &now.commits)).await
+}
+
+pub(super) async fn write_clock(report: &mut Report, clock: &dyn Clock) -> Result<(), Gone> {
+    report.one("ottla_clock_skew_seconds", crate::cluster_time::skew_ms(clock) as f64 / 1000.0).await?;
+    let is_in_doubt = matches!(clock.cluster_time(), ClusterTime::Disputed { .. } | ClusterTime::Unknown { .. });
+    report.one("ottla_clock_in_doubt", u64::from(is_in_doubt)).await
 }
 
 pub(super) async fn write_process(report: &mut Report, started_ms: i64) -> Result<(), Gone> {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use admin::text::Gone;
 use admin::{Health, Status, Writing};
 use controller::Handle;
-use env::Env;
+use env::{Clock, Env};
 use quorum::kraft::Quorum;
 
-use super::cluster::{write_decisions, write_process};
+use super::cluster::{write_clock, write_decisions, write_process};
 use super::report::Report;
 use super::wanted::Wanted;
 use crate::cluster_metadata::ClusterMetadata;
@@ -17,6 +17,7 @@ use crate::disk_monitor::{self, DiskHealth};
 pub(crate) struct ControllerStatus {
     controller: Handle,
     quorum: Quorum,
+    clock: Arc<dyn Clock>,
     cluster_id: String,
     node_id: String,
     started_ms: i64,
@@ -31,7 +32,7 @@ impl ControllerStatus {
         let (cluster_id, node_id) = (cluster_id.to_owned(), config.node_id.to_string());
         let (started_ms, usual) = (env.clock.wall_ms(), config.metrics.clone());
         let disks = disk_monitor::start(env, config, &controller, &quorum, None);
-        Arc::new(Self { controller, quorum, cluster_id, node_id, started_ms, disks, usual })
+        Arc::new(Self { controller, quorum, clock: env.clock.clone(), cluster_id, node_id, started_ms, disks, usual })
     }
 
     async fn write(&self, report: &mut Report) -> Result<(), Gone> {
@@ -41,6 +42,7 @@ impl ControllerStatus {
         report.family("ottla_node_info", |samples| samples.add(labels, 1)).await?;
         write_decisions(report, &self.controller, &self.quorum).await?;
         super::engine::write_disks(report, &self.disks).await?;
+        write_clock(report, &*self.clock).await?;
         write_process(report, self.started_ms).await
     }
 }
@@ -49,10 +51,12 @@ impl Status for ControllerStatus {
     fn health(&self) -> Health {
         let has_leader = self.quorum.role().leader_id.is_some();
         let not_ready = (!has_leader).then(|| "nobody leads the controllers".to_owned());
+        let notices: Vec<String> =
+            self.disks.notice().into_iter().chain(crate::cluster_time::notice(&*self.clock)).collect();
         Health {
             live: true,
             not_ready: self.disks.not_ready().or(not_ready),
-            notice: self.disks.notice(),
+            notice: (!notices.is_empty()).then(|| notices.join("; ")),
             out_of_sync: None,
         }
     }

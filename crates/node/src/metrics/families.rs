@@ -598,6 +598,14 @@ const ENGINE: &[Family] = &[
 ];
 
 const PROCESS: &[Family] = &[
+    own(
+        Gauge,
+        "ottla_clock_skew_seconds",
+        &[],
+        "How far the machine's clock is ahead of the cluster time (negative: behind); 0 within 2 s",
+    )
+    .in_unit("seconds"),
+    own(Gauge, "ottla_clock_in_doubt", &[], "1 while the cluster time is disputed or unknown, which delays expiry"),
     own(Counter, "process_cpu_seconds_total", &[], "CPU time of the process").in_unit("seconds"),
     own(Gauge, "process_resident_memory_bytes", &[], "Resident memory").in_unit("bytes"),
     own(Gauge, "process_virtual_memory_bytes", &[], "Virtual memory").in_unit("bytes"),

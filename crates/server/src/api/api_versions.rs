@@ -7,7 +7,7 @@ use protocol::{ApiKey, ErrorCode};
 
 use super::{Call, RequestResult, SERVED, Served, served};
 use crate::broker::Broker;
-use crate::features;
+use crate::{clock_report, features};
 
 /// Kafka advertises Produce from 0, though it refuses 0 to 2: older librdkafka takes a higher minimum for a broker that
 /// cannot read compressed batches (KAFKA-18659).
@@ -28,7 +28,10 @@ fn respond(broker: &Broker, version: i16, request: &ApiVersionsRequestView<'_>) 
     }
     match misrouted(broker, request) {
         Some(error) => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
-        None => all(broker, version),
+        None => ApiVersionsResponse {
+            unknown_tagged_fields: clock_report::fields_for(request, broker.node_id, &*broker.env.clock),
+            ..all(broker, version)
+        },
     }
 }
 

@@ -4,16 +4,17 @@ use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 
 use super::{ControllerAnswer, ControllerCall, SERVED, Served, served};
-use crate::features;
+use crate::{clock_report, features};
 
 pub async fn handle(call: ControllerCall) -> ControllerAnswer {
-    let _: ApiVersionsRequestView<'_> = call.request()?;
+    let request: ApiVersionsRequestView<'_> = call.request()?;
     let image = call.node.image();
     call.reply(&ApiVersionsResponse {
         api_keys: SERVED.iter().map(advertised).collect(),
         supported_features: features::supported(call.version),
         finalized_features_epoch: image.position.offset.0 - 1,
         finalized_features: features::finalized(&image, call.node.quorum.kraft_version()),
+        unknown_tagged_fields: clock_report::fields_for(&request, call.node.node_id, &*call.node.env.clock),
         ..Default::default()
     })
 }

@@ -36,7 +36,8 @@ impl Compactor {
         if self.shared.is_full() {
             return Next::Again;
         }
-        let now = Timestamp(self.shared.env.clock.wall_ms());
+        // Compaction both obeys delete horizons and sets them, so it waits while the cluster time is unknown.
+        let Some(now) = self.shared.env.clock.expiry_ms().map(Timestamp) else { return Next::Again };
         let mut is_held = false;
         let mut filthiest: Option<(Choice, &Arc<Log>)> = None;
         for log in logs.iter().filter(|log| !self.given_up.contains(&log.log_id())) {
@@ -81,8 +82,10 @@ impl Compactor {
         let config = state.config().clone();
         drop(state);
         let forgets = self.shared.settings.has(Mutant::ForgetTombstonesEarly);
+        // `now` is the earliest time that may be right. A new delete horizon must count from the latest one.
+        let doubt_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
         let rules = CompactionRules {
-            delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms },
+            delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(doubt_ms) },
             key_bytes_max: self.shared.settings.compaction.key_bytes_max,
             segment_bytes_max: config.segment_bytes,
         };

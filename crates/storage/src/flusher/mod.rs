@@ -126,6 +126,7 @@ pub(crate) struct Flusher {
     /// When the free space is looked at again.
     space_at: Instant,
     retention_at: Instant,
+    producer_expiration_at: Instant,
     /// When the directories that are set aside are counted again.
     set_aside_at: Instant,
     /// A checkpoint's step and a piece take turns.
@@ -162,6 +163,7 @@ impl Flusher {
     pub fn new(shared: Arc<Shared>, registry: Arc<Registry>, checkpoints: Checkpoints) -> Self {
         let now = shared.env.clock.now();
         let retention_at = now + shared.settings.retention_check;
+        let producer_expiration_at = now + shared.settings.producer_expiration_check;
         let has_dropped = |log: &Arc<Log>| !log.state().files().dropped.is_empty();
         let unlinks: VecDeque<changes::Unlink> = registry
             .after(None, usize::MAX)
@@ -216,6 +218,7 @@ impl Flusher {
             full_until: None,
             space_at: now,
             retention_at,
+            producer_expiration_at,
             set_aside_at: now,
             turn: false,
             closing: None,

@@ -1,5 +1,5 @@
 //! Retention: now and then each log gives up its oldest segments if they are too old or too many. As for DeleteRecords,
-//! the journal records the later log start first. Idle producers expire here too.
+//! the journal records the later log start first. Idle producers expire here too, at an interval of their own.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,26 +15,47 @@ use crate::retention::{self, Retained, RetentionRules};
 impl Flusher {
     pub(super) fn step_retention(&mut self) -> Step {
         let now = self.now();
-        if now < self.retention_at || self.closing.is_some() {
-            return Ok(if self.closing.is_some() { Did::Nothing } else { Did::Later(self.retention_at) });
+        if self.closing.is_some() {
+            return Ok(Did::Nothing);
         }
-        let wall = Timestamp(self.shared.env.clock.wall_ms());
-        for log in self.registry.after(None, usize::MAX) {
-            retain(&log, now, wall);
+        let due = self.retention_at.min(self.producer_expiration_at);
+        if now < due {
+            return Ok(Did::Later(due));
         }
-        self.retention_at = self.now() + self.shared.settings.retention_check;
+        if now >= self.producer_expiration_at {
+            for log in self.registry.after(None, usize::MAX) {
+                expire_producers(&log, now);
+            }
+            self.producer_expiration_at = self.now() + self.shared.settings.producer_expiration_check;
+        }
+        if now >= self.retention_at {
+            let clock = &self.shared.env.clock;
+            let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
+            for log in self.registry.after(None, usize::MAX) {
+                retain(&log, expiry, wall);
+            }
+            self.retention_at = self.now() + self.shared.settings.retention_check;
+        }
         Ok(Did::Something)
     }
 }
 
-fn retain(log: &Arc<Log>, now: Instant, wall: Timestamp) {
+fn expire_producers(log: &Log, now: Instant) {
+    let mut state = log.state();
+    if state.gate() == Gate::Open && state.is_configured {
+        let expiration_ms = state.config().producer_expiration_ms;
+        state.producers.remove_expired(now, Duration::from_millis(expiration_ms.max(0) as u64));
+    }
+}
+
+fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
+    let listener = log.state().listener.clone();
+    let is_follower = listener.is_some_and(|listener| listener.is_follower());
     let log_start = {
         let mut state = log.state();
         if state.gate() != Gate::Open || !state.is_configured {
             return;
         }
-        let expiration_ms = state.config().producer_expiration_ms;
-        state.producers.remove_expired(now, Duration::from_millis(expiration_ms.max(0) as u64));
         let retained: Vec<Retained> = state
             .files()
             .segments
@@ -58,8 +79,9 @@ fn retain(log: &Arc<Log>, now: Instant, wall: Timestamp) {
             log_start: state.ends().log_start,
             log_end: state.ends().log_end,
             high_watermark: log.high_watermark_learned(),
+            is_follower,
         };
-        let expired = retention::expired(&view, &rules, wall).len();
+        let expired = retention::expired(&view, &rules, expiry).len();
         if expired == 0 {
             return;
         }

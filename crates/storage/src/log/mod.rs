@@ -34,6 +34,10 @@ use crate::shared::Shared;
 pub trait LogListener: Send + Sync {
     fn acknowledged_end_advanced(&self, acknowledged_end: Offset);
     fn went_offline(&self);
+    /// Whether the log's replica does not lead its partition.
+    fn is_follower(&self) -> bool {
+        false
+    }
 }
 
 /// `log_start <= durable_end <= log_end`, except that a log start may lie above both for the moment in which the log is

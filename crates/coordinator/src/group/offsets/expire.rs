@@ -29,7 +29,7 @@ impl<T> Groups<T> {
         let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
         let mut next = self.first_group(from);
         while let Some(group_id) = next.cloned() {
-            self.expire_group(&group_id, now.wall_ms, step);
+            self.expire_group(&group_id, now.expiry_ms, step);
             if step.records().len() >= RECORDS_MAX {
                 self.expired_up_to = Some(group_id);
                 break;

@@ -1,0 +1,92 @@
+//! The clock of a node: the machine's wall clock while that agrees with the cluster time, and otherwise the cluster time,
+//! carried forward by the monotonic clock. So a jump of the machine's clock has no effect until other nodes confirm it.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
+use parking_lot::Mutex;
+
+use super::TOLERANCE_MS;
+use super::rule::{self, Response, Verdict};
+
+pub(crate) struct ClusterClock {
+    machine: Arc<dyn Clock>,
+    /// The verdict, and when it last changed.
+    verdict: Mutex<(Verdict, Instant)>,
+    /// The offset of timestamps by the verdict, or `NO_OFFSET`. Every Produce reads it, and takes no lock for that.
+    timestamp_offset: AtomicI64,
+}
+
+const NO_OFFSET: i64 = i64::MIN;
+
+impl ClusterClock {
+    /// Returns `env` with such a clock in the place of the machine's. The time is unknown until the first update.
+    pub fn install(env: Env) -> (Env, Arc<Self>) {
+        let verdict = Mutex::new((Verdict::Unknown, env.clock.now()));
+        let clock = Arc::new(Self { machine: env.clock, verdict, timestamp_offset: AtomicI64::new(NO_OFFSET) });
+        (Env { clock: clock.clone(), ..env }, clock)
+    }
+
+    pub(super) fn update(&self, responses: &[Response]) {
+        let mut current = self.verdict.lock();
+        let now = self.now();
+        let verdict = rule::decide(offset_of(self.machine_ms(), now), current.0, responses);
+        let offset = match verdict {
+            Verdict::Confirmed(offset) | Verdict::Disputed { latest: offset, .. } => offset,
+            Verdict::Unchecked | Verdict::Unknown => NO_OFFSET,
+        };
+        self.timestamp_offset.store(offset, Ordering::Relaxed);
+        if verdict != current.0 {
+            *current = (verdict, now);
+        }
+    }
+
+    fn time_of(&self, offset: i64) -> i64 {
+        let (machine_ms, carried_ms) = (self.machine_ms(), offset.saturating_add(milliseconds(self.now())));
+        if machine_ms.abs_diff(carried_ms) <= TOLERANCE_MS { machine_ms } else { carried_ms }
+    }
+}
+
+impl Clock for ClusterClock {
+    fn now(&self) -> Instant {
+        self.machine.now()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        match self.timestamp_offset.load(Ordering::Relaxed) {
+            NO_OFFSET => self.machine_ms(),
+            offset => self.time_of(offset),
+        }
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<()> {
+        self.machine.sleep_until(at)
+    }
+
+    fn machine_ms(&self) -> i64 {
+        self.machine.wall_ms()
+    }
+
+    fn cluster_time(&self) -> ClusterTime {
+        let (verdict, since) = *self.verdict.lock();
+        match verdict {
+            Verdict::Confirmed(offset) => ClusterTime::Confirmed { now_ms: self.time_of(offset) },
+            Verdict::Disputed { earliest, latest, confirmed } => ClusterTime::Disputed {
+                earliest_ms: self.time_of(earliest),
+                latest_ms: self.time_of(latest),
+                confirmed_ms: confirmed.map(|offset| self.time_of(offset)),
+            },
+            Verdict::Unchecked => ClusterTime::Unchecked,
+            Verdict::Unknown => ClusterTime::Unknown { since },
+        }
+    }
+}
+
+/// The offset of a clock that showed `wall_ms` at the instant `at`.
+pub(super) fn offset_of(wall_ms: i64, at: Instant) -> i64 {
+    wall_ms.saturating_sub(milliseconds(at))
+}
+
+fn milliseconds(instant: Instant) -> i64 {
+    (instant.0 / 1_000_000) as i64
+}

@@ -1,0 +1,65 @@
+//! A node reports its wall clock to another node in a private tagged field of ApiVersions, which brokers and controllers
+//! both serve. Kafka's nodes skip the field, and clients never get it, since only a request that has it is answered with it.
+use bytes::{Buf, BufMut};
+use env::{Clock, ClusterTime};
+use protocol::TaggedField;
+use protocol::api_versions_request::{ApiVersionsRequest, ApiVersionsRequestView};
+use protocol::api_versions_response::ApiVersionsResponse;
+use record::BrokerId;
+
+const TAG: u32 = 0x0774_6c69;
+/// Stands for a cluster time that is not confirmed.
+const NONE: i64 = i64::MIN;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct ClockReport {
+    /// The node that has responded, which need not be the one that was expected at its address.
+    pub node_id: BrokerId,
+    pub machine_ms: i64,
+    /// The time that was last confirmed on that node, carried forward to now.
+    pub confirmed_ms: Option<i64>,
+}
+
+impl ClockReport {
+    /// The first version of ApiVersions that has tagged fields.
+    pub const VERSION: i16 = 3;
+
+    pub fn request() -> ApiVersionsRequest {
+        ApiVersionsRequest {
+            client_software_name: "ottla".to_owned(),
+            client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            unknown_tagged_fields: vec![TaggedField { tag: TAG, value: Default::default() }],
+            ..Default::default()
+        }
+    }
+
+    /// The report in a response, or `None` if the node sends none. Later versions may append to the field.
+    pub fn of(response: &ApiVersionsResponse) -> Option<ClockReport> {
+        let mut value = &response.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?.value[..];
+        Some(ClockReport {
+            node_id: BrokerId(value.try_get_i32().ok()?),
+            machine_ms: value.try_get_i64().ok()?,
+            confirmed_ms: Some(value.try_get_i64().ok()?).filter(|ms| *ms != NONE),
+        })
+    }
+}
+
+/// The private tagged fields of the response to this request.
+pub(crate) fn fields_for(
+    request: &ApiVersionsRequestView<'_>,
+    node_id: BrokerId,
+    clock: &dyn Clock,
+) -> Vec<TaggedField> {
+    if !request.unknown_tagged_fields.to_fields(&[]).iter().any(|field| field.tag == TAG) {
+        return Vec::new();
+    }
+    let mut value = Vec::new();
+    value.put_i32(node_id.0);
+    value.put_i64(clock.machine_ms());
+    value.put_i64(match clock.cluster_time() {
+        ClusterTime::Confirmed { now_ms } => now_ms,
+        ClusterTime::Disputed { confirmed_ms, .. } => confirmed_ms.unwrap_or(NONE),
+        ClusterTime::Unchecked | ClusterTime::Unknown { .. } => NONE,
+    });
+    vec![TaggedField { tag: TAG, value: value.into() }]
+}
