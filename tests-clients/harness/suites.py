@@ -810,6 +810,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += [
+    Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
