@@ -141,7 +141,8 @@ impl Life<'_> {
             self.incarnations += 1;
         }
         let mut request = registration(broker, self.incarnations, previous);
-        if self.one_in(4) {
+        // Only a new process can have fewer directories: one that registers again repeats its request.
+        if self.one_in(4) && known.is_none_or(|known| known.incarnation != request.incarnation_id) {
             request.log_dirs.truncate(1);
         }
         self.ask(
