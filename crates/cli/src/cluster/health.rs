@@ -35,7 +35,7 @@ impl Health {
         let session = self.connect.session(&env, console)?;
         let cluster = session.client.metadata(Topics::All).await?;
         let brokers = brokers(&session).await?;
-        let controllers = Controllers::check(&session, &brokers).await?;
+        let controllers = Controllers::check(&session, self.connect.session(&env, console)?, &brokers).await?;
         let partitions = || {
             cluster.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| (format!("{}-{}", topic.name, partition.index), partition))

@@ -28,16 +28,15 @@ pub struct Controllers {
 }
 
 impl Controllers {
-    pub async fn check(session: &Session, brokers: &[Broker]) -> Result<Controllers, Failure> {
-        // This request comes first, since a DescribeQuorum without a response blocks its connection.
-        let voters = voters(session).await?;
+    /// DescribeQuorum goes by `spare`: without a response it blocks its connection, which other checks would need.
+    pub async fn check(session: &Session, spare: Session, brokers: &[Broker]) -> Result<Controllers, Failure> {
         let (clock, timeout) = (&session.env.clock, session.timeout.min(RESPONSE_MAX));
         tokio::select! { biased;
             () = clock.sleep_until(clock.now() + timeout) => {}
-            quorum = quorum(session) => return Ok(Controllers { quorum: quorum?, ..Controllers::default() }),
+            quorum = quorum(&spare) => return Ok(Controllers { quorum: quorum?, ..Controllers::default() }),
         }
         let unreachable_brokers = unreachable(session, brokers, timeout).await;
-        Ok(Controllers { quorum: None, unreachable_brokers, is_majority_missing: true, voters })
+        Ok(Controllers { quorum: None, unreachable_brokers, is_majority_missing: true, voters: voters(session).await? })
     }
 
     /// The voters that are known to be away.
