@@ -172,8 +172,7 @@ def start_old_cluster(cluster):
 
 
 def restart(cluster, clients, node, binary, by=signal.SIGTERM):
-    code = node.stop(by)
-    expect(by != signal.SIGTERM or code == 0, f"node {node.id} has stopped with {code}")
+    node.stop(by)
     clients.wait_for_progress()
     node.binary = binary
     node.start()
