@@ -132,6 +132,18 @@ def the_log_names_the_command_that_changes_voters_and_a_removed_voter_stays_remo
     expect_equal(cluster.ottla("cluster", "voter", "add", "9", f"{cluster.host(9)}:1").returncode, 3, "the exit code for an unknown node")
 
 
+def a_controller_with_a_new_disk_and_address_names_the_commands_that_make_it_vote(cluster):
+    start_with_records(cluster)
+    cluster.stop(3)
+    cluster[3].wipe_data()
+    cluster[3].host = cluster.host(13)
+    cluster[3].start().wait_until_ready()
+    wait_for_log(cluster[3], "this node does not vote")
+    for command in re.findall(r"`ottla (cluster voter [^`]*)`", cluster[3].log())[:2]:
+        succeed(cluster.ottla(*command.split(), seconds=30))
+    cluster.wait_until_healthy()
+
+
 def recovery_restores_a_cluster_that_has_lost_two_of_three_disks(cluster):
     written = start_with_records(cluster)
     cluster[4].start().wait_until_ready()
@@ -163,5 +175,6 @@ if __name__ == "__main__":
         the_first_node_of_a_grown_cluster_founds_no_second_one,
         recovery_restores_a_cluster_that_has_lost_two_of_three_disks,
         all_nodes_move_to_new_addresses_and_then_swap_them,
+        a_controller_with_a_new_disk_and_address_names_the_commands_that_make_it_vote,
         the_log_names_the_command_that_changes_voters_and_a_removed_voter_stays_removed,
     )

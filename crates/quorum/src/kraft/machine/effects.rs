@@ -157,6 +157,11 @@ pub enum Surprise {
         from: Offset,
         end: Offset,
     },
+    /// The voter with this node's id has another directory, and this node does not take its place by itself.
+    VoterHasOtherDisk {
+        id: BrokerId,
+        address: Address,
+    },
     TwoLeaders {
         epoch: LeaderEpoch,
         known: BrokerId,
@@ -252,6 +257,11 @@ impl fmt::Display for Surprise {
                 "a leader was elected without this node, and lacks its metadata from offset {from} to {end}, which is \
                  truncated. That is harmless unless another controller was restored from an older copy of its disk: \
                  then check recent changes of topics, configurations and ACLs"
+            ),
+            Surprise::VoterHasOtherDisk { id, address } => write!(
+                f,
+                "this node does not vote: voter {id} of the cluster has another disk, and may still run elsewhere. If \
+                 this node replaces it, run `ottla cluster voter remove {id}` and `ottla cluster voter add {id} {address}`"
             ),
             Surprise::TwoLeaders { epoch, known, named } => write!(
                 f,

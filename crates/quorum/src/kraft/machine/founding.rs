@@ -312,6 +312,12 @@ impl Machine {
         if is_committed && !listed.is_empty() && !listed.iter().map(|founder| &founder.id).eq(&voters) {
             self.surprise(Surprise::OtherVoters { listed, voters });
         }
+        let own = self.config.own.key.id;
+        let has_old_entry = self.voters.latest().get(own).is_some() && !self.is_voter();
+        if is_committed && has_old_entry && self.config.may_become_voter && !self.joins() {
+            let address = self.config.own.endpoints.of(&self.config.listener).cloned();
+            address.into_iter().for_each(|address| self.surprise(Surprise::VoterHasOtherDisk { id: own, address }));
+        }
     }
 
     /// Whom a node without a cluster waits for.

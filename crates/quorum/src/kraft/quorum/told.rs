@@ -42,6 +42,7 @@ impl Told {
             Surprise::InvalidRequest { .. }
             | Surprise::OtherCluster { .. }
             | Surprise::OtherVoters { .. }
+            | Surprise::VoterHasOtherDisk { .. }
             | Surprise::UnreachableVoter { .. } => self.warn(&trouble, now),
             Surprise::TruncatedAfterAbsence { .. } => self.warn(&trouble, now),
             _ if self.is_news(&trouble, now) => tracing::error!("{trouble}"),
