@@ -182,7 +182,7 @@ impl fmt::Display for Surprise {
             Surprise::BadBatch { base, epoch, end } => write!(
                 f,
                 "the leader of the metadata log has sent a batch at offset {base} of epoch {epoch} that does not \
-                 continue this node's log, whose end is {end}"
+                 continue this node's log, whose end is {end}. {EPOCH_USED_TWICE_REMEDY}"
             ),
             Surprise::BadSnapshotChunk { snapshot, position } => write!(
                 f,
@@ -265,7 +265,8 @@ impl fmt::Display for Surprise {
             ),
             Surprise::TwoLeaders { epoch, known, named } => write!(
                 f,
-                "another node says that node {named} leads the metadata quorum in epoch {epoch}, but node {known} does"
+                "another node says that node {named} leads the metadata quorum in epoch {epoch}, but node {known} \
+                 does. {EPOCH_USED_TWICE_REMEDY}"
             ),
             Surprise::UnreachableVoter { id } => {
                 write!(
@@ -284,6 +285,10 @@ impl fmt::Display for Surprise {
 pub const DIVERGED_REMEDY: &str = "A leader was elected with an older copy of a disk. To go on with the leader's \
     metadata, stop the node that has more and run `ottla quorum rejoin --config FILE` there. To go on with that node's \
     metadata instead, stop all nodes and run `ottla quorum recover --config FILE` there. Both keep all partitions";
+
+/// What to do when controllers that have forgotten an epoch have used it again.
+const EPOCH_USED_TWICE_REMEDY: &str = "If controllers were restored from older copies of their disks, stop this node and \
+    run `ottla quorum rejoin --config FILE` on it; its partitions are kept";
 
 pub(super) fn names(nodes: &[BrokerId]) -> String {
     nodes.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(", ")

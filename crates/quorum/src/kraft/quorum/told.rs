@@ -32,8 +32,11 @@ impl Told {
 
     pub fn surprised(&mut self, surprise: &Surprise, now: Instant) {
         let trouble = surprise.to_string();
-        if let Surprise::CutBelowCommitted { .. } | Surprise::FetchRefused { .. } | Surprise::FollowerKnowsMore { .. } =
-            surprise
+        if let Surprise::CutBelowCommitted { .. }
+        | Surprise::FetchRefused { .. }
+        | Surprise::FollowerKnowsMore { .. }
+        | Surprise::BadBatch { .. }
+        | Surprise::TwoLeaders { .. } = surprise
         {
             self.stall = Some((trouble.clone(), now));
         }
