@@ -118,7 +118,11 @@ mod tests {
     #[test]
     fn obsolete_versions_may_stand_beside_one_that_is_served() {
         let is_taken = |list: &str| {
-            super::tls_settings(&|key: &str| (key == "ssl.enabled.protocols").then(|| list.to_owned())).is_ok()
+            let value = |key: &str| match key {
+                "ssl.enabled.protocols" => Some(list.to_owned()),
+                _ => key.ends_with(".type").then(|| "JKS".to_owned()),
+            };
+            super::tls_settings(&value).is_ok()
         };
         assert!(is_taken("TLSv1.2,TLSv1.1,TLSv1"));
         assert!(!is_taken("TLSv1.1,TLSv1") && !is_taken("TLSv1.2,TLSv1.4"));

@@ -69,7 +69,7 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     assert_eq!(described(&mut wire), [(0, vec!["first".to_owned()]), (KAFKA_STORAGE_ERROR, vec![])]);
     assert_eq!((produce_to(&mut wire, "first"), produce_to(&mut wire, "second")), (0, 6));
     let (status, text) = http(at, "/health/ready");
-    assert!(status == 200 && text.contains("a log directory is offline"), "{text}");
+    assert!(status == 200 && text.contains("the disk of two is offline"), "{text}");
     broker.stop(Signal::TERM);
 
     std::fs::remove_file(home.join("two")).unwrap();
