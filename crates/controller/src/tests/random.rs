@@ -176,7 +176,11 @@ impl Life<'_> {
         }
         let (epoch, now) = (request.broker_epoch, self.world.machine.now);
         self.world.machine.sessions.heard(broker, epoch, &self.world.machine.image, now);
-        self.ask(&request, brokers::heartbeat, |answer| answer.error_code);
+        if self.ask(&request, brokers::heartbeat, |answer| answer.error_code).should_shut_down {
+            // On purpose the session of a broker that may stop ends at once. Kafka's would last, so it is ended there too.
+            assert!(!self.world.machine.sessions.is_live(broker, epoch, now));
+            self.task("fence", Some(broker), |machine| brokers::suspect(machine, broker, epoch));
+        }
     }
 
     fn alter_partition(&mut self) {
