@@ -67,6 +67,26 @@ def a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_work
     expect(any(cluster[2].data.glob("later-0.*")), "the log of the topic that the leader does not know was deleted")
 
 
+def a_running_broker_with_more_metadata_than_restored_controllers_names_the_remedy(cluster):
+    cluster.start_all()
+    cluster[4].start().wait_until_ready()
+    cluster.create_topic("letters", [[4]], {"min.insync.replicas": "1"})
+    written = cluster.produce("letters", 100)
+    copies = {node: cluster[node].copy_data() for node in cluster.voters}
+    for number in range(20):
+        cluster.create_topic(f"later-{number}", [[1]], via=[4])
+    cluster.kill(*cluster.voters)
+    for node, copy in copies.items():
+        cluster[node].restore_data(copy)
+    cluster.start(*cluster.voters)
+    wait_for_log(cluster[4], "`ottla quorum rejoin --config FILE`")
+    cluster[4].stop()
+    succeed(cluster.run_ottla("quorum", "rejoin", "--config", cluster[4].config))
+    cluster.start(4)
+    cluster.wait_until_healthy()
+    expect_equal(cluster.consume("letters"), written, "the records")
+
+
 def grow_from_one_node(cluster):
     cluster.keys |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": cluster[1].controller_address,
                      "controller.quorum.auto.join.enable": "true"}
@@ -172,6 +192,7 @@ if __name__ == "__main__":
     run(
         a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_works,
         a_restored_voter_waits_for_the_one_that_has_the_metadata,
+        a_running_broker_with_more_metadata_than_restored_controllers_names_the_remedy,
         the_first_node_of_a_grown_cluster_founds_no_second_one,
         recovery_restores_a_cluster_that_has_lost_two_of_three_disks,
         all_nodes_move_to_new_addresses_and_then_swap_them,

@@ -6,6 +6,7 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
+use super::fetches::LEADER_LACKS_COMMITTED;
 use super::peers::{Peer, RequestKind};
 use super::{Append, Download, Effect, EpochState, Following, Machine, Surprise};
 use crate::kraft::message::{AnswerBody, Batch, FetchOutcome, Identity, Leader, QuorumAnswer};
@@ -123,6 +124,10 @@ impl Machine {
         }
         if asked == RequestKind::Fetch && error == ErrorCode::UnknownServerError {
             self.surprise_by(peer, |at| Surprise::FetchRefused { at });
+        }
+        if asked == RequestKind::Fetch && error == LEADER_LACKS_COMMITTED {
+            let committed = self.committed;
+            self.surprise_by(peer, |at| Surprise::LeaderLacksCommitted { at, committed });
         }
         if error == ErrorCode::InconsistentClusterId && !self.is_founding() {
             self.surprise_by(peer, |at| Surprise::OtherCluster { at });

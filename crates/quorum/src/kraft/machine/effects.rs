@@ -144,6 +144,12 @@ pub enum Surprise {
         listed: Vec<Founder>,
         voters: Vec<BrokerId>,
     },
+    /// The leader lacks metadata that this replica knows to be committed. This process takes part no more: it would go on
+    /// leading partitions by metadata that the cluster has forgotten.
+    LeaderLacksCommitted {
+        at: Address,
+        committed: Offset,
+    },
     /// The leader's log comes from a recovery, and this replica's from before it. This process takes part no more.
     Recovered,
     /// This node has founded a cluster, but `peer` knows it as a voter of another. This process takes part no more.
@@ -240,6 +246,11 @@ impl fmt::Display for Surprise {
                     commands.collect::<Vec<_>>().join(" and ")
                 )
             }
+            Surprise::LeaderLacksCommitted { at, committed } => write!(
+                f,
+                "the active controller at {at} lacks metadata below offset {committed}, which this node knows to be \
+                 committed. {DIVERGED_REMEDY}"
+            ),
             Surprise::Recovered => f.write_str(
                 "the cluster was restored with `ottla quorum recover`, and this node's metadata log is from before that. \
                  Run `ottla quorum rejoin --config FILE` on this node and start it again; its partitions are kept",

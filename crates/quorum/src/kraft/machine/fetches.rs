@@ -13,6 +13,10 @@ use crate::kraft::log_view::Fit;
 use crate::kraft::message::{AnswerBody, Fetch, FetchOutcome, QuorumAnswer};
 use crate::kraft::replica::ReplicaKey;
 
+/// How a leader refuses a follower that knows more to be committed than the leader has. Kafka's leaders never send this
+/// error for the metadata log, and its followers only log it.
+pub(super) const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange;
+
 /// A fetch is answered after this time at the latest, whatever wait it asks for.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// At most this many fetches wait. Further ones are answered at once.
@@ -75,7 +79,7 @@ impl Machine {
         if keeps < knows {
             // A Kafka node ends its process when it is told to cut committed records.
             self.surprise(Surprise::FollowerKnowsMore { from, committed: knows, keeps });
-            return QuorumAnswer::Refused(ErrorCode::UnknownServerError);
+            return QuorumAnswer::Refused(LEADER_LACKS_COMMITTED);
         }
         if matches!(found, FetchOutcome::Snapshot(id) if self.damaged_snapshot == Some(id)) {
             return QuorumAnswer::Refused(ErrorCode::UnknownServerError);

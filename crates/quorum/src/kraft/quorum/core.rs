@@ -287,7 +287,10 @@ impl Core {
                 self.store.remove_snapshots(move |id| id == snapshot);
             }
             Effect::Surprised(
-                surprise @ (Surprise::Displaced { .. } | Surprise::Recovered | Surprise::SecondCluster { .. }),
+                surprise @ (Surprise::Displaced { .. }
+                | Surprise::LeaderLacksCommitted { .. }
+                | Surprise::Recovered
+                | Surprise::SecondCluster { .. }),
             ) => self.fail_later(surprise.to_string()),
             Effect::Surprised(surprise) => state.told.surprised(&surprise, self.env.clock.now()),
             Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("they were given their bytes"),
