@@ -65,6 +65,7 @@ def a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_work
     cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")
     expect(any(cluster[2].data.glob("later-0.*")), "the log of the topic that the leader does not know was deleted")
+    expect_equal(cluster.health()["brokers_with_records_set_aside"], [2], "the brokers that health names for their strays")
 
 
 def a_running_broker_with_more_metadata_than_restored_controllers_names_the_remedy(cluster):

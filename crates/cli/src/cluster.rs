@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::connect::{Connect, Session};
 use crate::console::Console;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::table::{Output, Table};
 use health::Health;
 
@@ -233,11 +233,20 @@ async fn quorum(session: &Session) -> Result<Option<Quorum>, Failure> {
     let topic =
         TopicData { topic_name: "__cluster_metadata".to_owned(), partitions: vec![partition], ..Default::default() };
     let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-    let response = connection.call_within(&request, 0..=2, session.timeout).await?;
-    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let code = partition.as_ref().map_or(response.error_code, |partition| response.error_code + partition.error_code);
-    let Some(partition) = partition.filter(|_| code == ErrorCode::None.code()) else {
-        return Err(Failure::of_code("the controllers", code, response.error_message.as_deref()));
+    let deadline = session.deadline();
+    let partition = loop {
+        let response = connection.call_within(&request, 0..=2, session.timeout).await?;
+        let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let code = partition.as_ref().map_or(response.error_code, |it| response.error_code + it.error_code);
+        if let Some(partition) = partition.filter(|_| code == ErrorCode::None.code()) {
+            break partition;
+        }
+        // A controller that has just lost its majority answers so.
+        if code != ErrorCode::NotLeaderOrFollower.code() || !session.pause(deadline).await {
+            let failure = Failure::of_code("the controllers", code, response.error_message.as_deref());
+            let exit = if code == ErrorCode::NotLeaderOrFollower.code() { Exit::Unreachable } else { failure.exit };
+            return Err(Failure { exit, ..failure });
+        }
     };
     let ids = |replicas: &[protocol::describe_quorum_response::ReplicaState]| {
         replicas.iter().map(|replica| replica.replica_id).collect()

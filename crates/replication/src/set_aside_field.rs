@@ -1,4 +1,4 @@
-//! The tagged field by which a DescribeLogDirs response says that a log directory has records set aside, so that
+//! The tagged field by which a DescribeLogDirs response says that a log directory has records set aside or stray logs, so that
 //! `ottla cluster health` learns it without HTTP. Kafka's clients skip the field.
 use protocol::TaggedField;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
@@ -10,7 +10,16 @@ pub const VERSION_MIN: i16 = 2;
 
 /// The tagged fields of this directory's result. The value is the notice for the operator.
 pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
-    let notice = storage::set_aside::notice(directory).filter(|_| version >= VERSION_MIN);
+    let strays = (directory.strays_count() > 0).then(|| {
+        format!(
+            "{} logs in {} are strays that no partition uses: read them with `ottla log dump`, and delete them with a file \
+             `drop-strays`",
+            directory.strays_count(),
+            directory.path().display()
+        )
+    });
+    let notices = storage::set_aside::notice(directory).into_iter().chain(strays);
+    let notice = notices.reduce(|one, other| format!("{one}; {other}")).filter(|_| version >= VERSION_MIN);
     notice.map(|notice| TaggedField { tag: TAG, value: notice.into() }).into_iter().collect()
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::Problem;
 use crate::cluster::{Broker, Quorum, quorum};
 use crate::connect::Session;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 
 /// How long to wait for the active controller, and then for the brokers. An election is over within this time.
 const RESPONSE_MAX: Duration = Duration::from_secs(5);
@@ -33,7 +33,10 @@ impl Controllers {
         let (clock, timeout) = (&session.env.clock, session.timeout.min(RESPONSE_MAX));
         tokio::select! { biased;
             () = clock.sleep_until(clock.now() + timeout) => {}
-            quorum = quorum(&spare) => return Ok(Controllers { quorum: quorum?, ..Controllers::default() }),
+            quorum = quorum(&spare) => match quorum {
+                Err(Failure { exit: Exit::Unreachable, .. }) => {}
+                quorum => return Ok(Controllers { quorum: quorum?, ..Controllers::default() }),
+            },
         }
         let unreachable_brokers = unreachable(session, brokers, timeout).await;
         Ok(Controllers { quorum: None, unreachable_brokers, is_majority_missing: true, voters: voters(session).await? })
