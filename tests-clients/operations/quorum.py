@@ -160,8 +160,12 @@ def a_controller_with_a_new_disk_and_address_names_the_commands_that_make_it_vot
     cluster[3].host = cluster.host(13)
     cluster[3].start().wait_until_ready()
     wait_for_log(cluster[3], "this node does not vote")
-    for command in re.findall(r"`ottla (cluster voter [^`]*)`", cluster[3].log())[:2]:
-        succeed(cluster.ottla(*command.split(), seconds=30))
+    remove, add = re.findall(r"`ottla (cluster voter [^`]*)`", cluster[3].log())[:2]
+    for wrong in (cluster[3].address, cluster[2].controller_address):
+        refused = cluster.ottla("cluster", "voter", "add", 3, wrong)
+        expect(f"{wrong} is the " in refused.stderr, f"the address {wrong} was not refused for voter 3: {refused.stderr}")
+    succeed(cluster.ottla(*remove.split(), seconds=30))
+    succeed(cluster.ottla(*add.split(), seconds=30))
     cluster.wait_until_healthy()
 
 

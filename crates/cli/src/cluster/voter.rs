@@ -58,6 +58,20 @@ impl Add {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let (session, id) = (self.connect.session(&env, console)?, self.id);
         let members = Members::describe(&session).await?;
+        // The leader accepts any address at which something responds, and a voter that cannot vote there weakens the quorum.
+        let cluster = session.client.metadata(client::Topics::None).await?;
+        let brokers = cluster.brokers.iter().map(|(id, broker)| (*id, &broker.address, "listener for clients"));
+        let voters = members
+            .addresses
+            .iter()
+            .filter(|(voter, _)| *voter != id)
+            .map(|(id, address)| (*id, address, "controller listener"));
+        if let Some((owner, address, kind)) = brokers.chain(voters).find(|(_, address, _)| **address == self.address) {
+            let failure = Failure::usage(format!("{address} is the {kind} of node {owner}"));
+            return Err(
+                failure.remedy(format!("name the controller listener of node {id}; it needs the role controller"))
+            );
+        }
         let observer = members.observer(id);
         match (members.voter(id), observer) {
             (Some(voter), Some(observer)) if observer.last_fetch_timestamp > voter.last_fetch_timestamp => {
@@ -163,6 +177,8 @@ struct Members {
     quorum: describe_quorum_response::PartitionData,
     /// The names of the voters' listeners.
     listeners: Vec<String>,
+    /// The addresses of these listeners, each with the id of its voter.
+    addresses: Vec<(i32, Address)>,
 }
 
 impl Members {
@@ -175,11 +191,15 @@ impl Members {
             let quorum = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
             let code = quorum.as_ref().map_or(response.error_code, |quorum| quorum.error_code);
             if let Some(quorum) = quorum.filter(|_| code == ErrorCode::None.code()) {
+                let addresses = response.nodes.iter().flat_map(|node| {
+                    node.listeners.iter().map(|listener| (node.node_id, Address::new(&listener.host, listener.port)))
+                });
+                let addresses = addresses.collect();
                 let listeners = response.nodes.into_iter().flat_map(|node| node.listeners);
                 let mut listeners: Vec<String> = listeners.map(|listener| listener.name).collect();
                 listeners.sort_unstable();
                 listeners.dedup();
-                return Ok(Members { quorum, listeners });
+                return Ok(Members { quorum, listeners, addresses });
             }
             if !is_transient(code) || !session.pause(deadline).await {
                 return Err(Failure::of_code("the controllers", code, response.error_message.as_deref()));
