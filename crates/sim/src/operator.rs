@@ -2,8 +2,10 @@
 //! write. A seed is a few incidents. Each begins and ends with a whole cluster, and two promises must hold in it:
 //!
 //! 1. No acknowledged record is lost if a replica that has it comes back within the wait (`history`).
-//! 2. Once a majority of the controllers and a replica run, the partition has a leader, or one command gives it one.
+//! 2. Once a majority of the controllers and a replica run, the partition has a leader, or health names the one
+//!    command that gives it one.
 mod client;
+mod commands;
 mod history;
 mod hosts;
 mod incident;
@@ -183,8 +185,7 @@ impl Operator {
         let is_majority_lost = voters.iter().filter(is_voter_still).count() < 2;
         if is_majority_lost {
             let survivor = *voters.iter().find(is_voter_still).expect("one controller keeps its disk");
-            self.note("command: quorum recover", format!("node {survivor}"));
-            self.hosts.recover_quorum(survivor).await?;
+            self.recover_quorum(survivor, outage).await?;
         }
         // The wait for absent replicas begins only when a majority and a replica run.
         let has_majority = is_majority_lost || voters.iter().filter(is_voter_still).filter(|v| !is_late(v)).count() > 1;
@@ -207,7 +208,45 @@ impl Operator {
             self.pause(5_000..25_000).await;
         }
         self.start_nodes(&late).await;
-        self.check_leaders(is_intact).await
+        self.check_leaders(is_intact).await?;
+        self.admit_replacements(outage).await
+    }
+
+    /// A controller with an empty disk at another address may be a second node with the same id, so it takes the old
+    /// voter's place only at its second start.
+    async fn admit_replacements(&mut self, outage: &Outage) -> Result<(), Failure> {
+        for node in self.hosts.voters() {
+            if outage.moved.contains(&node) && outage.disk_of(node) == Return::Empty {
+                within!(self, WHOLE_MAX, self.hosts.has_started(node).then_some(()).ok_or(()))
+                    .map_err(|()| self.failure("not whole again", &format!("node {node} has not started")))?;
+                self.note("second start of a controller with a new disk and address", format!("node {node}"));
+                self.hosts.stop(node, Stop::Sigterm);
+                self.hosts.until_stopped(node).await;
+                self.hosts.start(node);
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows the manual for a majority of controllers that is lost. Some brokers are forgotten: they must name the
+    /// command themselves.
+    async fn recover_quorum(&mut self, survivor: i32, outage: &Outage) -> Result<(), Failure> {
+        let mut running = self.hosts.all();
+        running.retain(|node| outage.absences.iter().all(|absence| absence.node != *node));
+        running.iter().for_each(|node| self.hosts.stop(*node, Stop::Sigterm));
+        for node in &running {
+            self.hosts.until_stopped(*node).await;
+        }
+        self.note("command: quorum recover", format!("node {survivor}"));
+        self.hosts.launch(survivor).recover().await.map_err(|error| self.failure("a command fails", &error.0))?;
+        for node in self.hosts.brokers() {
+            if node != survivor && outage.disk_of(node) != Return::Empty && self.chance.happens(0.8) {
+                self.note("command: quorum rejoin", format!("node {node}"));
+                self.hosts.launch(node).rejoin().await.map_err(|error| self.failure("a command fails", &error.0))?;
+            }
+        }
+        running.into_iter().for_each(|node| self.hosts.start(node));
+        Ok(())
     }
 
     fn change_hardware(&mut self, outage: &Outage) {
@@ -243,10 +282,10 @@ impl Operator {
         if is_intact {
             return Err(self.failure("no leader beside two intact replicas", &names(&leaderless)));
         }
-        for place in leaderless {
-            let response = self.client.elect_unclean(place).await;
-            self.note("command: partition elect --unclean", format!("{place}: {response}"));
-        }
+        let command = commands::advised_election(&self.world, &self.hosts).await;
+        let command = command.map_err(|health| self.failure("health names no command", &health))?;
+        let output = commands::run(&self.world, &self.hosts, &format!("{command} --yes")).await;
+        self.note("command: partition elect --unclean, as health has advised", format!("{command}\n{output}"));
         within!(self, EFFECT_MAX, self.client.check_leaders().await)
             .map_err(|leaderless| self.failure("no leader after the command", &names(&leaderless)))
     }

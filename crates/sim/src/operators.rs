@@ -6,13 +6,17 @@ use std::ops::Range;
 use env::sim::{Report, Settings, simulate};
 use sim::operator::{self, Failure, Story};
 use sim::storm::world_settings;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::prelude::*;
 
-use crate::runner::{catch_what_panics_say, caught, on_all_cores, show};
+use crate::runner::{catch_what_panics_say, caught, log_layer, on_all_cores, show};
 
 const FAILURES_SHOWN_MAX: usize = 10;
 
-fn outcome(settings: Settings) -> (Story, Result<Report, Failure>) {
+fn outcome(settings: Settings, log: bool) -> (Story, Result<Report, Failure>) {
     let (story, seed) = (Story::default(), settings.seed);
+    let errors = story.clone().with_filter(LevelFilter::ERROR);
+    let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).set_default();
     let result = match caught(|| simulate(settings, |world| operator::run(world, seed, story.clone()))) {
         Ok((result, report)) => result.map(|()| report),
         Err(message) => Err(Failure::new("panic", message)),
@@ -24,7 +28,7 @@ pub fn one(seed: u64, trace: bool, log: bool) -> bool {
     let mut settings = world_settings(seed);
     show(&mut settings, trace, log);
     catch_what_panics_say();
-    let (story, result) = outcome(settings);
+    let (story, result) = outcome(settings, log);
     story.lines().iter().for_each(|line| println!("{line}"));
     match &result {
         Ok(report) => println!("seed {seed} passed: {report:?}"),
@@ -36,7 +40,7 @@ pub fn one(seed: u64, trace: bool, log: bool) -> bool {
 pub fn many(seeds: Range<u64>) -> bool {
     let env = env::real::Runtime::new(1).expect("threads").env();
     let began = env.clock.now();
-    let outcomes = on_all_cores(seeds.collect(), |seed| outcome(world_settings(*seed)));
+    let outcomes = on_all_cores(seeds.collect(), |seed| outcome(world_settings(*seed), false));
     let took = env.clock.now() - began;
     // By what has happened: how often, and in how many seeds.
     let mut counts: BTreeMap<String, (u64, u64)> = BTreeMap::new();

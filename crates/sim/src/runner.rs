@@ -13,8 +13,11 @@ use sim::bugs::{self, Bug};
 use sim::progress::Progress;
 use sim::scenario::{Plan, world_settings};
 use sim::summary::Summary;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{Layer, Registry};
 
 thread_local! {
     /// The message of the last panic of this thread.
@@ -56,8 +59,7 @@ fn command(plan: Plan) -> String {
 /// Prints what happens, what the brokers say, or both.
 pub fn show(settings: &mut Settings, trace: bool, log: bool) {
     if log {
-        let format = tracing_subscriber::fmt().with_timer(Happening).with_writer(std::io::stderr);
-        format.with_max_level(tracing::Level::DEBUG).init();
+        tracing_subscriber::registry().with(log_layer()).init();
     }
     if trace || log {
         let mut out = std::io::LineWriter::new(std::io::stdout()); // No line is missing after a panic.
@@ -68,6 +70,12 @@ pub fn show(settings: &mut Settings, trace: bool, log: bool) {
             HAPPENS.with(|happens| line.clone_into(&mut happens.borrow_mut()));
         }));
     }
+}
+
+/// Prints what the nodes log.
+pub fn log_layer() -> impl Layer<Registry> {
+    let format = tracing_subscriber::fmt::layer().with_timer(Happening).with_writer(std::io::stderr);
+    format.with_filter(LevelFilter::DEBUG)
 }
 
 /// Puts the present event before each line of a log: its time, and the thread and the machine.

@@ -6,7 +6,6 @@ use env::Env;
 use env::sim::{Chance, World};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
-use protocol::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
@@ -20,20 +19,17 @@ use record::{Batches, Decompressor};
 
 use super::history::{COMPACTED, Ending, Found, Mark, OFFSETS, PLACES, Place};
 use super::hosts::Hosts;
-use crate::broker::DATA;
 use crate::leaders::METADATA_VERSION;
 use crate::wire::Wire;
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 const DESCRIBE_QUORUM_VERSION: i16 = 2;
-const ELECT_LEADERS_VERSION: i16 = 2;
 const FETCH_VERSION: i16 = 12;
 const FIND_COORDINATOR_VERSION: i16 = 6;
 const LIST_OFFSETS_VERSION: i16 = 7;
 const OFFSET_FETCH_VERSION: i16 = 8;
 /// The timestamp with which ListOffsets asks for the log start.
 const EARLIEST: i64 = -2;
-const UNCLEAN_ELECTION: i8 = 1;
 
 pub struct Client {
     env: Env,
@@ -152,19 +148,6 @@ impl Client {
         if leaderless.is_empty() { Ok(()) } else { Err(leaderless) }
     }
 
-    /// Sends the request of `ottla partition elect --unclean`, and returns the response in words.
-    pub async fn elect_unclean(&mut self, place: Place) -> String {
-        let topic = TopicPartitions { topic: place.0.to_owned(), partitions: vec![place.1], ..Default::default() };
-        let topic_partitions = Some(vec![topic]);
-        let request = ElectLeadersRequest { election_type: UNCLEAN_ELECTION, topic_partitions, ..Default::default() };
-        let broker = self.any_broker();
-        let error = self.call(broker, &request, ELECT_LEADERS_VERSION).await.and_then(|response| {
-            let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-            results.map(|result| result.error_code).chain([response.error_code]).try_for_each(success)
-        });
-        error.map_or_else(|error| error.to_string(), |()| "elected".to_owned())
-    }
-
     pub async fn check_whole(&mut self) -> Result<(), String> {
         if let Some(node) = self.hosts.all().into_iter().find(|node| !self.hosts.has_started(*node)) {
             return Err(format!("node {node} has not started"));
@@ -182,8 +165,7 @@ impl Client {
         let response = self.call(broker, &request, DESCRIBE_QUORUM_VERSION).await.map_err(|error| error.to_string())?;
         let quorum = response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("no quorum")?;
         for node in self.hosts.voters() {
-            let properties = self.hosts.disk(node).visible(format!("{DATA}/metadata/meta.properties"));
-            let properties = String::from_utf8(properties.unwrap_or_default()).unwrap_or_default();
+            let properties = self.hosts.metadata_identity(node);
             let votes = quorum.current_voters.iter().any(|voter| {
                 properties.contains(&format!("directory.id={}", voter.replica_directory_id))
                     && voter.log_end_offset >= quorum.high_watermark.max(0)

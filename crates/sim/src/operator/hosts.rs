@@ -161,8 +161,7 @@ impl Hosts {
     // Processes.
 
     pub fn start(&self, node: i32) {
-        let launch = Launch { machine: self.machine(node), config: self.config(node), storage: self.storage.clone() };
-        self.service(node).start(&self.world, &self.story, launch);
+        self.service(node).start(&self.world, &self.story, self.launch(node));
     }
 
     pub fn stop(&self, node: i32, how: Stop) {
@@ -175,9 +174,8 @@ impl Hosts {
         }
     }
 
-    /// Runs `ottla quorum recover` on the only controller that has its disk.
-    pub async fn recover_quorum(&self, survivor: i32) -> Result<(), Failure> {
-        Err(Failure::new("no way back to a majority", format!("only controller {survivor} has its disk")))
+    pub fn launch(&self, node: i32) -> Launch {
+        Launch { machine: self.machine(node), config: self.config(node), storage: self.storage.clone() }
     }
 
     fn config(&self, node: i32) -> Arc<Config> {
@@ -234,8 +232,14 @@ impl Hosts {
         self.with(node, |host| host.backup = Some(copy));
     }
 
+    /// Whether there is a copy of the node's present disk and metadata log. A copy of a former one is no voter's.
     pub fn has_backup(&self, node: i32) -> bool {
-        self.with(node, |host| host.backup.is_some())
+        let present = self.metadata_identity(node);
+        self.with(node, |host| host.backup.as_ref().is_some_and(|backup| metadata_identity(backup) == present))
+    }
+
+    pub fn metadata_identity(&self, node: i32) -> String {
+        metadata_identity(&self.disk(node))
     }
 
     /// The node must be stopped. Its old disk is gone for good.
@@ -244,8 +248,6 @@ impl Hosts {
             Return::Own => return,
             Return::Copy(_) => self.with(node, |host| host.backup.as_ref().expect("the node was backed up").fork()),
             Return::Empty => {
-                // The new disk votes in the place of the old one, so a copy of the old one would be no voter's.
-                self.with(node, |host| host.backup = None);
                 // A node whose file names nobody else learns of its cluster only from a peer that runs.
                 if node == 1 && self.serving().len() < 2 {
                     self.correct_files();
@@ -344,4 +346,10 @@ impl Hosts {
         }
         text
     }
+}
+
+/// The properties that name the directory of the metadata log, by which the quorum knows a voter.
+fn metadata_identity(disk: &Disk) -> String {
+    let properties = disk.visible(format!("{DATA}/metadata/meta.properties")).unwrap_or_default();
+    String::from_utf8_lossy(&properties).into_owned()
 }

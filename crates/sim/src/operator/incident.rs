@@ -129,6 +129,18 @@ impl Outage {
             _ => Vec::new(),
         };
         let swaps_addresses = moved.len() > 1 && chance.happens(0.4);
+        // A corrected file counts from its node's next start. Only a majority that runs spreads new addresses without.
+        let running_voters = voters.iter().filter(|voter| !nodes.contains(voter)).count();
+        if running_voters < 2 && moved.iter().any(|node| voters.contains(node)) {
+            absences.extend(hosts.all().into_iter().filter(|node| !nodes.contains(node)).map(|node| Absence {
+                node,
+                stop: Stop::Sigterm,
+                pause_after_stop: Duration::ZERO,
+                disk: Return::Own,
+                is_late: false,
+                starts_after: Duration::ZERO,
+            }));
+        }
         let mut outage = Self { absences, moved, swaps_addresses };
         outage.keep_one_controller(&voters, chance);
         outage

@@ -1,5 +1,5 @@
 //! A node as a service manager runs it: started, stopped by a signal or by force, and started again whenever it ends by
-//! itself. The process does what `ottla server` does around a node.
+//! itself, after `ottla quorum rejoin` if its log names that. The process does what `ottla server` does around a node.
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use controller::Handle;
 use env::Env;
 use env::sim::{Machine, World};
 use node::config::Config;
-use node::{MereController, Node, Tuning};
+use node::{MereController, Node, StartError, Tuning, quorum_recovery};
 use tokio::sync::{Notify, oneshot};
 
 use super::Story;
@@ -49,6 +49,23 @@ pub struct Launch {
     pub storage: storage::Settings,
 }
 
+impl Launch {
+    /// Runs `ottla quorum rejoin`. The node must be stopped.
+    pub async fn rejoin(&self) -> Result<(), StartError> {
+        quorum_recovery::rejoin(&self.new_process(), &self.config).await.map(drop)
+    }
+
+    /// Runs `ottla quorum recover`. The node must be stopped.
+    pub async fn recover(&self) -> Result<(), StartError> {
+        quorum_recovery::recover(&self.new_process(), &self.config, None, false).await.map(drop)
+    }
+
+    fn new_process(&self) -> Env {
+        self.machine.kill();
+        self.machine.boot()
+    }
+}
+
 impl Service {
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -79,8 +96,7 @@ impl Service {
     async fn supervise(self, world: World, story: Story, launch: Launch) {
         let machine = &launch.machine;
         loop {
-            machine.kill();
-            let env = machine.boot();
+            let (env, lines_before) = (launch.new_process(), story.len());
             let (sigterm, (report, mut ended)) = (Arc::new(Notify::new()), oneshot::channel());
             let process = Box::pin(self.clone().serve(env.clone(), launch.clone(), sigterm.clone()));
             env.spawn.task("node", Box::pin(async move { drop(report.send(process.await)) }));
@@ -106,8 +122,12 @@ impl Service {
                 machine.power_loss();
             } else {
                 // The kernel lives on, and refuses connections.
-                machine.kill();
-                machine.boot();
+                launch.new_process();
+            }
+            if stop.is_none() && story.mentions("`ottla quorum rejoin", lines_before) {
+                let outcome = launch.rejoin().await.map_or_else(|error| error.0, |()| "done".to_owned());
+                let details = format!("node {}: {outcome}", launch.config.node_id);
+                story.note(&world, "command: quorum rejoin, as a log has advised", &details);
             }
             tokio::select! { biased;
                 _ = self.until_stop_requested() => break,

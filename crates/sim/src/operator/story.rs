@@ -1,9 +1,13 @@
 //! What has happened in a seed: as lines for whoever examines a failure, and as counts that show what the seeds have
 //! tested. It outlives the simulated world, so it can be read after a panic too.
 use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use env::sim::World;
+use tracing::field::Field;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
 
 /// Cheap to clone; every clone is the same story.
 #[derive(Clone, Default)]
@@ -48,11 +52,31 @@ impl Story {
         *self.told().counts.entry(what.into()).or_default() += times;
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.told().lines.len()
+    }
+
+    /// Whether `text` occurs behind the first `skipped` lines.
+    pub(super) fn mentions(&self, text: &str, skipped: usize) -> bool {
+        self.told().lines[skipped..].iter().any(|line| line.contains(text))
+    }
+
     pub fn lines(&self) -> Vec<String> {
         self.told().lines.clone()
     }
 
     pub fn counts(&self) -> BTreeMap<String, u64> {
         self.told().counts.clone()
+    }
+}
+
+/// What the nodes log becomes part of the story, where the operator reads it.
+impl<S: Subscriber> Layer<S> for Story {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut line = format!("{:12}{}", "", event.metadata().level());
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            let _ = write!(line, " {field}={value:?}");
+        });
+        self.told().lines.push(line);
     }
 }
