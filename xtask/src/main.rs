@@ -35,7 +35,7 @@ Options of test, ci and long:
 
 Options of long:
 
-  --seeds COUNT       simulate this many seeds of one broker (1000), and a fifth as many clusters of each kind
+  --seeds COUNT       simulate this many seeds of one broker and of operators (1000), and a fifth as many other clusters
   --from SEED         begin with this seed instead of a new one
   --progress FILE     keep the progress of the step `seeds` in this file, and resume from it
 ";

@@ -63,6 +63,7 @@ const TEST: &[Step] = &[
     Step("simulation", "brokers and clusters that are killed and lose power", &[
         Simulate("seeds --count 4"),
         Simulate("clusters --count 2 --share-groups --streams-groups"),
+        Simulate("operators --count 8"),
     ]),
     Step("clients", "librdkafka against one broker and against three", &[Clients("--broker ottla --tier test")]),
 ];
@@ -82,6 +83,7 @@ const CI: &[Step] = &[
         Simulate("seeds --from 5 --count 6"),
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
+        Simulate("operators --from 9 --count 32"),
     ]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];
@@ -94,6 +96,7 @@ const LONG: &[Step] = &[
         Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
         Simulate("clusters --from {from} --count {clusters} --transactions"),
     ]),
+    Step("operators", "new seeds of clusters with an operator", &[Simulate("operators --from {from} --count {seeds}")]),
     Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")]),
     Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
         FindBug("clusters --count 40 --share-groups --group-bug AcknowledgedUnwritten"),
