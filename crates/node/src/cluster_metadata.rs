@@ -91,14 +91,16 @@ impl ClusterMetadata {
                 tracing::info!(waiting = %Missing(self.quorum.waiting()), "this node waits for its cluster");
             }
             tokio::select! { biased;
-                () = &mut ended => {
-                    let unknown = || "the metadata log has ended; see the node's log".to_owned();
-                    return Err(StartError(self.quorum.failure().unwrap_or_else(unknown)));
-                }
+                () = &mut ended => return Err(log_ended(&self.quorum)),
                 () = env.clock.sleep_until(now + LOOK_EVERY) => {}
             }
         }
     }
+}
+
+/// Why a start fails whose metadata log has ended.
+pub(crate) fn log_ended(quorum: &Quorum) -> StartError {
+    StartError(quorum.failure().unwrap_or_else(|| "the metadata log has ended; see the node's log".to_owned()))
 }
 
 /// Logs why the node has no leader, whenever the reason changes and once a minute.

@@ -35,7 +35,7 @@ use server::transactions::{self, Transactions};
 use storage::LogDirs;
 
 use crate::beginning::Beginning;
-use crate::cluster_metadata::ClusterMetadata;
+use crate::cluster_metadata::{ClusterMetadata, log_ended};
 use crate::cluster_time::ClusterClock;
 use crate::config::Config;
 use crate::controller_link::ControllerLink;
@@ -245,13 +245,21 @@ impl Node {
             is_registered: false,
         };
         audience.join(Box::new(move |update: &metadata::Update| publisher.publish(update)));
-        lifecycle.register(&to_controller).await?;
-        if let Some(written) = log_reports.note_epoch(lifecycle.epoch()) {
-            written.await;
+        let entered = async {
+            lifecycle.register(&to_controller).await?;
+            if let Some(written) = log_reports.note_epoch(lifecycle.epoch()) {
+                written.await;
+            }
+            env.spawn.task("heartbeats", Box::pin(lifecycle.clone().run(to_controller.clone())));
+            clock_sync.wait_for_time().await;
+            lifecycle.enter().await;
+            Ok::<(), StartError>(())
+        };
+        // Without metadata the broker would never see that it is unfenced.
+        tokio::select! { biased;
+            () = controller.ended() => return Err(log_ended(&quorum)),
+            entered = entered => entered?,
         }
-        env.spawn.task("heartbeats", Box::pin(lifecycle.clone().run(to_controller.clone())));
-        clock_sync.wait_for_time().await;
-        lifecycle.enter().await;
         listeners::open(&mut listeners)?;
 
         let failure = Failure::default();
