@@ -83,7 +83,7 @@ const CI: &[Step] = &[
         Simulate("seeds --from 5 --count 6"),
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
-        Simulate("operators --from 9 --count 32"),
+        Simulate("operators --from 100 --count 40"),
     ]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];
