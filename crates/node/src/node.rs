@@ -399,7 +399,10 @@ impl Node {
     /// the first call does anything.
     pub async fn leave(&self) {
         let node_id = self.broker.node_id;
-        let others = self.broker.image().brokers.iter().any(|broker| broker.id != node_id && broker.is_active());
+        let brokers = &self.broker.image().brokers;
+        // The last broker has nobody to hand over to. But a controller-only node outlives it, and must end its session.
+        let others = brokers.iter().any(|broker| broker.id != node_id && broker.is_active())
+            || self.broker.quorum.voters().iter().any(|voter| brokers.find(voter.key.id).is_none());
         if !self.gives_leadership_away.swap(false, Ordering::Relaxed) || !others {
             return;
         }
