@@ -59,7 +59,11 @@ fn waiting(partitions: &[(&str, i32)], absent: &BTreeSet<i32>) -> Problem {
     });
     Problem {
         key: "elections_waiting",
-        json: json!({ "partitions": partitions.len(), "brokers": absent, "command": command }),
+        json: json!(
+            command
+                .as_ref()
+                .map(|command| json!({ "partitions": partitions.len(), "brokers": absent, "command": command }))
+        ),
         count: partitions.len(),
         title: "elections that wait for brokers",
         which: brokers,
