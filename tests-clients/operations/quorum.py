@@ -105,6 +105,8 @@ def the_first_node_of_a_grown_cluster_founds_no_second_one(cluster):
     cluster[1].wipe_data()
     cluster.start(1)
     cluster.wait_until_healthy()
+    # The cluster is also healthy between the removal of the old disk's voter and the addition of the new one.
+    wait_until(lambda: voters(cluster) == [1, 2, 3], "node 1 votes again")
     written += cluster.produce("letters", 10, via=[1])
     expect_equal(cluster.consume("letters", via=[2, 3]), written, "the records")
 
