@@ -84,6 +84,9 @@ const CI: &[Step] = &[
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("operators --from 100 --count 40"),
+        // In these two, the controllers come back with less metadata than the brokers have.
+        Simulate("operators --from 431 --count 1"),
+        Simulate("operators --from 618 --count 1"),
     ]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];

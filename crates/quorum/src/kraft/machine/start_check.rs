@@ -124,12 +124,17 @@ impl Machine {
             self.start_check = None;
             return Instant::NEVER;
         }
-        if now >= timeout_at && !std::mem::replace(&mut check.has_timed_out, true) {
-            let epoch = LeaderEpoch(check.epoch.0.saturating_add(EPOCHS_SKIPPED));
-            let is_led = self.reports().any(|(_, report)| report.has_leader);
-            if self.log_report().is_electable && !self.unheard_voters().is_empty() && !is_led && self.epoch < epoch {
-                self.become_unattached(epoch, None, now);
-            }
+        let times_out = now >= timeout_at && !std::mem::replace(&mut check.has_timed_out, true);
+        let epoch = LeaderEpoch(check.epoch.0.saturating_add(EPOCHS_SKIPPED));
+        // A voter that has lost its log is as absent as one that does not respond: nobody knows which epochs it has seen.
+        let has_lost_its_log = |(id, report): (Option<BrokerId>, LogReport)| {
+            !report.is_electable && id.is_some_and(|id| self.voters.latest().get(id).is_some())
+        };
+        let lacks_voter =
+            if self.unheard_voters().is_empty() { self.reports().any(has_lost_its_log) } else { times_out };
+        let is_led = self.reports().any(|(_, report)| report.has_leader);
+        if lacks_voter && self.log_report().is_electable && !is_led && self.epoch < epoch {
+            self.become_unattached(epoch, None, now);
         }
         self.schedule_election(now);
         if now < timeout_at { timeout_at } else { end_at }
