@@ -34,6 +34,7 @@ def a_snapshot_of_a_running_node_does_not_lead_after_all_were_killed(cluster):
     cluster.start(1, 2, 3)
     cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")
+    expect(all("--unclean" not in node.log() for node in cluster.running()), "a log advises an unclean election")
 
 
 def the_last_leader_comes_back_first_from_a_snapshot(cluster):
@@ -81,6 +82,7 @@ def health_names_the_command_that_elects_the_best_of_the_stale_replicas(cluster)
     for broker in (4, 5):
         cluster[broker].start().wait_until_ready()
     time.sleep(2 * WAIT_SECONDS)
+    wait_until(lambda: "--unclean" in cluster[1].log(), "the controller names the command")
     health = cluster.health([4, 5])
     expect_equal(health["replicas_unelectable"], ["letters-0@4", "letters-0@5"], "the replicas that cannot be elected")
     expect_equal(health["elections_waiting"]["brokers"], [6], "the brokers that are waited for")

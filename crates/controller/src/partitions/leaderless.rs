@@ -22,6 +22,7 @@ struct Reports {
     leader_epoch: LeaderEpoch,
     /// Each log with the epoch of the broker's registration that has reported it.
     logs: BTreeMap<BrokerId, (i64, Option<ReplicaLog>)>,
+    first_reported_at: Instant,
     /// When a replica first reported that may lead once the wait is over.
     waits_since: Option<Instant>,
     /// When the operator was last told why the partition has no leader.
@@ -74,8 +75,10 @@ impl Leaderless {
         })
     }
 
-    fn insert(&mut self, broker: BrokerId, broker_epoch: i64, LogReport { partition, leader_epoch, log }: LogReport) {
-        let empty = Reports { leader_epoch, logs: BTreeMap::new(), waits_since: None, warned_at: None };
+    fn insert(&mut self, broker: BrokerId, broker_epoch: i64, report: LogReport, now: Instant) {
+        let LogReport { partition, leader_epoch, log } = report;
+        let empty =
+            Reports { leader_epoch, logs: BTreeMap::new(), first_reported_at: now, waits_since: None, warned_at: None };
         self.0.entry(partition).or_insert(empty).logs.insert(broker, (broker_epoch, log));
     }
 }
@@ -92,7 +95,7 @@ pub fn take_reports(machine: &Machine, draft: &mut Draft, broker: BrokerId, epoc
     {
         let mut leaderless = machine.leaderless.borrow_mut();
         leaderless.0.retain(|id, known| is_leaderless_in(image, *id, known.leader_epoch));
-        reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report));
+        reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report, machine.now));
     }
     let mut changing = Changing::new(machine, None);
     for id in &reported {
@@ -119,7 +122,9 @@ fn wait_for_the_rest(machine: &Machine, image: &Image, reported: &[PartitionId])
         if has_trusted != reports.waits_since.is_some() {
             (reports.waits_since, reports.warned_at) = (has_trusted.then_some(machine.now), None);
         }
-        if !is_undecided && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= machine.now) {
+        // The first broker that is back is often not eligible, and the others follow within moments.
+        let is_early = !has_trusted && machine.now < reports.first_reported_at + machine.options.times.election_wait;
+        if !is_undecided && !is_early && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= machine.now) {
             reports.warned_at = Some(machine.now);
             if has_trusted { &mut waiting } else { &mut blocked }.add(id, absent);
         }
