@@ -1,95 +1,122 @@
 #!/usr/bin/env python3
-"""Measures three brokers of Apache Kafka and then three of Ottla on this machine, with the same load, acks=all.
+"""Measures three brokers of Apache Kafka and three of Ottla in turn on this machine, with the same load and acks=all.
 
 Both run with their own defaults: Ottla acknowledges records once they are on stable storage on every in-sync replica, Kafka once
-they are in memory. Read the ratios of one run, since wall times on a shared machine wander.
+they are in memory. Both clusters run all the time, so that Kafka's JVMs stay warm. `rounds.py` has the method.
 """
 
 import argparse
 import json
-import re
-import subprocess
+import shutil
+import signal
 import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
-from failover import ROOT, cluster_of, pauses
-from observed import cpu_seconds, memory_mib
-
+import rounds
+from failover import ROOT, cluster_of, create_topic, delete_topic, pauses
+from generator import RECORD_BYTES, Generator, Report
 from harness.broker import Kafka
-from harness.cache import HERE, Cache
+from harness.cache import Cache
+from harness.cluster import BROKERS, Cluster
+from observed import cpu_seconds, memory_mib
+from rounds import Figures, Subject
 
-RECORD_BYTES = 1024
 GIB = 1 << 30
+# The records a second at which latency is measured. It is far below what either product can take.
+PACE = 2_000
+# Each pass deletes its topic. With the default, Kafka would remove the files a minute later, during another pass.
+PROPERTIES = {"log.segment.delete.delay.ms": "0"}
 
 
-class Load:
-    """Measures one cluster with Kafka's own tools."""
+class Loads:
+    """The loads on one cluster, made by Kafka's own generator."""
 
-    def __init__(self, cluster, tools, seconds):
-        self.cluster, self.tools, self.seconds = cluster, tools, seconds
-        self.figures = {}
+    def __init__(self, cluster: Cluster, generator: Generator, seconds: int) -> None:
+        self.cluster, self.generator, self.seconds = cluster, generator, seconds
+        self.passes = 0
+        # The last rate for each number of partitions, by which the next pass is sized.
+        self.rates: dict[int, float] = {}
 
-    def tool(self, main, *arguments):
-        command = ["java", "-Xmx512m", f"-Dlog4j2.configurationFile={HERE / 'java/log4j2.properties'}", "-cp",
-                   f"{self.tools}/*", f"org.apache.kafka.tools.{main}", *map(str, arguments)]
-        return subprocess.run(command, check=True, capture_output=True, text=True, stdin=subprocess.DEVNULL).stdout
+    def pids(self) -> list[int]:
+        return [broker.process.pid for broker in self.cluster.brokers]
 
-    def make(self, topic, partitions):
-        self.tool("TopicCommand", "--bootstrap-server", self.cluster.bootstrap, "--create", "--topic", topic,
-                  "--partitions", partitions, "--replication-factor", 3)
+    def produce(self, partitions: int, records: int, throughput: int, *properties: str) -> tuple[Report, float]:
+        """Writes to a new topic. Returns the generator's report and the brokers' CPU time."""
+        self.passes += 1
+        topic = f"pass-{self.passes}"
+        create_topic(self.cluster, topic, partitions)
+        if self.cluster.name == "kafka":  # Ottla makes a partition's directory with its first records, within the pass.
+            self.wait_for_directories(topic, partitions * BROKERS)
+        before = sum(map(cpu_seconds, self.pids()))
+        report = self.generator.produce(["--bootstrap-server", self.cluster.bootstrap], topic, records, throughput, *properties)
+        spent = sum(map(cpu_seconds, self.pids())) - before
+        delete_topic(self.cluster, topic)
+        self.wait_for_directories(topic, 0)
+        return report, spent
 
-    def spent(self):
-        return sum(cpu_seconds(broker.process.pid) for broker in self.cluster.brokers)
+    def wait_for_directories(self, topic: str, count: int) -> None:
+        deadline = time.monotonic() + 120
+        while sum(len(list(broker.data.glob(f"{topic}-*"))) for broker in self.cluster.brokers) != count:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"{topic} does not have {count} directories after two minutes")
+            time.sleep(0.1)
 
-    def produce(self, topic, records, throughput, *properties):
-        out = self.tool("ProducerPerformance", "--topic", topic, "--num-records", records, "--record-size", RECORD_BYTES,
-                        "--throughput", throughput, "--bootstrap-server", self.cluster.bootstrap, "--command-property",
-                        "acks=all", *properties)
-        return out.strip().splitlines()[-1]
+    def throughput(self, partitions: int) -> Figures:
+        records = int(self.rates.get(partitions, 10_000) * self.seconds)
+        report, spent = self.produce(partitions, records, -1)
+        self.rates[partitions] = report.rate()
+        name = f"{partitions} partition{'s' * (partitions > 1)}"
+        return {f"{name}: records/s": report.rate(), f"{name}: CPU-s per GiB": spent / (records * RECORD_BYTES / GIB)}
 
-    def run(self, rate):
-        for partitions in (1, 100):
-            topic = f"perf-{partitions}"
-            self.make(topic, partitions)
-            self.produce(topic, rate, -1)  # The JVMs warm up.
-            records, before = rate * self.seconds, self.spent()
-            last = self.produce(topic, records, -1)
-            name = f"{partitions} partition{'s' * (partitions > 1)}"
-            self.figures[f"{name}: records/s"] = float(re.search(r"([\d.]+) records/sec", last)[1])
-            self.figures[f"{name}: CPU-s per GiB"] = (self.spent() - before) / (records * RECORD_BYTES / GIB)
-        last = self.produce("perf-1", 5_000 * self.seconds, 5_000, "linger.ms=0")
-        self.figures["5,000 records/s: p99, ms"] = float(re.search(r"([\d.]+) ms 99th", last)[1])
-        memory = sum(memory_mib(broker.process.pid, "VmRSS") for broker in self.cluster.brokers)
-        self.figures["memory of all brokers, MiB"] = memory
-        written = [written for written, _ in pauses(self.cluster, say=lambda _: None)]
-        self.figures["SIGKILL of a broker: longest pause, ms"] = max(written) * 1000
+    def latency(self) -> Figures:
+        report, _ = self.produce(1, PACE * self.seconds, PACE, "linger.ms=0")
+        figures = {f"{PACE:,} records a second, linger.ms=0: {name}": value for name, value in report.latencies(PACE).items()}
+        return figures | {"memory of all brokers, MiB": sum(memory_mib(pid, "VmRSS") for pid in self.pids())}
+
+    def kill(self) -> Figures:
+        """Each round kills the next broker."""
+        self.passes += 1
+        [(written, read)] = pauses(self.cluster, kills=1, say=lambda _: None, topic=f"pass-{self.passes}")
+        return {"SIGKILL of a broker: longest pause of writing, s": written, "SIGKILL of a broker: longest pause of reading, s": read}
 
 
-def main():
+# The kills come last, since they leave cold JVMs behind.
+LOADS: dict[str, Callable[[Loads], Figures]] = {
+    "1 partition": lambda loads: loads.throughput(1),
+    "100 partitions": lambda loads: loads.throughput(100),
+    "latency": Loads.latency,
+    "kills": Loads.kill,
+}
+
+
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--seconds", type=int, default=10, help="about how long each load takes")
+    parser.add_argument("--rounds", type=int, default=rounds.ROUNDS_MIN)
+    parser.add_argument("--seconds", type=int, default=10, help="about how long each pass of a load takes")
     parser.add_argument("--ottla-binary", type=Path, default=ROOT / "target/release/ottla")
-    parser.add_argument("--json", type=Path)
+    parser.add_argument("--json", type=Path, help="a file for the figures of each round")
     given = parser.parse_args()
     cache = Cache(ROOT / "target/cache")
     cache.go_on_in_python()
-    tools, found = cache.with_jars("tools"), {}
-    for product, rate in (("kafka", 10_000), ("ottla", 20_000)):
-        print(f"{product} ...", file=sys.stderr, flush=True)
-        home = ROOT / "target/bench" / f"cluster-{product}"
-        cluster = cluster_of(product, given.ottla_binary, cache, home, Kafka.DEFAULT_JVM)
-        try:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No broker is left behind.
+    found, products = rounds.empty(("kafka", "ottla"), given.rounds), {}
+    generator = Generator(cache.with_jars("tools"))
+    with ExitStack() as cleanup:
+        cleanup.callback(rounds.report, found)
+        for product in found:
+            home = ROOT / "target/bench" / f"cluster-{product}"
+            cleanup.callback(shutil.rmtree, home, ignore_errors=True)
+            cluster = cluster_of(product, given.ottla_binary, cache, home, Kafka.DEFAULT_JVM, PROPERTIES)
+            cleanup.callback(cluster.kill)
             cluster.start()
-            load = Load(cluster, tools, given.seconds)
-            load.run(rate)
-            found[product] = load.figures
-            cluster.stop()
-        finally:
-            cluster.kill()
-    print(f"{'':<40} {'Kafka':>10} {'Ottla':>10} {'ratio':>7}")
-    for name, of_kafka in found["kafka"].items():
-        of_ottla = found["ottla"][name]
-        print(f"{name:<40} {of_kafka:>10.1f} {of_ottla:>10.1f} {of_ottla / of_kafka:>7.2f}")
+            products[product] = Loads(cluster, generator, given.seconds)
+        for name, load in LOADS.items():
+            subjects = {product: Subject(partial(load, loads), loads.pids) for product, loads in products.items()}
+            rounds.measure(name, subjects, found, is_cold=name == "kills")
     if given.json:
         given.json.write_text(json.dumps(found, indent=1))
 

@@ -1,24 +1,26 @@
 #!/usr/bin/env python3
-"""Measures Apache Kafka and Ottla in turn on this machine (A B A B) with the same load: medians, ratios and bars.
+"""Measures Apache Kafka and Ottla in turn on this machine, one broker each, by the method of `rounds.py`: ratios and bars.
 
     bench/compare.py [--rounds N] [--seconds S] [--only PART]... [--json FILE] [--settle S] [--cold-gib G]
 
 Needs Java and Maven (Kafka's jars go to target/cache), and builds Ottla and the load generator in release mode. Wall times
 on a shared machine wander, so read the ratios of one run, and the CPU figures, which are those of the broker's process. --only
-chooses the rows with this text in their name; --list names all rows. Ctrl-C ends the run and reports the finished rounds.
+chooses the row of this name, or else those with this text in their name; --list names all rows. Ctrl-C ends the run and reports the finished rounds.
 """
 
 import argparse
 import json
 import shutil
 import signal
-import statistics
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
 import coordinators
-from bars import BARS, FLOORS, RESTART
+import rounds
+from bars import BARS, CREATE, FLOORS, RESTART, SIZE, START
+from generator import Generator
 from programs import RELEASE, ROOT, build
 from rows import LOG4J, Rows
 
@@ -31,11 +33,13 @@ from logins.certificates import make_certificates  # noqa: E402
 # Kafka takes more than a minute to start again with 9,990 partitions.
 harness_broker.READY_SECONDS_MAX = 600
 harness_broker.READY_LOOK_SECONDS = 0.005
+# These rows measure a new process, or no load at all.
+WITHOUT_WARM_UP = (START, CREATE, SIZE, RESTART)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=rounds.ROUNDS_MIN)
     parser.add_argument("--seconds", type=float, default=10, help="how long each load takes")
     parser.add_argument("--only", action="append", metavar="PART", help="run only rows with this text in their name; may be repeated")
     parser.add_argument("--list", action="store_true", help="only name the rows")
@@ -44,8 +48,7 @@ def main():
     parser.add_argument("--json", type=Path)
     parser.add_argument("--product", choices=["kafka", "ottla"], action="append", help="measure only this product")
     options = parser.parse_args()
-    options.progress = sys.stderr
-    if not any(part in name for part in options.only or [""] for name in list_rows(options)):
+    if not any(is_chosen(name, options) for name in list_rows(options)):
         parser.error("--only names no row; --list names them all")
     if options.list:
         print("\n".join(list_rows(options)))
@@ -56,6 +59,7 @@ def main():
     build("bench", *["ottla"] * ("ottla" in products))
     cache = Cache(ROOT / "target/cache")
     jars, tools = cache.with_jars("broker"), cache.with_jars("tools")
+    options.generator = Generator(tools)
     home = Path(tempfile.mkdtemp(prefix="bench-", dir=ROOT / "target"))
     make_certificates(home / "certificates")
 
@@ -65,69 +69,63 @@ def main():
                   else Ottla(RELEASE / "ottla", place, properties))
         broker.encrypted, broker.authority = encrypted, home / "certificates/authority.pem"
         return broker
-    rounds = {product: [] for product in products}
+    found, all_rows = rounds.empty(products, options.rounds), {}
     try:
-        for turn in range(options.rounds):
-            for product in products:
-                print(f"round {turn + 1}: {product}", file=sys.stderr, flush=True)
-                broker = made(product, home / f"{product}-{turn}")
-                another = lambda: made(product, home / f"{product}-{turn}-another")  # noqa: E731
-                try:
-                    rounds[product].append(Rows(broker, another, RELEASE / "bench", tools, options).run())
-                finally:
-                    broker.stop()
-                    shutil.rmtree(broker.home, ignore_errors=True)
+        for product in products:
+            another = partial(made, product, home / f"{product}-another")
+            all_rows[product] = Rows(made(product, home / product), another, RELEASE / "bench", tools, options)
+            all_rows[product].start()
+        for name in list_rows(options):
+            subjects = {product: rounds.Subject(partial(rows.once, name), rows.pids)
+                        for product, rows in all_rows.items() if name in rows.rows()}
+            if subjects and is_chosen(name, options):
+                rounds.measure(name, subjects, found, is_cold=name in WITHOUT_WARM_UP)
     except KeyboardInterrupt:
         print("stopped; the figures are those of the finished rounds", file=sys.stderr)
     finally:
+        for rows in all_rows.values():
+            rows.broker.stop()
         shutil.rmtree(home, ignore_errors=True)
-    medians = {product: median(found) for product, found in rounds.items()}
-    report(medians.get("kafka", {}), medians.get("ottla", {}))
+        report(found)
     if options.json:
-        options.json.write_text(json.dumps({"rounds": rounds, "medians": medians}, indent=2))
+        medians = {product: rounds.medians(of_product) for product, of_product in found.items()}
+        options.json.write_text(json.dumps({"rounds": found, "medians": medians}, indent=2))
 
 
 def with_tls(certificates):
     """The address of a second listener that speaks TLS, and the properties of both."""
     encrypted = f"localhost:{harness_broker.free_port()}"
     return encrypted, harness_broker.with_listeners(ENCRYPTED=(encrypted, "SSL")) | {
+        "log.segment.delete.delay.ms": "0",  # With the default, Kafka would remove a deleted topic during another pass.
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": str(certificates / "broker.pem"),
     } | coordinators.PROPERTIES
 
 
+def is_chosen(name, options):
+    names = list_rows(options)
+    return any(part == name if part in names else part in name for part in options.only or [""])
+
+
 def list_rows(options):
     class Nobody:
         name = "ottla"
-    return [*Rows(Nobody, None, None, None, options).loads(), RESTART]
+    return list(Rows(Nobody, None, None, None, options).rows())
 
 
-def median(rounds):
-    """The median of each figure over the rounds that have it."""
-    figures = {figure: None for found in rounds for figure in found}
-    return {figure: statistics.median(found[figure] for found in rounds if figure in found) for figure in figures}
+def report(found):
+    kafka, ottla = (rounds.medians(found.get(product, [])) for product in ("kafka", "ottla"))
+    missed = [figure for figure, bar in BARS.items() if bar.is_met(figure, kafka, ottla) is False]
 
-
-def report(kafka, ottla):
-    print(f"{'figure':<84} {'Kafka':>9} {'Ottla':>9} {'ratio':>7}  must")
-    missed = 0
-    for figure in kafka | ottla:
-        mine, theirs = ottla.get(figure), kafka.get(figure)
-        ratio = f"{mine / theirs:.2f}x" if mine is not None and theirs else ""
-        bar = BARS.get(figure)
-        is_met = bar.is_met(figure, kafka, ottla) if bar else None
-        missed += is_met is False
-        must = f"{bar}{'  MISSED' if is_met is False else ''}" if bar else ""
-        if (floor := ottla.get(FLOORS.get(figure))) is not None and theirs:
-            must += f"  (the machine alone: {floor / theirs:.2f}x)"
-        print(f"{figure:<84} {number(theirs):>9} {number(mine):>9} {ratio:>7}  {must}".rstrip())
-    print(f"\n{missed} missed")
+    def must(figure):
+        text = f"must be {BARS[figure]}{'  MISSED' * (figure in missed)}" if figure in BARS else ""
+        if (floor := ottla.get(FLOORS.get(figure))) is not None and kafka.get(figure):
+            text += f"  (the machine alone: {floor / kafka[figure]:.2f}x)"
+        return text
+    rounds.report(found, must)
+    print(f"\n{len(missed)} missed")
     if unknown := BARS.keys() - ottla.keys():
         print(f"not measured: {len(unknown)} of {len(BARS)} figures with a bar")
-
-
-def number(value):
-    return "" if value is None else f"{value:,.0f}" if value >= 1000 else f"{value:.3g}"
 
 
 if __name__ == "__main__":

@@ -33,8 +33,10 @@ def rebalance(rows, name, protocol, members):
 def shares(rows, name):
     """Consumers read records that are there already, more than they can read in the time."""
     topic = {"topic": "shared", "partitions": PARTITIONS}
-    rows.make(**topic)
-    rows.without_errors("produce", **topic, connections=4, batch_records=64, seconds=rows.seconds)
+    if "shared" not in rows.filled:
+        rows.make(**topic)
+        rows.without_errors("produce", **topic, connections=4, batch_records=64, requests=int(5_000 * (rows.seconds + 2)))
+        rows.filled.add("shared")
 
     def run():
         report = rows.raw("shares", **topic, consumers=10, seconds=rows.seconds)

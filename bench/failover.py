@@ -44,9 +44,9 @@ class Gaps:
         return longest
 
 
-def write(bootstrap, gaps, stop):
+def write(bootstrap, topic, gaps, stop):
     from confluent_kafka import Producer
-    producer = Producer({"bootstrap.servers": bootstrap})
+    producer = Producer({"bootstrap.servers": bootstrap, "log_level": 0})
 
     def answered(error, message):
         if error is not None:
@@ -54,16 +54,16 @@ def write(bootstrap, gaps, stop):
         gaps.came(message.partition())
     count = 0
     while not stop.is_set():
-        producer.produce(TOPIC, b"%d" % count, partition=count % PARTITIONS, on_delivery=answered)
+        producer.produce(topic, b"%d" % count, partition=count % PARTITIONS, on_delivery=answered)
         producer.poll(PAUSE_SECONDS)
         count += 1
     producer.flush(60)
 
 
-def read(bootstrap, gaps, stop):
+def read(bootstrap, topic, gaps, stop):
     from confluent_kafka import Consumer, TopicPartition
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "auto.offset.reset": "earliest"})
-    consumer.assign([TopicPartition(TOPIC, partition, 0) for partition in range(PARTITIONS)])
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "auto.offset.reset": "earliest", "log_level": 0})
+    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
     while not stop.is_set():
         message = consumer.poll(0.1)
         if message is not None and not message.error():
@@ -71,13 +71,23 @@ def read(bootstrap, gaps, stop):
     consumer.close()
 
 
-def pauses(cluster, kills=BROKERS, kills_of_all=0, say=print):
-    """For each kill, the longest pause of the writer and of the reader in seconds. First come kills of one broker, then of all."""
+def create_topic(cluster, topic, partitions):
     from confluent_kafka.admin import AdminClient, NewTopic
-    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
-    admin.create_topics([NewTopic(TOPIC, PARTITIONS, BROKERS)])[TOPIC].result(30)
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    admin.create_topics([NewTopic(topic, partitions, BROKERS)])[topic].result(60)
+
+
+def delete_topic(cluster, topic):
+    from confluent_kafka.admin import AdminClient
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    admin.delete_topics([topic])[topic].result(60)
+
+
+def pauses(cluster, kills=BROKERS, kills_of_all=0, say=print, topic=TOPIC):
+    """For each kill, the longest pause of the writer and of the reader in seconds. First come kills of one broker, then of all."""
+    create_topic(cluster, topic, PARTITIONS)
     written, came, stop = Gaps(), Gaps(), threading.Event()
-    clients = [threading.Thread(target=client, args=(cluster.bootstrap, gaps, stop))
+    clients = [threading.Thread(target=client, args=(cluster.bootstrap, topic, gaps, stop))
                for client, gaps in ((write, written), (read, came))]
     for client in clients:
         client.start()
@@ -105,11 +115,11 @@ def pauses(cluster, kills=BROKERS, kills_of_all=0, say=print):
 
 def say_in_short(found, what):
     for of, pauses_of in zip(("written", "read"), zip(*found)):
-        median, longest = statistics.median(pauses_of) * 1000, max(pauses_of) * 1000
-        print(f"{what}, {of}: median {median:.0f} ms, longest {longest:.0f} ms", flush=True)
+        median, shortest, longest = (how(pauses_of) * 1000 for how in (statistics.median, min, max))
+        print(f"{what}, {of}: median {median:.0f} ms, shortest {shortest:.0f} ms, longest {longest:.0f} ms", flush=True)
 
 
-def cluster_of(broker, binary, cache, home, jvm=Kafka.SMALL_JVM):
+def cluster_of(broker, binary, cache, home, jvm=Kafka.SMALL_JVM, shared=None):
     shutil.rmtree(home, ignore_errors=True)
     cluster_id = new_cluster_id()
 
@@ -118,7 +128,7 @@ def cluster_of(broker, binary, cache, home, jvm=Kafka.SMALL_JVM):
             return Kafka(cache.with_jars("broker"), HERE / "java/log4j2.properties", place, properties, port, jvm,
                          cluster_id=cluster_id)
         return Ottla(binary, place, properties, port)
-    return Cluster(make, home, {})
+    return Cluster(make, home, shared)
 
 
 def main():

@@ -1,5 +1,6 @@
 """The rows of the comparison: each is a load on one broker, with its figures. Knows no bars and no ratios."""
 
+import contextlib
 import json
 import math
 import mmap
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import bars
 from coordinators import coordinator_loads
+from generator import RECORD_BYTES
 from observed import cpu_seconds, cpu_seconds_of_threads, memory_mib
 from programs import ROOT
 
@@ -21,6 +23,8 @@ JVM = ["-Xmx512m", f"-Dlog4j2.configurationFile={LOG4J}"]
 RUN_SECONDS_MAX = 900
 MANY = 9_990
 MIB, GIB = 1 << 20, 1 << 30
+# A larger topic is deleted before the next pass writes to it, so that the passes do not fill the disk.
+TOPIC_BYTES_MAX = GIB
 
 # The names in the table, by the names in reports of the load generator.
 RAW_FIGURES = {"requests_per_second": "requests/s", "mib_per_second": "MiB/s",
@@ -31,7 +35,7 @@ WIDE = {"topic": "many", "partitions": MANY, "record_bytes": 1024}
 
 
 class Rows:
-    """All rows of one product. `figures` grows row by row."""
+    """All rows of one product. Each may run again and again."""
 
     def __init__(self, broker, another, program, tools, options):
         self.broker = broker
@@ -43,36 +47,55 @@ class Rows:
         self.is_ottla = broker.name == "ottla"
         self.made, self.filled = set(), set()  # Topics.
         self.figures = {}
+        self.busy_at = time.monotonic()
 
-    def run(self):
-        self.timed_start(bars.START)
-        time.sleep(1)
-        self.figures[f"{bars.SIZE}: RSS idle, MiB"] = memory_mib(self.broker.process.pid, "VmRSS")
-        self.figures[f"{bars.SIZE}: idle CPU, % of a core"] = self.idle_cpu()
-        if self.is_ottla:
-            self.figures[f"{bars.SIZE}: binary, MB"] = self.broker.binary.stat().st_size / 1e6
-        for name, load in self.loads().items():
-            self.row(name, lambda: load(name))
-        time.sleep(self.options.settle)
-        self.figures[f"{bars.SIZE}: RSS after all, MiB"] = memory_mib(self.broker.process.pid, "VmRSS")
-        self.figures[f"{bars.SIZE}: RSS at its peak, MiB"] = memory_mib(self.broker.process.pid, "VmHWM")
-        self.row(bars.RESTART, self.restart)
-        self.broker.stop()
+    def start(self):
+        self.broker.start()
+        self.until_taken(topic="first", partitions=1)
+
+    def pids(self):
+        return [self.broker.process.pid]
+
+    def once(self, name):
+        """Runs one row, and returns its figures."""
+        self.figures = {}
+        self.rows()[name](name)
+        if name != bars.SIZE:
+            self.busy_at = time.monotonic()
         return self.figures
 
-    def row(self, name, load):
-        if not any(part in name for part in self.options.only or [""]):
-            return
-        os.sync()  # No row pays for writing back what another has left in the page cache.
-        began = time.monotonic()
-        print(f"  {self.broker.name}: {name} ... ", end="", file=self.options.progress, flush=True)
-        load()
-        print(f"{time.monotonic() - began:.0f} s", file=self.options.progress, flush=True)
+    def rows(self):
+        return {bars.START: self.first_start} | self.loads() | {bars.SIZE: self.size, bars.RESTART: self.restart}
 
-    def restart(self):
+    @contextlib.contextmanager
+    def on_another(self):
+        """The rows of a second, empty broker, whose figures are added to these."""
+        other = Rows(self.another(), None, self.program, self.tools, self.options)
+        other.figures = self.figures
+        try:
+            yield other
+        finally:
+            other.broker.stop()
+            shutil.rmtree(other.broker.home)
+
+    def first_start(self, name):
+        with self.on_another() as other:
+            other.timed_start(name)
+            time.sleep(1)
+            self.figures[f"{bars.SIZE}: RSS idle, MiB"] = memory_mib(other.broker.process.pid, "VmRSS")
+            self.figures[f"{bars.SIZE}: idle CPU, % of a core"] = other.idle_cpu()
+        if self.is_ottla:
+            self.figures[f"{bars.SIZE}: binary, MB"] = self.broker.binary.stat().st_size / 1e6
+
+    def size(self, name):
+        time.sleep(max(0, self.busy_at + self.options.settle - time.monotonic()))
+        self.figures[f"{name}: RSS after all, MiB"] = memory_mib(self.broker.process.pid, "VmRSS")
+        self.figures[f"{name}: RSS at its peak, MiB"] = memory_mib(self.broker.process.pid, "VmHWM")
+
+    def restart(self, name):
         self.fill(WIDE)
         self.broker.kill()
-        self.timed_start(bars.RESTART)
+        self.timed_start(name)
 
     def loads(self):
         """The rows in their order: later ones read the topics of earlier ones, or fill them themselves."""
@@ -124,8 +147,7 @@ class Rows:
 
     def timed_start(self, name):
         began = time.monotonic()
-        self.broker.start()
-        self.until_taken(topic="first", partitions=1)
+        self.start()
         self.figures[f"{name}: to acknowledged produce, s"] = time.monotonic() - began
 
     def idle_cpu(self):
@@ -164,26 +186,20 @@ class Rows:
         config.write_text(f"security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location={self.broker.authority}\n")
         return ["--bootstrap-server", self.broker.encrypted, "--command-config", config]
 
-    def producer_performance(self, topic, records, throughput, *properties, secured=False):
-        out = self.tool("ProducerPerformance", "--topic", topic, "--num-records", records, "--record-size", 1024,
-                        "--throughput", throughput, *self.place(secured), "--command-property", "acks=all", *properties)
-        return out.strip().splitlines()[-1]
-
     def producer(self, name, topic, partitions, share=1, secured=False):
         self.make(topic, partitions)
         records = int(60_000 * share * self.seconds)
 
         def load():
-            last = self.producer_performance(topic, records, -1, secured=secured)
-            return {"records/s": float(re.search(r"([\d.]+) records/sec", last)[1])}, None, records * 1024
+            report = self.options.generator.produce(self.place(secured), topic, records, -1)
+            return {"records/s": report.rate()}, None, records * RECORD_BYTES
         self.measured(name, load)
         self.filled.add(topic)
 
     def paced_producer(self, name):
-        self.make("perf-1", 1)
-        last = self.producer_performance("perf-1", int(10_000 * self.seconds), 10_000, "linger.ms=0")
-        for percentile, what in (("50th", "p50, ms"), ("99th", "p99, ms"), ("99.9th", "p99.9, ms")):
-            self.figures[f"{name}: {what}"] = float(re.search(rf"([\d.]+) ms {re.escape(percentile)}", last)[1])
+        self.make("paced", 1)
+        report = self.options.generator.produce(self.place(False), "paced", int(10_000 * self.seconds), 10_000, "linger.ms=0")
+        self.figures |= {f"{name}: {what}": value for what, value in report.latencies(10_000).items()}
 
     def consumer(self, name, topic, partitions, secured=False):
         if topic not in self.filled:
@@ -192,8 +208,8 @@ class Rows:
         records = int(50_000 * self.seconds)
 
         def load():
-            out = self.tool("ConsumerPerformance", "--topic", topic, "--num-records", records,
-                            *self.place(secured), "--timeout", 60_000)
+            out = self.options.generator.run("ConsumerPerformance", "--topic", topic, "--num-records", records,
+                                             *self.place(secured), "--timeout", 60_000)
             header, line = [row.split(", ") for row in out.strip().splitlines()[-2:]]
             row = {key.strip(): value.strip() for key, value in zip(header, line)}
             return {"records/s": float(row["fetch.nMsg.sec"])}, None, float(row["data.consumed.in.MB"]) * MIB
@@ -219,18 +235,16 @@ class Rows:
             self.figures[f"{name}: {what}"] = float(value)
 
     def create(self, name):
-        # The tool gets a broker of its own, since a second topic of this size would disturb later rows.
-        other = self.another()
-        try:
+        # Each topic gets a broker of its own, since several of this size would disturb later rows.
+        with self.on_another() as other:
             other.start()
             began = time.monotonic()
-            self.tool("TopicCommand", "--bootstrap-server", other.bootstrap, "--create", "--topic", "many",
-                      "--partitions", MANY, "--replication-factor", 1)
+            other.tool("TopicCommand", "--bootstrap-server", other.broker.bootstrap, "--create", "--topic", "many",
+                       "--partitions", MANY, "--replication-factor", 1)
             self.figures[f"{name}: the tool with its start, s"] = time.monotonic() - began
-        finally:
-            other.stop()
-            shutil.rmtree(other.home)
-        report = self.raw("create", topic="many", partitions=MANY)
+        with self.on_another() as other:
+            other.start()
+            report = other.raw("create", topic="many", partitions=MANY)
         self.figures[f"{name}: the request itself, s"] = report["request_seconds"]
         self.figures[f"{name}: until all have a leader, s"] = report["led_seconds"]
 
@@ -278,16 +292,31 @@ class Rows:
 
     def make(self, topic, partitions, **load):
         """Makes the topic of a load. Of the other options only `config` matters."""
+        if sum(file.stat().st_size for log in self.logs_of(topic) for file in log.glob("*.log")) > TOPIC_BYTES_MAX:
+            self.delete(topic)
         if topic not in self.made:
             config = {key: load[key] for key in ("config",) if key in load}
             self.until_taken(topic=topic, partitions=partitions, **config)
             self.until_files(topic, partitions)
             self.made.add(topic)
 
+    def delete(self, topic):
+        self.tool("TopicCommand", "--bootstrap-server", self.broker.bootstrap, "--delete", "--topic", topic)
+        deadline = time.monotonic() + RUN_SECONDS_MAX
+        while any(self.logs_of(topic)):
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"{topic} still has files")
+            time.sleep(0.1)
+        self.made.discard(topic)
+        self.filled.discard(topic)
+
+    def logs_of(self, topic):
+        return (log for log in self.broker.data.iterdir() if re.fullmatch(rf"{re.escape(topic)}-\d+(\..*)?", log.name))
+
     def until_files(self, topic, partitions):
         """Waits until each partition has a segment, so that no row pays for them. Ottla makes them a second after the first record."""
         deadline = time.monotonic() + RUN_SECONDS_MAX
-        while sum(any(log.glob("*.log")) for log in self.broker.data.glob(f"{topic}-[0-9]*")) < partitions:
+        while sum(any(log.glob("*.log")) for log in self.logs_of(topic)) < partitions:
             if time.monotonic() > deadline:
                 raise RuntimeError(f"{topic} has no files")
             time.sleep(0.1)
