@@ -18,7 +18,7 @@ from harness.broker import Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache, NotHere
 from harness.cluster import Cluster, MixedCluster
 from harness.control import Control
-from harness.results import FAILED, NOT_APPLICABLE, NOT_RUN, PASSED, Check, NotApplicable, Result, write_docs
+from harness.results import FAILED, NOT_APPLICABLE, NOT_RUN, PASSED, Check, NotApplicable, Result
 from harness.suite import Run
 from harness.suites import SUITES, port_for
 
@@ -40,7 +40,6 @@ def arguments():
     parser.add_argument("--full", action="store_true", help="all three million flights, not a slice")
     parser.add_argument("--prepare", action="store_true", help="only fill the cache")
     parser.add_argument("--summary", type=Path, metavar="FILE.json")
-    parser.add_argument("--write-docs", action="store_true", help="render docs/clients.md")
     given = parser.parse_args()
     if given.only:
         operations = [name for name in NAMES if name.startswith("operations-")]
@@ -111,7 +110,7 @@ def run_suite(suite, given, cache, work):
 
 def list_suites():
     for suite in SUITES:
-        print(f"{tiers.tier_of(suite):<5} {suite.name}")
+        print(f"{tiers.tier_of(suite):<5} {suite.name}: {suite.client} ({suite.version}; {suite.language}): {suite.exercises}")
     return "\n".join(tiers.problems(SUITES)) or 0
 
 
@@ -140,9 +139,6 @@ def main():
             "broker": given.broker, "total": total,
             "suites": [{"name": result.suite, "not run": result.not_run, "seconds": round(result.seconds, 1),
                         "checks": [vars(check) for check in result.checks]} for result in results]}, indent=1))
-    if given.write_docs:
-        version = "Apache Kafka 4.4.0" if given.broker == "kafka" else "Ottla"
-        write_docs(ROOT / "docs/clients.md", given.broker, version, SUITES, results)
     print(f"{total[PASSED]} passed, {total[FAILED]} failed, {total[NOT_RUN]} skipped, "
           f"{total[NOT_APPLICABLE]} not applicable")
     return 1 if total[FAILED] or (given.complete and total[NOT_RUN]) else 0

@@ -1,4 +1,4 @@
-"""Turns the output of a suite into checks, and checks into the summary and the table in the docs.
+"""Turns the output of a suite into checks, and checks into the summary.
 
 Our own programs print one line a check: `ok - NAME`, `not ok - NAME: reason`, `ok - NAME # SKIP reason` for a check that was
 not run, `ok - NAME # NA reason` for one that does not apply. The checks of other projects come from their test runner's report.
@@ -110,45 +110,3 @@ def of_cargo_test(program, text):
     """Reads the lines of Rust's test harness: `test NAME ... ok`, with output of the test in between."""
     return [Check(f"{program}::{name}", PASSED if outcome == "ok" else FAILED)
             for name, outcome in re.findall(r"^test (\S+) \.\.\. (?:.*\n(?!test )(?:.*\n)*?)??(ok|FAILED)$", text, re.M)]
-
-
-def write_docs(page: Path, broker, version, suites, results):
-    """Writes the table of `docs/clients.md` from the results of this run. Suites that were not run keep their lines."""
-    by_name = {result.suite: result for result in results}
-    before = page.read_text().splitlines() if page.exists() else []
-    rows = ["| Client | Version | Language | What was exercised | Result |", "|---|---|---|---|---|"]
-    notes = []
-    for suite in suites:
-        result = by_name.get(suite.name)
-        row = f"| {suite.client} | {suite.version} | {suite.language} | {suite.exercises} | "
-        if result is None:
-            rows += [line for line in before if line.startswith(row)]
-            notes += [line for line in before if line.startswith(f"- **{suite.name}**: ")]
-            continue
-        if result.not_run:
-            verdict = f"not run: {result.not_run}"
-        else:
-            verdict = f"{result.count(PASSED)} passed, {result.count(FAILED)} failed"
-            if result.count(NOT_APPLICABLE):
-                verdict += f", {result.count(NOT_APPLICABLE)} not applicable"
-        rows.append(f"{row}{verdict} |")
-        excused = {}
-        for check in result.checks:
-            if check.outcome == NOT_APPLICABLE:
-                excused.setdefault(check.reason, []).append(f"`{check.name}`")
-        notes += [f"- **{suite.name}**: {', '.join(names)}: {reason}" for reason, names in excused.items()]
-    page.write_text("\n".join([
-        "# Which client passes what",
-        "",
-        f"Made by `tests-clients/run.py --broker {broker} --write-docs`, against {version}. "
-        "A suite passes on Apache Kafka 4.4.0 before it judges Ottla.",
-        "",
-        *rows,
-        "",
-        "## Not applicable",
-        "",
-        "From `tests-clients/not_applicable.toml`. A check that could be run was run, and failed as the table says.",
-        "",
-        *(notes or ["Nothing."]),
-        "",
-    ]))

@@ -1,4 +1,4 @@
-"""The base class of suites: facts for the docs, and `checks(run)`, which tests `run.broker` and returns a list of `Check`."""
+"""The base class of suites: facts for `run.py --list`, and `checks(run)`, which tests `run.broker` and returns a list of `Check`."""
 
 import os
 import subprocess

@@ -39,8 +39,22 @@ def subclasses(base):
         yield from subclasses(subclass)
 
 
+def problems_of_the_page(suites):
+    """Names each suite that docs/clients.md lists in the wrong column, or with another version of its client."""
+    by_name = {suite.name: suite for suite in suites}
+    for row in (HERE.parent / "docs/clients.md").read_text().splitlines():
+        cells = [cell.strip() for cell in row.split("|")[1:-1]]
+        for cell, is_long in zip(cells[-2:], (False, True)):
+            for name in re.findall(r"`([^`]+)`", cell):
+                if name not in by_name or (tier_of(by_name[name]) == "long") != is_long:
+                    yield f"docs/clients.md lists {name} in the wrong column, or no such suite exists"
+                elif len(cells) == 5 and by_name[name].version != cells[1]:
+                    yield f"docs/clients.md has the version {cells[1]} for {name}, which tests {by_name[name].version}"
+
+
 def problems(suites):
-    """Names the suites that no tier runs, and the names in the tiers that are wrong."""
+    """Names the suites that no tier runs, and the names in the tiers and the docs that are wrong."""
+    yield from problems_of_the_page(suites)
     names = [suite.name for suite in suites]
     for name in sorted({name for name in names if names.count(name) > 1} | (TEST & LONG)):
         yield f"the suite {name} is listed twice"
