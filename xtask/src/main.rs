@@ -12,6 +12,7 @@ mod python;
 mod runner;
 mod rust_tests;
 mod schema;
+mod tested_keys;
 mod tidy;
 mod tiers;
 
@@ -22,7 +23,7 @@ cargo xtask COMMAND
   ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
   long           everything else: the optimised builds, new seeds, the clients' own test suites
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
-  tidy           check layers, banned names, file headers, and that every test file is compiled
+  tidy           check layers, banned names, file headers, that every test file is compiled, and that every key has a test
   licences       check the licences of all dependencies
 
 Options of test, ci and long:

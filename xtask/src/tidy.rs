@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, layout};
+use crate::{cargo_metadata, layout, tested_keys};
 
 /// The floors, bottom up. A crate may use only crates of lower floors (ARCHITECTURE.md).
 const FLOORS: &[&[&str]] = &[
@@ -60,6 +60,7 @@ pub fn run(root: &Path) -> Result<String, String> {
     for package in metadata["packages"].as_array().into_iter().flatten() {
         layout::check(root, package, &mut findings)?;
     }
+    tested_keys::check(root, &mut findings)?;
     let mut files = 0;
     for (name, floor) in &packages {
         for path in rust_files(&root.join("crates").join(name).join("src"))? {
