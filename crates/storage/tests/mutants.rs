@@ -3,6 +3,8 @@
 #![cfg(feature = "mutants")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use storage::Mutant;
 
@@ -14,30 +16,39 @@ const SAMPLES: [(usize, u64); 3] = [(3, 400), (4, 300), (5, 200)];
 const SAMPLES_MORE: [(usize, u64); 2] = [(5, 1500), (4, 2500)];
 
 #[test]
-fn every_planted_bug_is_found() {
-    let mut lost = Vec::new();
+fn the_search_for_planted_bugs_finds_nothing_without_one() {
     let mut report = Report::default();
-    assert_eq!(find(&mut report, &SAMPLES), None, "found although nothing is planted");
+    assert_eq!(find(&mut report, &SAMPLES), None);
     println!("nothing planted: {report}, nothing found");
+}
+
+/// This is the longest test of CI, so it uses every core. A planted bug holds for one thread.
+#[test]
+fn every_planted_bug_is_found() {
     let asked = std::env::var("OTTLA_MUTANT").ok();
-    for mutant in Mutant::ALL {
-        if asked.as_ref().is_some_and(|asked| *asked != format!("{mutant:?}")) {
-            continue;
-        }
-        set_mutant(Some(mutant));
-        let mut report = Report::default();
-        let found = find(&mut report, &SAMPLES).or_else(|| find(&mut report, &SAMPLES_MORE));
-        set_mutant(None);
-        let what = found.clone().unwrap_or("NOT FOUND".to_owned());
-        println!(
-            "planted bug {mutant:?}: after {} sequences, {} recoveries: {what}",
-            report.sequences, report.recoveries
-        );
-        if found.is_none() {
-            lost.push(mutant);
-        }
-    }
+    let is_asked = |mutant: &Mutant| asked.as_ref().is_none_or(|asked| *asked == format!("{mutant:?}"));
+    let mutants: Vec<Mutant> = Mutant::ALL.into_iter().filter(is_asked).collect();
+    assert!(!mutants.is_empty(), "OTTLA_MUTANT names none of {:?}", Mutant::ALL);
+    let next = AtomicUsize::new(0);
+    let search = || {
+        let taken = std::iter::from_fn(|| mutants.get(next.fetch_add(1, Ordering::Relaxed)).copied());
+        taken.filter(|mutant| !is_found(*mutant)).collect::<Vec<_>>()
+    };
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let lost: Vec<Mutant> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(search)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
     assert!(lost.is_empty(), "not found: {lost:?}");
+}
+
+fn is_found(mutant: Mutant) -> bool {
+    set_mutant(Some(mutant));
+    let mut report = Report::default();
+    let found = find(&mut report, &SAMPLES).or_else(|| find(&mut report, &SAMPLES_MORE));
+    let what = found.as_deref().unwrap_or("NOT FOUND");
+    println!("planted bug {mutant:?}: after {} sequences, {} recoveries: {what}", report.sequences, report.recoveries);
+    found.is_some()
 }
 
 /// Looks for a planted bug. Returns the judge's words if it is found.
