@@ -812,6 +812,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
+    Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),

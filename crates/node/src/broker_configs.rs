@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use metadata::configs::{BrokerConfigs, Layers};
-use metadata::{Image, Resource, Update};
+use metadata::{Image, Overrides, Resource, Update};
 use record::BrokerId;
 
 use crate::certificates::Certificates;
@@ -17,6 +17,7 @@ pub(crate) struct NodeConfigs {
     listeners: Vec<String>,
     log_dirs: Vec<PathBuf>,
     pub certificates: Certificates,
+    config: Config,
 }
 
 impl NodeConfigs {
@@ -27,7 +28,18 @@ impl NodeConfigs {
             listeners: config.listeners.iter().map(|listener| listener.name.to_lowercase()).collect(),
             log_dirs: config.log_dirs.clone(),
             certificates: Certificates::default(),
+            config: config.clone(),
         }
+    }
+
+    /// The configuration that the broker was started with.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The dynamic configs that are set for this broker alone.
+    pub fn dynamic(&self, image: &Image) -> Overrides {
+        image.configs.of(&Resource::Broker(self.node_id)).cloned().unwrap_or_default()
     }
 
     pub fn log_dirs(&self) -> &[PathBuf] {

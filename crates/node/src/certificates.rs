@@ -43,6 +43,11 @@ impl Certificates {
         self.0.lock().push(Opened { listener: listener.to_lowercase(), settings: settings.clone(), side });
     }
 
+    /// Forgets the certificates of a listener that was removed.
+    pub fn forget(&self, listener: &str) {
+        self.0.lock().retain(|opened| !opened.listener.eq_ignore_ascii_case(listener));
+    }
+
     /// Checks new values for a listener, and returns what is wrong with them.
     pub fn check(&self, listener: &str, value_of: ValueOf<'_>) -> Result<(), String> {
         for opened in self.opened().iter().filter(|opened| opened.listener == listener) {

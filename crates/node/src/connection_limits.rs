@@ -10,15 +10,13 @@ use parking_lot::Mutex;
 use server::admission::{ConnectionCounts, ConnectionLimits, Limits};
 
 use crate::broker_configs::NodeConfigs;
-use crate::config::{Config, per_ip_overrides};
+use crate::config::per_ip_overrides;
 
 pub(crate) struct CurrentLimits {
     env: Env,
     configs: Arc<NodeConfigs>,
     /// The open connections. Some of them are closed when a limit shrinks.
     counts: Arc<ConnectionCounts>,
-    listeners: BTreeSet<Arc<str>>,
-    protected: Option<Arc<str>>,
     state: Mutex<State>,
 }
 
@@ -46,10 +44,7 @@ const HOSTS_MAX: usize = 100;
 
 impl CurrentLimits {
     /// There are no limits until the first `refresh`.
-    pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>, config: &Config) -> Arc<Self> {
-        let listeners: BTreeSet<Arc<str>> =
-            config.listeners.iter().map(|listener| listener.name.as_str().into()).collect();
-        let protected = (listeners.len() > 1).then(|| config.inter_broker_listener.as_str().into());
+    pub fn new(env: Env, configs: Arc<NodeConfigs>, counts: Arc<ConnectionCounts>) -> Arc<Self> {
         let wanted = Written {
             of_broker: Limits::NONE,
             of_listeners: BTreeMap::new(),
@@ -59,7 +54,7 @@ impl CurrentLimits {
             created_by_host: BTreeMap::new(),
         };
         let limits = Arc::new(ConnectionLimits::none());
-        Arc::new(Self { env, configs, counts, listeners, protected, state: Mutex::new(State { wanted, limits }) })
+        Arc::new(Self { env, configs, counts, state: Mutex::new(State { wanted, limits }) })
     }
 
     pub fn now(&self) -> Arc<ConnectionLimits> {
@@ -91,10 +86,14 @@ impl CurrentLimits {
             created_per_second_max: value(CREATION_RATE).and_then(|text| text.parse().ok()).unwrap_or(f64::INFINITY),
         };
         let value = |name: &str| self.configs.value(image, name);
-        let of_listeners = self
-            .listeners
-            .iter()
-            .map(|listener| (listener.clone(), limits(&|name| self.configs.value_of_listener(image, listener, name))));
+        let config = self.configs.config();
+        let dynamic =
+            config.dynamic_listeners(&self.configs.dynamic(image)).unwrap_or_else(|_| config.listeners.clone());
+        let dynamic = dynamic.iter().filter(|listener| !config.is_advertised(&listener.name));
+        let listeners = dynamic.map(|listener| &listener.name).chain(config.advertised.iter().map(|one| &one.name));
+        let of_listeners = listeners.map(|listener| {
+            (Arc::from(listener.as_str()), limits(&|name| self.configs.value_of_listener(image, listener, name)))
+        });
         let rates = image.quotas.iter().filter_map(|(entity, limits)| Some((&entity.ip, limits.get(IP_RATE)?.value())));
         let mut created_by_host = BTreeMap::new();
         let mut created_per_second_and_ip_max = None;
@@ -145,7 +144,8 @@ impl CurrentLimits {
         ConnectionLimits {
             of_broker: wanted.of_broker,
             of_listeners: wanted.of_listeners.clone(),
-            protected: self.protected.clone(),
+            protected: (wanted.of_listeners.len() > 1)
+                .then(|| self.configs.config().inter_broker_listener.as_str().into()),
             per_ip_max: wanted.per_ip_max,
             per_ip_overrides: per_ip.collect(),
             created_per_second_and_ip_max: wanted.created_per_second_and_ip_max,

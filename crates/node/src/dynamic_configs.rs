@@ -59,6 +59,10 @@ impl NodeConfigs {
             check_names(changes, &OF_ONE_BROKER)?;
         }
         by_name.iter().try_for_each(|(name, value)| check(self, image, name, *value, cluster_wide))?;
+        if !cluster_wide {
+            let checked = crate::listener_checks::check(self.config(), &self.dynamic(image), changes);
+            checked.map_err(|text| (ErrorCode::InvalidRequest, text))?;
+        }
         check_certificates(self, image, &by_name).map_err(|text| (ErrorCode::InvalidRequest, text))
     }
 }
@@ -179,7 +183,7 @@ fn check_certificates(configs: &NodeConfigs, image: &Image, changes: &[(&str, Op
 }
 
 /// The text in which Kafka wraps the error of a component that refuses a change.
-fn invalid_dynamic(text: &str) -> String {
+pub(crate) fn invalid_dynamic(text: &str) -> String {
     format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic configuration"
     )

@@ -1,6 +1,5 @@
 //! The life of a node: opens its directories, its metadata and its sockets, puts the rooms together, and takes them apart
 //! again. Decides nothing about records, groups or requests.
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +11,6 @@ use protocol::Uuid;
 use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
 use record::BrokerId;
 use replication::Replicas;
-use server::admission::ListenerCounts;
 use server::answer_memory::AnswerMemory;
 use server::api::{FETCH_FOLLOWER, SERVED};
 use server::auto_creation::AutoCreation;
@@ -35,6 +33,7 @@ use server::transactions::{self, Transactions};
 use storage::LogDirs;
 
 use crate::beginning::Beginning;
+use crate::client_listeners::ClientListeners;
 use crate::cluster_metadata::{ClusterMetadata, log_ended};
 use crate::cluster_time::ClusterClock;
 use crate::config::Config;
@@ -48,7 +47,7 @@ use crate::log_reports::LogReports;
 use crate::memory::Memory;
 use crate::metrics::Source;
 use crate::publisher::Publisher;
-use crate::reception::{Reception, addresses};
+use crate::reception::Reception;
 use crate::start_error::StartError;
 use crate::{engine, status};
 
@@ -61,7 +60,7 @@ pub struct Node {
     controller: Handle,
     lifecycle: Arc<Lifecycle>,
     broker: Arc<Broker>,
-    reception: Reception,
+    reception: Arc<Reception>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
     /// Whether a controlled shutdown is wanted, and has not been tried yet.
@@ -219,7 +218,7 @@ impl Node {
         let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
         replicas.start(Arc::new(ControllerLink::new(to_controller.clone())));
 
-        let mut listeners = listeners::bind(&env, config, &config.listeners).await?;
+        let mut listeners = listeners::bind(&env, config, &ClientListeners::advertised(config)).await?;
         let endpoints = advertised(&config.advertised, &config.listeners, &listeners);
         let mut registration = registration(&env, config, &cluster_id, endpoints, &directories.logs);
         let log_reports = LogReports::new(env.clone(), replicas.clone(), &mut registration);
@@ -237,7 +236,7 @@ impl Node {
             share_partitions: share_partitions.clone(),
             share_states: share_states.clone(),
             transactions: transactions.clone(),
-            configs,
+            configs: configs.clone(),
             connection_limits: reception.connection_limits.clone(),
             telemetry: telemetry.clone(),
             lifecycle: lifecycle.clone(),
@@ -319,13 +318,13 @@ impl Node {
                 request_partitions_max: config.describe_topic_partitions_max,
             },
         });
-        let addresses = addresses(&listeners);
-        // A listener may have several sockets, as `localhost` has.
-        let by_name: BTreeMap<String, Arc<ListenerCounts>> =
-            listeners.iter().map(|(name, _)| (name.clone(), Arc::default())).collect();
+        let reception = Arc::new(reception);
+        reception.connection_limits.refresh(&broker.image());
+        let (listeners, addresses) =
+            ClientListeners::start(&configs, &reception, &broker, &audience, listeners).await?;
         let source = Source {
             broker: broker.clone(),
-            listeners: by_name.clone().into_iter().collect(),
+            listeners,
             frame_memory: reception.limits.memory.clone(),
             closing: reception.limits.closing.clone(),
             started_ms: env.clock.wall_ms(),
@@ -333,8 +332,6 @@ impl Node {
         };
         pages.show(status::of_broker(&env, config, source, lifecycle.clone()));
         let http = pages.address();
-        reception.connection_limits.refresh(&broker.image());
-        reception.serve_clients(&broker, listeners, &by_name);
         let gives_leadership_away = AtomicBool::new(config.cluster.gives_leadership_away);
         Ok(Node {
             env,

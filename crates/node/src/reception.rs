@@ -1,5 +1,4 @@
 //! What all connections of a node share, and which service answers on which listener.
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +11,13 @@ use server::api::{Api, Peer};
 use server::audit::Audit;
 use server::authorizer::Authorizer;
 use server::broker::Broker;
-use server::connection::{Limits, Service};
+use server::connection::Limits;
 use server::controller_api::{Asker, ControllerConnection, ControllerNode};
 use server::listener::{Door, accept};
 use server::login::Entrance;
 use server::memory::FrameMemory;
 use server::quotas::{Quotas, Windows};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::broker_configs::NodeConfigs;
 use crate::cluster_metadata::ClusterMetadata;
@@ -48,6 +47,14 @@ pub(crate) struct Reception {
 /// Listeners by name, with their sockets.
 pub(crate) type Listeners = Vec<(String, Box<dyn Listener>)>;
 
+/// The tasks that accept the connections of one listener. Dropping this stops nothing.
+pub(crate) struct Acceptors {
+    pub counts: Arc<ListenerCounts>,
+    stop: Arc<Semaphore>,
+    /// Each task drops its sender once it has closed its socket.
+    stopped: Vec<oneshot::Receiver<()>>,
+}
+
 impl Reception {
     pub fn new(
         env: &Env,
@@ -71,7 +78,7 @@ impl Reception {
             env: env.clone(),
             authorizer: config.access.clone().map(|access| Arc::new(engine::authorizer(access, audit.clone()))),
             audit,
-            connection_limits: CurrentLimits::new(env.clone(), configs.clone(), counts.clone(), config),
+            connection_limits: CurrentLimits::new(env.clone(), configs.clone(), counts.clone()),
             counts,
             quotas: Arc::new(Quotas::new(windows, mutations)),
             of_controllers: Limits { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
@@ -105,7 +112,7 @@ impl Reception {
             let controller = metadata.controller.clone();
             let entrance = self.entrances.of(&name, move || controller.image());
             let door = self.door(name, &counts, &Arc::default(), entrance);
-            self.serve(listener, door, &self.of_controllers, move |connection: &env::Connection| {
+            let service = move |connection: &env::Connection| {
                 let asker = Asker {
                     principal: Arc::new(Principal::anonymous()),
                     is_by_token: false,
@@ -114,29 +121,54 @@ impl Reception {
                     was_forwarded: false,
                 };
                 ControllerConnection { node: node.clone(), asker }
-            });
+            };
+            let accepting = accept(listener, self.env.clone(), door, self.of_controllers.clone(), service);
+            self.env.spawn.task("listener", Box::pin(accepting));
         }
         node
     }
 
+    /// Serves clients on the sockets of one listener. `added` has its security if the configuration does not.
     pub fn serve_clients(
         &self,
         broker: &Arc<Broker>,
-        listeners: Listeners,
-        counts: &BTreeMap<String, Arc<ListenerCounts>>,
-    ) {
-        for (name, listener) in listeners {
-            let of_listener = &counts[&name];
-            let (broker, listener_name): (_, Arc<str>) = (broker.clone(), name.into());
-            let name = listener_name.clone();
+        name: &str,
+        sockets: Listeners,
+        added: Option<&Entrances>,
+    ) -> Acceptors {
+        let mut acceptors =
+            Acceptors { counts: Arc::default(), stop: Arc::new(Semaphore::new(0)), stopped: Vec::new() };
+        for (_, socket) in sockets {
+            let (broker, name): (_, Arc<str>) = (broker.clone(), name.into());
             let controller = broker.controller.clone();
-            let entrance = self.entrances.of(&name, move || controller.image());
-            let door = self.door(name, &self.counts, of_listener, entrance);
-            self.serve(listener, door, &self.limits, move |connection: &env::Connection| Api {
+            let entrance = added.unwrap_or(&self.entrances).of(&name, move || controller.image());
+            let door = self.door(name.clone(), &self.counts, &acceptors.counts, entrance);
+            let service = move |connection: &env::Connection| Api {
                 broker: broker.clone(),
-                peer: Arc::new(Peer::new(Arc::new(Principal::anonymous()), connection.peer, listener_name.clone())),
-            });
+                peer: Arc::new(Peer::new(Arc::new(Principal::anonymous()), connection.peer, name.clone())),
+            };
+            let accepting = Box::pin(accept(socket, self.env.clone(), door, self.limits.clone(), service));
+            let (stop, (has_stopped, stopped)) = (acceptors.stop.clone(), oneshot::channel());
+            acceptors.stopped.push(stopped);
+            let until_stopped = async move {
+                tokio::select! { biased;
+                    _ = stop.acquire() => {}
+                    () = accepting => {}
+                }
+                drop(has_stopped);
+            };
+            self.env.spawn.task("listener", Box::pin(until_stopped));
         }
+        acceptors
+    }
+
+    /// Closes the sockets of a listener, so that its port is free, and then its connections.
+    pub async fn close_listener(&self, name: &str, acceptors: Acceptors) {
+        acceptors.stop.close();
+        for stopped in acceptors.stopped {
+            let _ = stopped.await;
+        }
+        self.counts.close_listener(name, &acceptors.counts);
     }
 
     fn door(
@@ -156,17 +188,6 @@ impl Reception {
             audit: self.audit.clone(),
             limits: present,
         }
-    }
-
-    fn serve<S: Service + 'static>(
-        &self,
-        listener: Box<dyn Listener>,
-        door: Door,
-        limits: &Limits,
-        service: impl Fn(&env::Connection) -> S + Send + Sync + 'static,
-    ) {
-        let accepting = accept(listener, self.env.clone(), door, limits.clone(), service);
-        self.env.spawn.task("listener", Box::pin(accepting));
     }
 }
 

@@ -158,6 +158,7 @@ impl Status for NodeStatus {
         let mut notices: Vec<String> =
             source.disks.notice().into_iter().chain(faulty).chain(strays).chain(lost).collect();
         notices.extend(self.lifecycle.contact_problem());
+        notices.extend(source.listeners.problems());
         notices.extend(directories.online().filter_map(storage::set_aside::notice));
         notices.extend(match source.broker.replicas.leaderless_count() {
             0 => None,

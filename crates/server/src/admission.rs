@@ -5,6 +5,7 @@ mod seat;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use env::Instant;
@@ -94,6 +95,14 @@ pub struct ListenerCounts {
     pub logged_in: Counter,
     /// Clients that came and did not log in.
     pub turned_away: Counter,
+    is_closed: AtomicBool,
+}
+
+impl ListenerCounts {
+    /// Whether the listener has been removed.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
 }
 
 /// The open connections, and those that came in the last moments.
@@ -209,6 +218,14 @@ impl ConnectionCounts {
     /// Closes the connections that new limits have made too many.
     pub fn close_excess(&self, limits: &ConnectionLimits) {
         self.known.lock().close_excess(limits);
+    }
+
+    /// Closes all connections of a listener that accepts no more.
+    pub fn close_listener(&self, listener: &str, of_listener: &ListenerCounts) {
+        of_listener.is_closed.store(true, Ordering::Release);
+        let mut known = self.known.lock();
+        known.created_by_listener.remove(listener);
+        known.seats.values().filter(|seat| *seat.listener == *listener).for_each(|seat| seat.leave());
     }
 
     /// Counts a connection for its address. If it comes too fast, it is not counted: returns how long it is held back

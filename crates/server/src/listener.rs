@@ -119,7 +119,7 @@ pub async fn accept<S: Service>(
                 ended = enter_and_serve(&entrance, connection, &mut service, limits, &of_listener, audit) => {
                     log(peer, ended, request_bytes_max, &complaints, clock.now());
                 }
-                () = Leave::of(&place.seat) => {
+                () = Leave::of(&place.seat) => if !of_listener.is_closed() {
                     of_listener.excess.add(1);
                     tracing::info!(%peer, "connection closed: there are more than max.connections, and it was silent for longest");
                 }

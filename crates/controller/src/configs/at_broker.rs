@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use configs::broker_key;
-use metadata::{Image, Resource};
+use metadata::{Image, Overrides, Resource};
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::AlterConfigsResourceResponse as Altered;
 use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
@@ -53,7 +53,14 @@ impl AskedBroker<'_> {
         let outcomes = self.outcomes(request.resources.iter().map(|resource| {
             let set = Operation::Set as i8;
             let configs = resource.configs.iter().map(|config| (&*config.name, set, config.value.as_deref()));
-            ((resource.resource_type, &*resource.resource_name), configs.collect())
+            // The request deletes what it leaves out, and a deletion could take a listener's protection away.
+            let stored = Resource::of(resource.resource_type, &resource.resource_name);
+            let stored = stored.and_then(|stored| self.image.configs.of(&stored)).into_iter().flat_map(Overrides::iter);
+            let deleted = stored.map(|(name, _)| name).filter(|name| {
+                name.starts_with("listener") && resource.configs.iter().all(|config| config.name != *name)
+            });
+            let deleted = deleted.map(|name| (name, Operation::Delete as i8, None));
+            ((resource.resource_type, &*resource.resource_name), configs.chain(deleted).collect())
         }));
         let mut outcomes = outcomes.into_iter();
         let mut refused = Vec::new();

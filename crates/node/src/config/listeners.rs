@@ -1,6 +1,8 @@
 //! Where the broker listens and what it tells clients of it: `listeners`, `advertised.listeners`, the map of protocols,
 //! and Kafka's rules between them (`SocketServerConfigs.listenerListToEndPoints`, `KafkaConfig.validateValues`). Resolves
 //! no name and binds nothing.
+pub(crate) mod dynamic;
+
 use client::Address;
 
 use super::cluster::own_voter_address;

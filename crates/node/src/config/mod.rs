@@ -19,6 +19,7 @@ mod tests;
 
 pub use access::AccessConfig;
 pub use cluster::{ClusterConfig, QuorumConfig, Voter};
+pub(crate) use listeners::dynamic;
 pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use page::configuration_page;
 pub(crate) use per_ip::per_ip_overrides;

@@ -16,6 +16,8 @@ pub enum Source {
     },
     Variable(String),
     Override,
+    /// A dynamic config of this broker.
+    Dynamic,
 }
 
 /// One key with its value.
@@ -81,6 +83,7 @@ impl Settings {
             Source::File { line } => format!("{}, line {line}", self.file),
             Source::Variable(name) => format!("variable {name}"),
             Source::Override => "--override".to_owned(),
+            Source::Dynamic => "dynamic config".to_owned(),
         }
     }
 

@@ -25,7 +25,6 @@ use env::spawn::Busy;
 use env::{Env, Instant};
 use parking_lot::Mutex;
 use record::Offset;
-use server::admission::ListenerCounts;
 use server::broker::Broker;
 use server::memory::FrameMemory;
 use server::request_times::ApiDistributions;
@@ -43,7 +42,7 @@ pub use wanted::{DETAILS, Detail, VOCABULARIES, Vocabulary, Wanted};
 /// What the metrics are read from.
 pub(crate) struct Source {
     pub broker: Arc<Broker>,
-    pub listeners: Vec<(String, Arc<ListenerCounts>)>,
+    pub listeners: Arc<crate::client_listeners::ListenerStatus>,
     pub frame_memory: Arc<FrameMemory>,
     /// Closed when the node stops.
     pub closing: Arc<Semaphore>,

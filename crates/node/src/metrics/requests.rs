@@ -139,7 +139,7 @@ fn phase_of(part: RequestPhase) -> &'static str {
 }
 
 async fn write_connections(report: &mut Report, source: &Source) -> Result<(), Gone> {
-    let listeners = &source.listeners;
+    let listeners = &source.listeners.counts();
     report
         .rows("kafka_server_socket_server_metrics_connection_count", listeners, |samples, (listener, counts)| {
             samples.add(&[("listener", listener), ("networkProcessor", "0")], counts.open.value());
@@ -214,7 +214,8 @@ fn throttled(source: &Source) -> Vec<(&'static str, u64, Duration)> {
         let nanos = all.iter().map(|throttled| throttled.nanos.value()).sum();
         (quota, all.iter().map(|throttled| throttled.times.value()).sum(), Duration::from_nanos(nanos))
     };
-    let listeners = || source.listeners.iter().map(|(_, counts)| counts);
+    let counts = source.listeners.counts();
+    let listeners = || counts.iter().map(|(_, counts)| counts);
     let of_addresses: Vec<&Throttled> = listeners().map(|counts| &counts.throttled).collect();
     let of_listeners: Vec<&Throttled> = listeners().map(|counts| &counts.delayed).collect();
     let of_connections = [sum("connection", &of_addresses), sum("connection_creation", &of_listeners)];
