@@ -17,6 +17,7 @@ mod kafka_configs;
 mod log_dirs;
 mod logins;
 mod monitoring_page;
+mod network_keys;
 mod odd_requests;
 mod promises;
 mod quorum_recovery;

@@ -1,0 +1,186 @@
+//! Up to three simulated nodes with the keys of one test, and a client.
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::sim::{Machine, Settings, World};
+use metadata::Image;
+use node::config::{Config, Profile, Sources};
+use node::{Node, Resources, StartError};
+use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use protocol::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use protocol::metadata_request::MetadataRequest;
+use protocol::metadata_response::MetadataResponse;
+use tokio::sync::oneshot;
+
+use super::recorder::Recorder;
+use super::seconds;
+use crate::wire::Wire;
+
+pub const BROKER_PORT: u16 = 9092;
+pub const CONTROLLER_PORT: u16 = 9093;
+pub const TOPIC: &str = "letters";
+const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
+
+pub struct Cluster {
+    pub world: World,
+    /// The nodes up to this id are voters, and the others only brokers.
+    pub voters: i32,
+    /// The keys of the nodes that start from now on. `{ip}` stands for a node's address.
+    pub keys: Vec<String>,
+    pub running: BTreeMap<i32, Node>,
+    pub recorder: Recorder,
+    pub client: Machine,
+    machines: BTreeMap<i32, Machine>,
+}
+
+/// Runs `test` once the nodes with the ids up to `nodes` serve. Node 1 is the only voter.
+pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    nodes: i32,
+    keys: &[&str],
+    test: impl FnOnce(Cluster) -> F + Send + 'static,
+) -> T {
+    let keys = keys.iter().map(|key| (*key).to_owned()).collect();
+    let scenario = |world: World| async move {
+        let machines = (1..=3).map(|id| (id, world.machine(&format!("node-{id}")))).collect();
+        let (client, running, recorder) = (world.machine("client"), BTreeMap::new(), Recorder::default());
+        let mut cluster = Cluster { world, voters: 1, keys, running, recorder, client, machines };
+        cluster.start(1..=nodes).await.expect("the nodes start");
+        test(cluster).await
+    };
+    env::sim::simulate(Settings::seed(1), scenario).0
+}
+
+impl Cluster {
+    /// Starts these nodes at the same time, and waits until they serve.
+    pub async fn start(&mut self, ids: impl IntoIterator<Item = i32>) -> Result<(), StartError> {
+        let mut starting = Vec::new();
+        for id in ids {
+            let machine = &self.machines[&id];
+            let env = self.recorder.around(if machine.is_up() { machine.env() } else { machine.boot() }, id);
+            let (config, (started, node), spawn) = (self.config(id), oneshot::channel(), env.spawn.clone());
+            spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));
+            starting.push((id, node));
+        }
+        for (id, node) in starting {
+            self.running.insert(id, node.await.expect("its machine is up")?);
+        }
+        Ok(())
+    }
+
+    pub async fn kill(&mut self, id: i32) {
+        self.machines[&id].kill();
+        self.machines[&id].down().await;
+        self.running.remove(&id);
+    }
+
+    /// Stops a node cleanly. Its machine stays up.
+    pub async fn stop(&mut self, id: i32) {
+        Box::pin(self.running.remove(&id).expect("it runs").stop()).await;
+    }
+
+    /// Waits until the condition holds, for two minutes at most, and returns how long that took.
+    pub async fn until(&self, holds: impl Fn(&Cluster) -> bool) -> Duration {
+        let began = self.world.now();
+        while !holds(self) {
+            assert!(self.world.now().since(began) < seconds(120.0), "waited in vain");
+            self.world.sleep(seconds(0.05)).await;
+        }
+        self.world.now().since(began)
+    }
+
+    /// The metadata as node 1 has it.
+    pub fn image(&self) -> Arc<Image> {
+        self.running[&1].broker().image()
+    }
+
+    /// The first partition of [`TOPIC`].
+    pub fn partition(&self) -> metadata::Partition {
+        let image = self.image();
+        let topic = image.topics.by_name(TOPIC).expect("it was created");
+        metadata::Partition::clone(topic.partitions.find(0).expect("it has a partition"))
+    }
+
+    /// The names in a directory of node 1.
+    pub fn files(&self, directory: &str) -> Vec<String> {
+        let entries = self.machines[&1].env().disk.read_dir(Path::new(directory)).unwrap_or_default();
+        entries.into_iter().map(|entry| entry.name).collect()
+    }
+
+    pub async fn connect(&self, id: i32) -> Wire {
+        self.connect_from(&self.client, id).await
+    }
+
+    pub async fn connect_from(&self, client: &Machine, id: i32) -> Wire {
+        let address = SocketAddr::new(self.machines[&id].ip(), BROKER_PORT);
+        Wire::new(client.env().net.connect(address).await.expect("it listens"))
+    }
+
+    /// Creates [`TOPIC`] with one partition on these brokers, and lets them begin to replicate it.
+    pub async fn create(&self, replicas: &[i32]) {
+        let assignments = vec![CreatableReplicaAssignment { broker_ids: replicas.to_vec(), ..Default::default() }];
+        let name = TOPIC.to_owned();
+        let topic =
+            CreatableTopic { name, num_partitions: -1, replication_factor: -1, assignments, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let response = self.connect(1).await.ask(&request, 7).await.expect("a response");
+        assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+        self.world.sleep(seconds(2.0)).await;
+    }
+
+    /// Sets configs of a resource, each given as `key=value`, and lets them take effect.
+    pub async fn alter(&self, wire: &mut Wire, resource_type: i8, name: &str, configs: &[&str]) {
+        let config = |text: &&str| {
+            let (name, value) = text.split_once('=').expect("key=value");
+            AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() }
+        };
+        let (resource_name, configs) = (name.to_owned(), configs.iter().map(config).collect());
+        let resources = vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
+        let response = wire.ask(&IncrementalAlterConfigsRequest { resources, ..Default::default() }, 1).await;
+        let response = &response.expect("a response").responses[0];
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+        self.world.sleep(seconds(0.5)).await;
+    }
+
+    fn config(&self, id: i32) -> Config {
+        let voters: Vec<String> =
+            (1..=self.voters).map(|id| format!("{id}@{}:{CONTROLLER_PORT}", self.machines[&id].ip())).collect();
+        let (roles, of_controllers) = match id <= self.voters {
+            true => ("broker,controller", format!(",CONTROLLER://{{ip}}:{CONTROLLER_PORT}")),
+            false => ("broker", String::new()),
+        };
+        let id_key = if self.keys.iter().any(|key| key.starts_with("broker.id=")) { "broker.id" } else { "node.id" };
+        let usual = [
+            format!("{id_key}={id}"),
+            format!("process.roles={roles}"),
+            format!("listeners=PLAINTEXT://{{ip}}:{BROKER_PORT}"),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            "log.dirs=/data".to_owned(),
+            "ottla.http.listener=".to_owned(),
+        ];
+        let complete = |key: &String| {
+            let more = if key.starts_with("listeners=") { &*of_controllers } else { "" };
+            format!("{key}{more}").replace("{ip}", &self.machines[&id].ip().to_string())
+        };
+        let overrides: Vec<String> = usual.iter().chain(&self.keys).map(complete).collect();
+        let sources = Sources {
+            profile: Profile::Server,
+            file: None,
+            variables: &[],
+            overrides: &overrides,
+            strict: true,
+            ephemeral: false,
+        };
+        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    }
+}
+
+/// Asks for all topics. `None` means that the broker has closed the connection.
+pub async fn metadata(wire: &mut Wire) -> Option<MetadataResponse> {
+    wire.ask(&MetadataRequest { topics: None, ..Default::default() }, 9).await
+}

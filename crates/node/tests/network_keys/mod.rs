@@ -1,0 +1,19 @@
+//! The effect of each key of connections, quotas, replication and controllers, on simulated nodes. A test observes the
+//! value that it has configured, which is far enough from the default to tell the two apart.
+mod clients;
+mod cluster;
+mod controllers;
+mod recorder;
+mod replication;
+
+use std::ops::Range;
+use std::time::Duration;
+
+fn seconds(seconds: f64) -> Duration {
+    Duration::from_secs_f64(seconds)
+}
+
+#[track_caller]
+fn assert_seconds(measured: Duration, expected: Range<f64>) {
+    assert!(expected.contains(&measured.as_secs_f64()), "{measured:?} is not within {expected:?} seconds");
+}
