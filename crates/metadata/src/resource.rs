@@ -109,6 +109,11 @@ impl Configs {
         self.of(resource)?.value(name)
     }
 
+    /// The value that was set at runtime for this broker, or else for all brokers.
+    pub fn dynamic_broker_value(&self, broker: BrokerId, name: &str) -> Option<&str> {
+        self.value(&Resource::Broker(broker), name).or_else(|| self.value(&Resource::BrokerDefault, name))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&Resource, &Overrides)> + use<'_> {
         self.0.iter().map(|(resource, overrides)| (resource, &**overrides))
     }

@@ -110,6 +110,7 @@ pub(crate) fn group_config(config: &Config) -> GroupConfig {
         serves_streams_protocol: protocols.contains(&"streams"),
         initial_rebalance_delay: ms("group.initial.rebalance.delay.ms").max(TOGETHER),
         members_max: size("group.max.size"),
+        node_id: BrokerId(config.node_id),
         offset_metadata_max: config.offsets.metadata_bytes_max,
         commit_timeout: config.offsets.commit_timeout,
         retention_check_interval: config.offsets.retention_check_interval,

@@ -197,6 +197,7 @@ impl Node {
             Arc::new(share_persister.clone()),
             DeadLetterOffice {
                 env: env.clone(),
+                node_id,
                 controller: controller.clone(),
                 to_brokers: to_brokers.clone(),
                 to_controller: to_controller.clone(),

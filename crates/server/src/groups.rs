@@ -207,10 +207,12 @@ fn note_initialized(
 /// of partitions.
 fn concerns_groups(before: &Image, update: &Update) -> bool {
     let delta = &update.delta;
+    let has_group_configs =
+        |resource: &Resource| matches!(resource, Resource::Broker(_) | Resource::BrokerDefault | Resource::Group(_));
     !delta.topics_created.is_empty()
         || !delta.topics_deleted.is_empty()
         || before.topics.partitions_count() != update.image.topics.partitions_count()
-        || delta.configs.iter().any(|resource| matches!(resource, Resource::BrokerDefault | Resource::Group(_)))
+        || delta.configs.iter().any(has_group_configs)
 }
 
 impl Coordinator for Machine {

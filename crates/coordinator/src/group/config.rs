@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use record::BrokerId;
+
 use super::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -16,6 +18,8 @@ pub struct GroupConfig {
     pub initial_rebalance_delay: Duration,
     /// `group.max.size`
     pub members_max: usize,
+    /// The broker whose dynamic configs apply.
+    pub node_id: BrokerId,
     /// `offset.metadata.max.bytes`, which Kafka counts in UTF-16 code units.
     pub offset_metadata_max: usize,
     /// `offsets.commit.timeout.ms`: how long an answer waits for its records to be committed.
@@ -42,6 +46,7 @@ impl Default for GroupConfig {
             serves_streams_protocol: true,
             initial_rebalance_delay: Duration::from_secs(3),
             members_max: i32::MAX as usize,
+            node_id: BrokerId(-1),
             offset_metadata_max: 4096,
             commit_timeout: Duration::from_secs(5),
             retention_check_interval: Duration::from_secs(600),

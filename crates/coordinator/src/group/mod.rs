@@ -8,6 +8,7 @@ mod api;
 mod classic;
 mod config;
 mod consumer;
+mod dynamic_configs;
 mod groups;
 mod modern;
 mod offsets;

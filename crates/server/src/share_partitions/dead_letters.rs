@@ -23,13 +23,14 @@ use crate::to_controller::ToController;
 
 pub struct DeadLetterOffice {
     pub env: Env,
+    pub node_id: BrokerId,
     pub controller: Handle,
     pub to_brokers: Arc<ToBrokers>,
     pub to_controller: Arc<ToController>,
     pub settings: DeadLetterSettings,
 }
 
-/// The broker's configuration; the cluster's may override it at any time.
+/// The broker's configuration; a dynamic config of this broker, or of all, overrides it.
 #[derive(Clone, Debug)]
 pub struct DeadLetterSettings {
     /// `errors.deadletterqueue.auto.create.topics.enable`
@@ -117,8 +118,8 @@ impl DeadLetterOffice {
     async fn find<'i>(&self, image: &'i Image, group_id: &str) -> Result<&'i Arc<Topic>, Unwritten> {
         let refused = |why| Err(Unwritten::NoTopic(why));
         let Some(name) = topic_of(image, group_id) else { return refused("the group names none") };
-        let of_cluster = |key: &str| image.configs.value(&Resource::BrokerDefault, key).map(str::trim);
-        let prefix = of_cluster("errors.deadletterqueue.topic.name.prefix").unwrap_or(&self.settings.prefix);
+        let dynamic = |key: &str| image.configs.dynamic_broker_value(self.node_id, key).map(str::trim);
+        let prefix = dynamic("errors.deadletterqueue.topic.name.prefix").unwrap_or(&self.settings.prefix);
         if name.starts_with("__") || !name.starts_with(prefix) {
             return refused("its name is not one for dead letters");
         }
@@ -131,7 +132,7 @@ impl DeadLetterOffice {
                 refused("errors.deadletterqueue.group.enable of it is not true")
             };
         }
-        let creates = of_cluster("errors.deadletterqueue.auto.create.topics.enable")
+        let creates = dynamic("errors.deadletterqueue.auto.create.topics.enable")
             .map_or(self.settings.creates_topics, |text| text.eq_ignore_ascii_case("true"));
         if !creates {
             return refused("it does not exist");

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use metadata::{Image, Resource};
+use metadata::Image;
 
 use super::assignor::Assignor;
 use super::migration::MigrationPolicy;
+use crate::group::GroupConfig;
+use crate::group::dynamic_configs::DynamicConfigs;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConsumerGroupConfig {
@@ -39,21 +41,18 @@ impl ConsumerGroupConfig {
     pub(super) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
+}
 
+impl GroupConfig {
     /// The configuration of one group, which may have times of its own.
-    pub(in crate::group) fn of_group(&self, image: &Image, group_id: &str) -> ConsumerGroupConfig {
-        let mut config = self.clone();
-        let take = |field: &mut Duration, resource: &Resource, name: &str| {
-            if let Some(ms) = image.configs.value(resource, name).and_then(|value| value.trim().parse().ok()) {
-                *field = Duration::from_millis(ms);
-            }
-        };
-        // Of these keys only this one may be changed for all brokers while they run.
-        take(&mut config.assignment_interval, &Resource::BrokerDefault, "group.consumer.assignment.interval.ms");
-        let group = Resource::Group(group_id.into());
-        take(&mut config.assignment_interval, &group, "consumer.assignment.interval.ms");
-        take(&mut config.heartbeat_interval, &group, "consumer.heartbeat.interval.ms");
-        take(&mut config.session_timeout, &group, "consumer.session.timeout.ms");
+    pub(in crate::group) fn of_consumer_group(&self, image: &Image, group_id: &str) -> ConsumerGroupConfig {
+        let mut config = self.consumer.clone();
+        let dynamic = DynamicConfigs::new(image, self.node_id, group_id);
+        // Of the broker's keys only this one may change at runtime.
+        dynamic.apply_broker(&mut config.assignment_interval, "group.consumer.assignment.interval.ms");
+        dynamic.apply_group(&mut config.assignment_interval, "consumer.assignment.interval.ms");
+        dynamic.apply_group(&mut config.heartbeat_interval, "consumer.heartbeat.interval.ms");
+        dynamic.apply_group(&mut config.session_timeout, "consumer.session.timeout.ms");
         config
     }
 }

@@ -28,7 +28,7 @@ impl<T> Groups<T> {
                 ..Default::default()
             };
         };
-        let default = self.config.consumer.of_group(&self.image, group_id).default_assignor();
+        let default = self.config.of_consumer_group(&self.image, group_id).default_assignor();
         DescribedGroup {
             group_id: group_id.to_owned(),
             group_state: group.phase().name().to_owned(),

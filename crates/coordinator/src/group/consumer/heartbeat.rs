@@ -51,7 +51,7 @@ impl<T> Groups<T> {
         step: &mut Step<Self>,
     ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
-        let config = self.config.consumer.of_group(&self.image, group_id);
+        let config = self.config.of_consumer_group(&self.image, group_id);
         let group = self.consumers.get(group_id);
         let is_of_another_kind = self.shares.contains(group_id) || self.streams.contains(group_id);
         if group.is_none() && (request.member_epoch != JOINS || is_of_another_kind) {

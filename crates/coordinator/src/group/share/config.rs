@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use metadata::{Image, Resource};
+use metadata::Image;
+
+use crate::group::GroupConfig;
+use crate::group::dynamic_configs::DynamicConfigs;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ShareGroupConfig {
@@ -31,21 +34,16 @@ impl Default for ShareGroupConfig {
     }
 }
 
-impl ShareGroupConfig {
+impl GroupConfig {
     /// The configuration of one group, which may have times of its own.
-    pub(super) fn of_group(&self, image: &Image, group_id: &str) -> ShareGroupConfig {
-        let mut config = self.clone();
-        let take = |field: &mut Duration, resource: &Resource, name: &str| {
-            if let Some(ms) = image.configs.value(resource, name).and_then(|value| value.trim().parse().ok()) {
-                *field = Duration::from_millis(ms);
-            }
-        };
-        // Of these keys only this one may be changed for all brokers while they run.
-        take(&mut config.assignment_interval, &Resource::BrokerDefault, "group.share.assignment.interval.ms");
-        let group = Resource::Group(group_id.into());
-        take(&mut config.assignment_interval, &group, "share.assignment.interval.ms");
-        take(&mut config.heartbeat_interval, &group, "share.heartbeat.interval.ms");
-        take(&mut config.session_timeout, &group, "share.session.timeout.ms");
+    pub(super) fn of_share_group(&self, image: &Image, group_id: &str) -> ShareGroupConfig {
+        let mut config = self.share.clone();
+        let dynamic = DynamicConfigs::new(image, self.node_id, group_id);
+        // Of the broker's keys only this one may change at runtime.
+        dynamic.apply_broker(&mut config.assignment_interval, "group.share.assignment.interval.ms");
+        dynamic.apply_group(&mut config.assignment_interval, "share.assignment.interval.ms");
+        dynamic.apply_group(&mut config.heartbeat_interval, "share.heartbeat.interval.ms");
+        dynamic.apply_group(&mut config.session_timeout, "share.session.timeout.ms");
         config
     }
 }

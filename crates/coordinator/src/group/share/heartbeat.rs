@@ -43,7 +43,7 @@ impl<T> Groups<T> {
         step: &mut Step<Self>,
     ) -> Result<ShareGroupHeartbeatResponse, HeartbeatError> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
-        let config = self.config.share.of_group(&self.image, group_id);
+        let config = self.config.of_share_group(&self.image, group_id);
         let group = self.shares.get(group_id);
         // Groups of other kinds are never converted, not even without members.
         if group.is_none() && (request.member_epoch != JOINS || self.is_of_another_kind(group_id)) {

@@ -51,7 +51,7 @@ impl<T> Groups<T> {
     /// Gives each member its full time, after a load and after the log has refused records of the group.
     pub fn restart_share_timers(&mut self, group_id: &Arc<str>, now: Now) {
         let Some(group) = self.shares.get(group_id) else { return };
-        let session_timeout = self.config.share.of_group(&self.image, group_id).session_timeout;
+        let session_timeout = self.config.of_share_group(&self.image, group_id).session_timeout;
         for member_id in group.members.keys() {
             self.timers.set(Timer::ShareSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
         }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::{Image, Resource};
+use metadata::Image;
+
+use crate::group::GroupConfig;
+use crate::group::dynamic_configs::DynamicConfigs;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct StreamsGroupConfig {
@@ -50,23 +53,18 @@ pub(super) const ASSIGNOR: &str = "sticky";
 pub(super) const STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 
-impl StreamsGroupConfig {
+impl GroupConfig {
     /// The configuration of one group, which may have values of its own.
-    pub(in crate::group) fn of_group(&self, image: &Image, group_id: &str) -> StreamsGroupConfig {
-        let mut config = self.clone();
-        let group = Resource::Group(group_id.into());
-        let take = |field: &mut Duration, resource: &Resource, name: &str| {
-            if let Some(ms) = image.configs.value(resource, name).and_then(|value| value.trim().parse().ok()) {
-                *field = Duration::from_millis(ms);
-            }
-        };
-        // Of these keys only this one may be changed for all brokers while they run.
-        take(&mut config.assignment_interval, &Resource::BrokerDefault, "group.streams.assignment.interval.ms");
-        take(&mut config.assignment_interval, &group, "streams.assignment.interval.ms");
-        take(&mut config.heartbeat_interval, &group, "streams.heartbeat.interval.ms");
-        take(&mut config.initial_rebalance_delay, &group, "streams.initial.rebalance.delay.ms");
-        take(&mut config.session_timeout, &group, "streams.session.timeout.ms");
-        let value = |name: &str| image.configs.value(&group, name);
+    pub(in crate::group) fn of_streams_group(&self, image: &Image, group_id: &str) -> StreamsGroupConfig {
+        let mut config = self.streams.clone();
+        let dynamic = DynamicConfigs::new(image, self.node_id, group_id);
+        // Of the broker's keys only this one may change at runtime.
+        dynamic.apply_broker(&mut config.assignment_interval, "group.streams.assignment.interval.ms");
+        dynamic.apply_group(&mut config.assignment_interval, "streams.assignment.interval.ms");
+        dynamic.apply_group(&mut config.heartbeat_interval, "streams.heartbeat.interval.ms");
+        dynamic.apply_group(&mut config.initial_rebalance_delay, "streams.initial.rebalance.delay.ms");
+        dynamic.apply_group(&mut config.session_timeout, "streams.session.timeout.ms");
+        let value = |name: &str| dynamic.group_value(name);
         if let Some(count) = value("streams.num.standby.replicas").and_then(|value| value.trim().parse().ok()) {
             config.standby_replicas = count;
         }
@@ -76,7 +74,9 @@ impl StreamsGroupConfig {
         }
         config
     }
+}
 
+impl StreamsGroupConfig {
     /// The values whose change brings a new target.
     pub(super) fn of_assignment(&self) -> BTreeMap<String, String> {
         let mut configs = BTreeMap::from([(STANDBY_REPLICAS.to_owned(), self.standby_replicas.to_string())]);

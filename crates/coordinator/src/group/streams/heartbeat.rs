@@ -51,7 +51,7 @@ impl<T> Groups<T> {
     ) -> Result<StreamsHeartbeat, HeartbeatError> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
         let joins = request.member_epoch == JOINS;
-        let config = self.config.streams.of_group(&self.image, group_id);
+        let config = self.config.of_streams_group(&self.image, group_id);
         let classic = self.groups.get(group_id);
         let can_join = joins
             && !self.consumers.contains_key(group_id)

@@ -78,7 +78,7 @@ impl<T> Groups<T> {
     /// Gives each member its full time, after a load and after the log has refused records of the group.
     pub fn restart_streams_timers(&mut self, group_id: &Arc<str>, now: Now) {
         let Some(group) = self.streams.get(group_id) else { return };
-        let session_timeout = self.config.streams.of_group(&self.image, group_id).session_timeout;
+        let session_timeout = self.config.of_streams_group(&self.image, group_id).session_timeout;
         for (member_id, member) in group.members.iter() {
             self.timers.set(Timer::StreamsSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
             if member.progress.state == MemberState::Unrevoked {

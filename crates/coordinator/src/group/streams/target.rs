@@ -49,7 +49,7 @@ impl<T> Groups<T> {
     /// Computes the target, as the first members have had time to come. If the topics have not been looked at yet, the
     /// next heartbeat does this.
     pub fn streams_delay_timer(&mut self, group_id: &str, now: Now, step: &mut Step<Self>) {
-        let config = self.config.streams.of_group(&self.image, group_id);
+        let config = self.config.of_streams_group(&self.image, group_id);
         let Some((group, live)) = self.streams.group_and_live(group_id) else { return };
         let interval = config.assignment_interval.as_millis() as i64;
         let is_due = !group.members.is_empty()

@@ -78,7 +78,7 @@ impl<T> Groups<T> {
         step: &mut Step<Self>,
     ) -> Result<JoinGroupResponse, JoinError> {
         let group_id: Arc<str> = Arc::from(request.group_id.as_str());
-        let config = self.config.consumer.of_group(&self.image, &group_id);
+        let config = self.config.of_consumer_group(&self.image, &group_id);
         let group = &self.consumers[&group_id];
         if config.migration == MigrationPolicy::Disabled {
             return Err(JoinError::InconsistentProtocol);
