@@ -37,6 +37,14 @@ class Operations(OurProgram):
         return super().checks(run)
 
 
+class RawOperations(Operations):
+    """Also sends raw requests, by the schemas in Kafka's jar."""
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        cache.with_jars("clients")
+
+
 class Upgrade(Operations):
     """Upgrades from `release`. Its binary is built from the repository's history once, unless the variable OTTLA_OLD names one."""
 

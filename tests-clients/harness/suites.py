@@ -12,7 +12,7 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Operations, Upgrade
+from .operations import Operations, RawOperations, Upgrade
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
 
@@ -811,6 +811,9 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
+    RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),
+    RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator"),
+    RawOperations("keys_transactions", "the effect of each configuration key of transactions, producers and internal topics"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
