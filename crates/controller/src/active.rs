@@ -217,7 +217,7 @@ impl Active {
             Some(ProposeError::Moved) if written == 0 => Err(Refusal::Moved),
             Some(error) => Err(Refusal::Code(match error {
                 ProposeError::Closed | ProposeError::NotLeader => ErrorCode::NotController,
-                ProposeError::Full | ProposeError::Moved => ErrorCode::RequestTimedOut,
+                ProposeError::Moved => ErrorCode::RequestTimedOut,
                 ProposeError::TooLarge => ErrorCode::PolicyViolation,
             })),
         }

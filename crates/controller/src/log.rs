@@ -38,8 +38,6 @@ pub struct Quorum {
 pub enum ProposeError {
     /// The log has been closed, or has failed.
     Closed,
-    /// Too many proposals wait to be committed.
-    Full,
     /// The log does not end at the expected offset, since the quorum has written a record of its own.
     Moved,
     NotLeader,

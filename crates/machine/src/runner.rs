@@ -107,7 +107,7 @@ impl<M: Machine> Runner<M> {
         assert!(!self.lost, "a lost machine decides nothing; load it anew");
         let mut step = Step::new();
         decide(&mut self.machine, &mut step);
-        let mut answers = std::mem::take(&mut step.at_once);
+        let mut answers = Vec::new();
         let appended = match step.records.is_empty() {
             true => Ok(self.written),
             false => log.append(&step.records, step.atomic),
@@ -185,7 +185,6 @@ impl<M: Machine> Runner<M> {
         let mut after = Step::new();
         self.machine.refused(&step.records, failure, now, &mut after);
         assert!(after.records.is_empty(), "a machine writes nothing after a refusal");
-        answers.extend(after.at_once);
         self.park(after.once_committed, now, answers);
     }
 

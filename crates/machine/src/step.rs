@@ -48,13 +48,12 @@ pub enum Failure {
 pub struct Step<M: Machine + ?Sized> {
     pub(crate) records: Vec<M::Record>,
     pub(crate) atomic: bool,
-    pub(crate) at_once: Answers<M>,
     pub(crate) once_committed: Answers<M>,
 }
 
 impl<M: Machine + ?Sized> Step<M> {
     pub fn new() -> Step<M> {
-        Step { records: Vec::new(), atomic: true, at_once: Vec::new(), once_committed: Vec::new() }
+        Step { records: Vec::new(), atomic: true, once_committed: Vec::new() }
     }
 
     pub fn record(&mut self, record: M::Record) {
@@ -73,11 +72,6 @@ impl<M: Machine + ?Sized> Step<M> {
     /// Answers once everything that the machine has written so far, this step's records included, is committed.
     pub fn answer(&mut self, ticket: M::Ticket, answer: M::Answer) {
         self.once_committed.push((ticket, answer));
-    }
-
-    /// Answers without waiting. Only for answers that depend on no state.
-    pub fn answer_at_once(&mut self, ticket: M::Ticket, answer: M::Answer) {
-        self.at_once.push((ticket, answer));
     }
 }
 

@@ -34,7 +34,7 @@ impl Machine for Sum {
     fn refused(&mut self, records: &[i64], _: Failure, _: Now, step: &mut Step<Self>) {
         self.refused.extend(records);
         for (_, ticket) in self.waiting.drain(..) {
-            step.answer_at_once(ticket, Said(Ok(-1)));
+            step.answer(ticket, Said(Ok(-1)));
         }
     }
 

@@ -76,11 +76,6 @@ impl Segments {
         self.len() == 0
     }
 
-    /// How many [`Segment::Records`] there are.
-    pub fn records_count(&self) -> usize {
-        self.holes.len()
-    }
-
     /// All of the frame but the records; [`Segments::iter`] says where they belong.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes

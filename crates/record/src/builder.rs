@@ -3,7 +3,7 @@
 
 use crate::batch::{self, HEADER_BYTES, Header};
 use crate::compression::Compression;
-use crate::control::{ControlKind, EndTxnMarker, LeaderChange};
+use crate::control::{ControlKind, EndTxnMarker};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType};
 use crate::record::Record;
 use crate::varint::{len_i32, len_i64, put_i32, put_i64};
@@ -217,13 +217,6 @@ pub fn end_txn_marker(
     let mut builder = BatchBuilder::default().with_producer(producer_id, producer_epoch, Sequence::NONE, true);
     builder.control = true;
     builder.append(timestamp, Some(&marker.kind().key()), Some(&marker.value()));
-    builder.build()
-}
-
-/// The batch with which a leader of the metadata quorum begins its epoch.
-pub fn leader_change(base_offset: Offset, epoch: LeaderEpoch, timestamp: Timestamp, change: &LeaderChange) -> Vec<u8> {
-    let mut builder = BatchBuilder { base_offset, partition_leader_epoch: epoch, control: true, ..Default::default() };
-    builder.append(timestamp, Some(&ControlKind::LeaderChange.key()), Some(&change.value()));
     builder.build()
 }
 

@@ -3,9 +3,7 @@
 
 use std::fmt;
 
-use crate::ids::BrokerId;
 use crate::record::Record;
-use crate::varint::put_unsigned;
 
 /// The kind of a control record, in its key (`ControlRecordType`).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -26,14 +24,6 @@ pub enum ControlKind {
 pub struct EndTxnMarker {
     pub committed: bool,
     pub coordinator_epoch: i32,
-}
-
-/// The first record of a new leader of the metadata quorum (version 0 of the message: voters by id alone).
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct LeaderChange {
-    pub leader: BrokerId,
-    pub voters: Vec<BrokerId>,
-    pub granting_voters: Vec<BrokerId>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -112,23 +102,6 @@ impl EndTxnMarker {
     pub fn value(&self) -> [u8; 6] {
         let [a, b, c, d] = self.coordinator_epoch.to_be_bytes();
         [0, 0, a, b, c, d]
-    }
-}
-
-impl LeaderChange {
-    pub fn value(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        out.extend_from_slice(&0i16.to_be_bytes());
-        out.extend_from_slice(&self.leader.0.to_be_bytes());
-        for voters in [&self.voters, &self.granting_voters] {
-            put_unsigned(&mut out, voters.len() as u64 + 1);
-            for voter in voters {
-                out.extend_from_slice(&voter.0.to_be_bytes());
-                put_unsigned(&mut out, 0); // No tagged fields.
-            }
-        }
-        put_unsigned(&mut out, 0);
-        out
     }
 }
 

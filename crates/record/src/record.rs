@@ -11,8 +11,6 @@ use crate::varint::{VARINT_BYTES_MAX, take_i32, take_i64};
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     pub attributes: i8,
-    /// The size without the length field, before compression: what `max.decompressed.message.bytes` bounds.
-    pub body_size_bytes: usize,
     pub headers: Headers<'a>,
     pub key: Option<&'a [u8]>,
     pub offset: Offset,
@@ -129,7 +127,6 @@ impl RecordCursor {
 
     pub fn parse<'a>(&self, mut fields: &'a [u8], size_bytes: usize) -> Result<Record<'a>, RecordError> {
         let bad = RecordError::BadStructure { index: self.index };
-        let body_size_bytes = fields.len();
         let (&attributes, rest) = fields.split_first().ok_or(bad)?;
         fields = rest;
         let timestamp_delta = take_i64(&mut fields).ok_or(bad)?;
@@ -142,7 +139,6 @@ impl RecordCursor {
         }
         Ok(Record {
             attributes: attributes as i8,
-            body_size_bytes,
             headers,
             key,
             offset: self.offset(offset_delta),

@@ -47,7 +47,7 @@ pub(crate) fn put_i64(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Unsigned, as the compact arrays of flexible messages count.
-pub(crate) fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
+fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;

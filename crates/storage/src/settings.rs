@@ -237,15 +237,6 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// Bugs that need more load or time than the enumeration has: the simulation finds them.
-    pub const OF_A_BROKER: [Mutant; 5] = [
-        Mutant::CheckpointBeforeDirectorySync,
-        Mutant::CheckpointBeforeSegmentSync,
-        Mutant::ForgetProducersInRecovery,
-        Mutant::ForgetTombstonesEarly,
-        Mutant::HeaderAheadOfSync,
-    ];
-
     /// Bugs that need a journal that is reused at once: `tests/checkpoints.rs` finds them.
     pub const OF_CHECKPOINTS: [Mutant; 1] = [Mutant::RecycleAfterOneCheckpoint];
 

@@ -106,9 +106,6 @@ pub struct Validated {
     /// The marker, if the batch ends a transaction.
     pub marker: Option<EndTxnMarker>,
     pub max_timestamp: Timestamp,
-    /// The first record that has the maximum; 0 with LogAppendTime, where all have it
-    /// (`RecordBatch.offsetOfMaxTimestamp`).
-    pub max_timestamp_offset_delta: i32,
     pub producer: Option<ProducerBatch>,
     pub record_count: i32,
     pub origin: Origin,

@@ -187,7 +187,6 @@ impl<'a> Validation<'a> {
             log_append_time,
             marker: marker(&batch, body),
             max_timestamp,
-            max_timestamp_offset_delta: if log_append_time.is_some() { 0 } else { walk.max_timestamp_index },
             producer: ProducerBatch::of(&batch),
             record_count: stored.record_count(),
             origin,

@@ -55,7 +55,7 @@ fn a_good_batch_is_stored_as_it_came_but_for_its_place() {
         let bytes = builder(compression).build();
         let validated = check(&bytes, &Rules::default()).unwrap();
         assert!(!validated.is_rebuilt());
-        assert_eq!((validated.max_timestamp, validated.max_timestamp_offset_delta), (Timestamp(NOW), 1));
+        assert_eq!(validated.max_timestamp, Timestamp(NOW));
         assert_eq!((validated.record_count, validated.last_offset_delta), (3, 2));
         assert_eq!((validated.compression, validated.log_append_time), (compression, None));
         let stored = stored(&validated, &bytes);

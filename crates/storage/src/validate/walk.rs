@@ -10,8 +10,6 @@ use super::error::{RecordFault, RecordFaults};
 pub(super) struct Walk {
     /// NONE if no record has a timestamp.
     pub max_timestamp: Timestamp,
-    /// The first record that has it.
-    pub max_timestamp_index: i32,
     /// Offset deltas run 0, 1, 2 and so on.
     pub offsets_in_sequence: bool,
     pub faults: RecordFaults,
@@ -23,7 +21,6 @@ impl Walk {
     pub fn new(source: Compression, target: Compression) -> Walk {
         Walk {
             max_timestamp: Timestamp::NONE,
-            max_timestamp_index: -1,
             offsets_in_sequence: true,
             faults: RecordFaults::default(),
             count: 0,
@@ -36,10 +33,7 @@ impl Walk {
         if let Some(fault) = fault(batch, record, rules, now, self.skips_bytes) {
             self.faults.push(self.count, fault);
         }
-        if record.timestamp > self.max_timestamp {
-            self.max_timestamp = record.timestamp;
-            self.max_timestamp_index = self.count;
-        }
+        self.max_timestamp = self.max_timestamp.max(record.timestamp);
         self.offsets_in_sequence &= record.offset_delta == self.count;
         self.count += 1;
     }

@@ -29,7 +29,6 @@ pub(crate) struct ConsumerGroup {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Resolved {
     pub topics: BTreeSet<Box<str>>,
-    pub at_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -115,7 +114,7 @@ impl ConsumerGroup {
             ConsumerChange::Member { member_id, value: None } => self.members.remove(member_id),
             ConsumerChange::Pattern { pattern, value: Some(value) } => {
                 let topics = value.topics.iter().map(|topic| topic.as_str().into()).collect();
-                let resolved = Resolved { topics, at_ms: value.timestamp };
+                let resolved = Resolved { topics };
                 self.patterns.insert(pattern.as_str().into(), Arc::new(resolved));
             }
             ConsumerChange::Pattern { pattern, value: None } => _ = self.patterns.remove(pattern.as_str()),
