@@ -38,7 +38,11 @@ impl DeleteGroupError {
 impl<T> Groups<T> {
     pub(super) fn describe(&self, caller: &Caller, group_id: &str) -> DescribedGroup {
         let Some(group) = self.find(group_id).filter(|_| !self.unseen.contains(group_id)) else {
-            let error_message = format!("Group {group_id} not found.");
+            let exists = self.consumers.contains_key(group_id)
+                || self.shares.contains(group_id)
+                || self.streams.contains(group_id);
+            let error_message =
+                format!("Group {group_id} {}.", if exists { "is not a classic group" } else { "not found" });
             let (error, error_message) = match caller.version >= DESCRIBE_NOT_FOUND_VERSION {
                 true => (ErrorCode::GroupIdNotFound, Some(error_message)),
                 false => (ErrorCode::None, None),

@@ -33,7 +33,11 @@ impl Call {
 
 /// As in Kafka, every error has a text here.
 fn message(error: ErrorCode) -> Option<String> {
-    Some(format!("The group could not be asked or changed: {}.", error.name()))
+    Some(match error {
+        ErrorCode::InvalidGroupId => "The group id is invalid.".to_owned(),
+        ErrorCode::NonEmptyGroup => "The group is not empty.".to_owned(),
+        _ => format!("The group could not be asked or changed: {}.", error.name()),
+    })
 }
 
 pub async fn describe(call: Call) -> RequestResult {
@@ -207,7 +211,10 @@ pub async fn alter(call: Call) -> RequestResult {
         }
         Err(error) => AlterShareGroupOffsetsResponse {
             error_code: error.code(),
-            error_message: message(error),
+            error_message: match error {
+                ErrorCode::GroupIdNotFound => Some(format!("Group {group_id} is not a share group.")),
+                _ => message(error),
+            },
             ..Default::default()
         },
     };
@@ -295,7 +302,10 @@ pub async fn delete(call: Call) -> RequestResult {
         }
         Err(error) => DeleteShareGroupOffsetsResponse {
             error_code: error.code(),
-            error_message: message(error),
+            error_message: match error {
+                ErrorCode::GroupIdNotFound => Some(format!("Group {group_id} not found.")),
+                _ => message(error),
+            },
             ..Default::default()
         },
     })

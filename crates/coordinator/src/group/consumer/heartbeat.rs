@@ -14,7 +14,7 @@ use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataV
 use super::ConsumerGroup;
 use super::draft::Draft;
 use super::leave::forget_timers;
-use super::member::{Assigned, Member, Partitions, Progress, by_topic, pattern_of};
+use super::member::{Assigned, Partitions, Progress, by_topic, pattern_of};
 use super::record::ConsumerChange;
 use super::request::{check, is_full, owned, random_member_id, refused};
 use crate::group::classic::Phase;
@@ -39,7 +39,7 @@ impl<T> Groups<T> {
             LEAVES | AWAY => self.leave_consumer_group(&request, now, step),
             _ => self.heartbeat_of_consumer(caller, &request, now, step),
         });
-        let answer = answer.unwrap_or_else(refused);
+        let answer = answer.unwrap_or_else(|error| refused(error, &request, self));
         step.answer(ticket, GroupAnswer::ConsumerGroupHeartbeat(answer));
     }
 
@@ -154,7 +154,8 @@ impl Draft<'_> {
     /// Checks a pattern, unless a member has it already.
     fn check_pattern(&self, metadata: &ConsumerGroupMemberMetadataValue) -> Result<(), HeartbeatError> {
         let pattern = pattern_of(metadata).filter(|pattern| !self.knows_pattern(pattern));
-        if pattern.is_none_or(metadata::is_pattern) { Ok(()) } else { Err(HeartbeatError::InvalidPattern) }
+        let invalid = pattern.filter(|pattern| !metadata::is_pattern(pattern));
+        invalid.map_or(Ok(()), |pattern| Err(HeartbeatError::InvalidPattern(pattern.to_owned())))
     }
 
     pub(super) fn write_member(&mut self, member_id: &str, metadata: ConsumerGroupMemberMetadataValue) -> Changed {
@@ -214,13 +215,15 @@ impl ConsumerGroup {
         let (member_id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
         let joins = request.member_epoch == JOINS;
         if self.members.len() >= members_max && self.members.needs_place(member_id, instance_id) {
-            return Err(HeartbeatError::GroupFull);
+            return Err(HeartbeatError::GroupFull { members_max });
         }
         let sender = self.members.sender(member_id, instance_id, joins)?;
-        let is_current = |member: &Arc<Member>| joins || member.progress.accepts(request.member_epoch, owned);
-        match sender == Sender::Member && !self.members.get(member_id).is_some_and(is_current) {
-            true => Err(HeartbeatError::FencedEpoch),
-            false => Ok(sender),
+        let member = self.members.get(member_id).filter(|_| sender == Sender::Member && !joins);
+        match member.map(|member| &member.progress) {
+            Some(progress) if !progress.accepts(request.member_epoch, owned) => {
+                Err(HeartbeatError::FencedEpoch { current: progress.epoch, previous: progress.previous_epoch })
+            }
+            _ => Ok(sender),
         }
     }
 

@@ -7,16 +7,28 @@ use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
 use super::assignor::Assignor;
 use super::member::Partitions;
+use crate::group::Groups;
 use crate::group::classic::random_uuid;
-use crate::group::modern::{AWAY, HeartbeatError, JOINS, LEAVES};
+use crate::group::modern::{AWAY, GroupType, HeartbeatError, JOINS, LEAVES, RefusedHeartbeat};
 
 /// From this version on clients make their member ids themselves, and may subscribe by pattern.
 const CLIENT_MAKES_ID_VERSION: i16 = 1;
 
-pub(super) fn refused(error: HeartbeatError) -> ConsumerGroupHeartbeatResponse {
+pub(super) fn refused<T>(
+    error: HeartbeatError,
+    request: &ConsumerGroupHeartbeatRequest,
+    groups: &Groups<T>,
+) -> ConsumerGroupHeartbeatResponse {
+    let heartbeat = RefusedHeartbeat {
+        group_type: GroupType::Consumer,
+        group_id: &request.group_id,
+        member_id: &request.member_id,
+        instance_id: request.instance_id.as_deref(),
+        member_epoch: request.member_epoch,
+    };
     ConsumerGroupHeartbeatResponse {
         error_code: error.error_code().code(),
-        error_message: Some(error.message().to_owned()),
+        error_message: Some(error.message(&heartbeat, groups)),
         ..Default::default()
     }
 }
@@ -32,24 +44,34 @@ pub(super) fn check(
     let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
     let invalid = match () {
-        () if names_itself && request.member_id.is_empty() => "MemberId is empty.",
-        () if request.group_id.is_empty() => "GroupId is empty.",
-        () if request.instance_id.as_deref() == Some("") => "InstanceId is empty.",
-        () if request.rack_id.as_deref() == Some("") => "RackId is empty.",
-        () if epoch == JOINS && request.rebalance_timeout_ms == -1 => "A member that joins needs a RebalanceTimeoutMs.",
-        () if epoch == JOINS && !owns_nothing => "A member that joins owns no TopicPartitions.",
-        () if epoch == JOINS && !subscribes => "A member that joins subscribes to topics or to a pattern.",
-        () if epoch == AWAY && request.instance_id.is_none() => "Only a member with an InstanceId leaves for a while.",
-        () if epoch < AWAY => "There is no such MemberEpoch.",
-        () => {
-            let is_served = |name| Assignor::by_name(name).is_some_and(|assignor| assignors.contains(&assignor));
-            return match request.server_assignor.as_deref().is_none_or(is_served) {
-                true => Ok(()),
-                false => Err(HeartbeatError::AssignorNotServed),
-            };
+        () if names_itself && request.member_id.is_empty() => "MemberId can't be empty.",
+        () if request.group_id.is_empty() => "GroupId can't be empty.",
+        () if request.instance_id.as_deref() == Some("") => "InstanceId can't be empty.",
+        () if request.rack_id.as_deref() == Some("") => "RackId can't be empty.",
+        () if epoch == JOINS && request.rebalance_timeout_ms == -1 => {
+            "RebalanceTimeoutMs must be provided in first request."
         }
+        () if epoch == JOINS && !owns_nothing => "TopicPartitions must be empty when (re-)joining.",
+        () if epoch == JOINS && !subscribes => {
+            "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
+        }
+        () if epoch == AWAY && request.instance_id.is_none() => "InstanceId can't be null.",
+        () if epoch < AWAY => "MemberEpoch is invalid.",
+        () => return request.server_assignor.as_deref().map_or(Ok(()), |name| check_assignor(name, assignors)),
     };
-    Err(HeartbeatError::Invalid(invalid))
+    Err(HeartbeatError::Invalid(invalid.to_owned()))
+}
+
+fn check_assignor(name: &str, assignors: &[Assignor]) -> Result<(), HeartbeatError> {
+    if Assignor::by_name(name).is_some_and(|assignor| assignors.contains(&assignor)) {
+        return Ok(());
+    }
+    // Kafka lists them in the order of a hash set, which has `uniform` before `range`.
+    let mut served: Vec<&str> = assignors.iter().map(|assignor| assignor.name()).collect();
+    served.sort_unstable_by(|one, other| other.cmp(one));
+    let served = served.join(", ");
+    let message = format!("ServerAssignor {name} is not supported. Supported assignors: {served}.");
+    Err(HeartbeatError::AssignorNotServed(message))
 }
 
 /// An id for a member that does not make its own: a UUID in Kafka's text form, without a dash.

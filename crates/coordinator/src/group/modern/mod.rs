@@ -12,6 +12,6 @@ mod topics;
 pub(crate) use draft::{Draft, Recorded};
 pub(crate) use epoch::{AWAY, JOINS, LEAVES, MemberState, is_time_for_target};
 pub(crate) use offsets::{Standing, check_commit, check_fetch};
-pub(crate) use refusal::HeartbeatError;
+pub(crate) use refusal::{GroupType, HeartbeatError, RefusedHeartbeat};
 pub(crate) use roster::{Enrolled, Roster, Sender};
 pub(crate) use topics::hash_topics;

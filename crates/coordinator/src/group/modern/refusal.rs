@@ -1,61 +1,137 @@
-//! The errors of heartbeats in consumer groups, share groups and streams groups.
+//! The errors of heartbeats in consumer groups, share groups and streams groups, with Kafka's messages: clients print
+//! them, and people search for them.
+
+use std::sync::Arc;
 
 use protocol::ErrorCode;
 
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+use super::JOINS;
+use crate::group::Groups;
+
+/// The longest string that Kafka's clients read. A message names ids, and each of them may be that long.
+const MESSAGE_BYTES_MAX: usize = i16::MAX as usize;
+
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum HeartbeatError {
-    AssignorNotServed,
+    AssignorNotServed(String),
     /// The member has another epoch than it names, or has lost what it claims to own.
-    FencedEpoch,
-    /// Another process has taken over this static member.
-    FencedInstance,
-    GroupFull,
+    FencedEpoch {
+        current: i32,
+        previous: i32,
+    },
+    /// This member has taken over the instance id.
+    FencedInstance(Arc<str>),
+    GroupFull {
+        members_max: usize,
+    },
     /// There is no such group, or it is one of another protocol.
     GroupNotFound,
-    Invalid(&'static str),
-    InvalidPattern,
+    Invalid(String),
+    InvalidPattern(String),
     /// The topics of a streams application do not fit together.
-    InvalidTopology(&'static str),
+    InvalidTopology(String),
     /// A classic group with members does not become a consumer group, for this reason.
     StaysClassic(&'static str),
     /// Kafka fails on such a request, and answers an unknown error.
     Unintelligible(&'static str),
+    UnknownInstance,
     UnknownMember,
-    /// The previous process has not left, and its session has not ended.
-    UnreleasedInstance,
+    /// A later version has written the state of this member of a streams group.
+    UnknownState,
+    /// This member has the instance id. It has not left, and its session has not ended.
+    UnreleasedInstance(Arc<str>),
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum GroupType {
+    Consumer,
+    Share,
+    Streams,
+}
+
+/// What a refused heartbeat has said about its sender.
+pub(crate) struct RefusedHeartbeat<'a> {
+    pub group_type: GroupType,
+    pub group_id: &'a str,
+    pub member_id: &'a str,
+    pub instance_id: Option<&'a str>,
+    pub member_epoch: i32,
 }
 
 impl HeartbeatError {
-    pub fn error_code(self) -> ErrorCode {
+    pub fn error_code(&self) -> ErrorCode {
         match self {
-            HeartbeatError::AssignorNotServed => ErrorCode::UnsupportedAssignor,
-            HeartbeatError::FencedEpoch => ErrorCode::FencedMemberEpoch,
-            HeartbeatError::FencedInstance => ErrorCode::FencedInstanceId,
-            HeartbeatError::GroupFull => ErrorCode::GroupMaxSizeReached,
+            HeartbeatError::AssignorNotServed(_) => ErrorCode::UnsupportedAssignor,
+            HeartbeatError::FencedEpoch { .. } | HeartbeatError::UnknownState => ErrorCode::FencedMemberEpoch,
+            HeartbeatError::FencedInstance(_) => ErrorCode::FencedInstanceId,
+            HeartbeatError::GroupFull { .. } => ErrorCode::GroupMaxSizeReached,
             HeartbeatError::GroupNotFound | HeartbeatError::StaysClassic(_) => ErrorCode::GroupIdNotFound,
             HeartbeatError::Invalid(_) => ErrorCode::InvalidRequest,
-            HeartbeatError::InvalidPattern => ErrorCode::InvalidRegularExpression,
+            HeartbeatError::InvalidPattern(_) => ErrorCode::InvalidRegularExpression,
             HeartbeatError::InvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
             HeartbeatError::Unintelligible(_) => ErrorCode::UnknownServerError,
-            HeartbeatError::UnknownMember => ErrorCode::UnknownMemberId,
-            HeartbeatError::UnreleasedInstance => ErrorCode::UnreleasedInstanceId,
+            HeartbeatError::UnknownInstance | HeartbeatError::UnknownMember => ErrorCode::UnknownMemberId,
+            HeartbeatError::UnreleasedInstance(_) => ErrorCode::UnreleasedInstanceId,
         }
     }
 
-    pub fn message(self) -> &'static str {
-        match self {
-            HeartbeatError::AssignorNotServed => "The server has no assignor of this name.",
-            HeartbeatError::FencedEpoch => "The member has another epoch by now. It has to give up all and join again.",
-            HeartbeatError::FencedInstance => "Another member uses this instance id by now.",
-            HeartbeatError::GroupFull => "The group has as many members as it may have.",
-            HeartbeatError::GroupNotFound => "There is no group of this name and protocol.",
-            HeartbeatError::Invalid(message)
-            | HeartbeatError::InvalidTopology(message)
-            | HeartbeatError::StaysClassic(message)
-            | HeartbeatError::Unintelligible(message) => message,
-            HeartbeatError::InvalidPattern => "SubscribedTopicRegex is no regular expression in the syntax of RE2.",
-            HeartbeatError::UnknownMember => "The group has no such member.",
-            HeartbeatError::UnreleasedInstance => "Another member uses this instance id, and has not left.",
-        }
+    pub fn message<T>(self, heartbeat: &RefusedHeartbeat<'_>, groups: &Groups<T>) -> String {
+        let RefusedHeartbeat { group_type, group_id, member_id, instance_id, member_epoch } = *heartbeat;
+        let instance_id = instance_id.unwrap_or_default();
+        let (kind, capitalized) = match group_type {
+            GroupType::Consumer => ("consumer", "Consumer"),
+            GroupType::Share => ("share", "Share"),
+            GroupType::Streams => ("streams", "Streams"),
+        };
+        let mut message = match self {
+            HeartbeatError::AssignorNotServed(message)
+            | HeartbeatError::Invalid(message)
+            | HeartbeatError::InvalidTopology(message) => message,
+            HeartbeatError::FencedEpoch { current, previous } => {
+                let (comparison, also) = match group_type {
+                    _ if member_epoch > current => ("greater", String::new()),
+                    GroupType::Share => {
+                        ("smaller", format!(", and it does not match the previous member epoch ({previous})"))
+                    }
+                    GroupType::Consumer | GroupType::Streams => ("smaller", String::new()),
+                };
+                format!(
+                    "The {kind} group member has a {comparison} member epoch ({member_epoch}) than the one known by \
+                     the group coordinator ({current}){also}. The member must abandon all its partitions and rejoin."
+                )
+            }
+            HeartbeatError::FencedInstance(owner) => {
+                format!("Static member {member_id} with instance id {instance_id} was fenced by member {owner}.")
+            }
+            HeartbeatError::GroupFull { members_max } => {
+                format!("The {kind} group has reached its maximum capacity of {members_max} members.")
+            }
+            HeartbeatError::GroupNotFound => {
+                match groups.is_of_another_kind(group_id) || groups.shares.contains(group_id) {
+                    true => format!("Group {group_id} is not a {kind} group."),
+                    false if member_epoch < JOINS => format!("Group {group_id} not found."),
+                    false => format!("{capitalized} group {group_id} not found."),
+                }
+            }
+            HeartbeatError::InvalidPattern(pattern) => format!(
+                "SubscribedTopicRegex `{pattern}` is not a valid regular expression: the syntax is that of RE2."
+            ),
+            HeartbeatError::StaysClassic(reason) => {
+                format!("Cannot upgrade classic group {group_id} to consumer group because {reason}.")
+            }
+            HeartbeatError::Unintelligible(message) => message.to_owned(),
+            HeartbeatError::UnknownInstance => format!("Instance id {instance_id} is unknown."),
+            HeartbeatError::UnknownMember => format!("Member {member_id} is not a member of group {group_id}."),
+            HeartbeatError::UnknownState => {
+                "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin."
+                    .to_owned()
+            }
+            HeartbeatError::UnreleasedInstance(owner) => format!(
+                "Static member {member_id} with instance id {instance_id} cannot join the group because the instance \
+                 id is owned by {owner} member."
+            ),
+        };
+        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        message
     }
 }

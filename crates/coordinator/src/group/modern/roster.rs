@@ -88,10 +88,11 @@ impl<M: Enrolled> Roster<M> {
         match known {
             None if instance_id.is_none() && self.members.contains_key(member_id) => Ok(Sender::Member),
             None if joins => Ok(Sender::New),
+            None if instance_id.is_some() => Err(HeartbeatError::UnknownInstance),
             None => Err(HeartbeatError::UnknownMember),
             Some(id) if joins && self.members[id].gives_way() => Ok(Sender::Returning(id.clone())),
-            Some(_) if joins => Err(HeartbeatError::UnreleasedInstance),
-            Some(id) if **id != *member_id => Err(HeartbeatError::FencedInstance),
+            Some(id) if joins => Err(HeartbeatError::UnreleasedInstance(id.clone())),
+            Some(id) if **id != *member_id => Err(HeartbeatError::FencedInstance(id.clone())),
             Some(_) => Ok(Sender::Member),
         }
     }
@@ -105,9 +106,9 @@ impl<M: Enrolled> Roster<M> {
     /// The member that leaves. The instance id, if there is one, must be that member's.
     pub fn leaving(&self, member_id: &str, instance_id: Option<&str>) -> Result<(&Arc<str>, &Arc<M>), HeartbeatError> {
         if let Some(instance_id) = instance_id {
-            let known = self.static_member(instance_id).ok_or(HeartbeatError::UnknownMember)?;
+            let known = self.static_member(instance_id).ok_or(HeartbeatError::UnknownInstance)?;
             if **known != *member_id {
-                return Err(HeartbeatError::FencedInstance);
+                return Err(HeartbeatError::FencedInstance(known.clone()));
             }
         }
         self.members.get_key_value(member_id).ok_or(HeartbeatError::UnknownMember)

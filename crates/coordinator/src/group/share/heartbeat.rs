@@ -32,7 +32,8 @@ impl<T> Groups<T> {
             LEAVES => self.leave_share_group(request, step),
             _ => self.heartbeat_of_sharer(caller, request, now, step),
         });
-        step.answer(ticket, GroupAnswer::ShareGroupHeartbeat(answer.unwrap_or_else(refused)));
+        let answer = answer.unwrap_or_else(|error| refused(error, request, self));
+        step.answer(ticket, GroupAnswer::ShareGroupHeartbeat(answer));
     }
 
     fn heartbeat_of_sharer(
@@ -152,7 +153,7 @@ impl ShareGroup {
     fn check_member(&self, request: &ShareGroupHeartbeatRequest, members_max: usize) -> Result<(), HeartbeatError> {
         let member = self.members.get(request.member_id.as_str());
         if self.members.len() >= members_max && member.is_none() {
-            return Err(HeartbeatError::GroupFull);
+            return Err(HeartbeatError::GroupFull { members_max });
         }
         match (member, request.member_epoch) {
             (_, JOINS) => Ok(()),
@@ -160,7 +161,9 @@ impl ShareGroup {
             // The answer that raised the epoch may have been lost.
             (Some(member), epoch) if epoch == member.epoch => Ok(()),
             (Some(member), epoch) if epoch < member.epoch && epoch == member.previous_epoch => Ok(()),
-            (Some(_), _) => Err(HeartbeatError::FencedEpoch),
+            (Some(member), _) => {
+                Err(HeartbeatError::FencedEpoch { current: member.epoch, previous: member.previous_epoch })
+            }
         }
     }
 }

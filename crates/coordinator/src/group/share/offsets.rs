@@ -18,9 +18,8 @@ use super::topics::OfTopic;
 use super::{Initialization, ShareGroupAnswer, ShareGroupRequest, SharePartitions};
 use crate::group::{GroupAnswer, Groups};
 
-const UNKNOWN_PARTITION: &str = "There is no such partition.";
-const UNKNOWN_TOPIC: &str = "There is no such topic.";
-const NO_OFFSETS: &str = "The group has no offsets of this topic.";
+const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
+const NO_OFFSETS: &str = "There is no offset information to delete.";
 
 impl<T> Groups<T> {
     pub fn share_request(&mut self, request: &ShareGroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
@@ -117,7 +116,7 @@ impl<T> Groups<T> {
         for topic in &request.topics {
             let known = self.image.topics.by_name(&topic.topic_name).map(|known| Uuid(known.id.0));
             let message = match known {
-                None => UNKNOWN_TOPIC,
+                None => UNKNOWN_PARTITION,
                 Some(topic_id) => match topics.initialized.remove(&topic_id) {
                     Some(of_topic) => {
                         partitions.insert(topic_id, of_topic.partitions);

@@ -3,26 +3,38 @@
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 
-use crate::group::modern::{HeartbeatError, JOINS, LEAVES};
+use crate::group::Groups;
+use crate::group::modern::{GroupType, HeartbeatError, JOINS, LEAVES, RefusedHeartbeat};
 
 /// Checks what can be told without a look at the group, in Kafka's order (`GroupCoordinatorService`).
 pub(super) fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
     let subscribes = request.subscribed_topic_names.as_ref().is_some_and(|names| !names.is_empty());
     let invalid = match request.member_epoch {
-        _ if request.member_id.is_empty() => "MemberId is empty.",
-        _ if request.group_id.is_empty() => "GroupId is empty.",
-        _ if request.rack_id.as_deref() == Some("") => "RackId is empty.",
-        JOINS if !subscribes => "A member that joins subscribes to topics.",
-        epoch if epoch < LEAVES => "There is no such MemberEpoch.",
+        _ if request.member_id.is_empty() => "MemberId can't be empty.",
+        _ if request.group_id.is_empty() => "GroupId can't be empty.",
+        _ if request.rack_id.as_deref() == Some("") => "RackId can't be empty.",
+        JOINS if !subscribes => "SubscribedTopicNames must be set in first request.",
+        epoch if epoch < LEAVES => "MemberEpoch is invalid.",
         _ => return Ok(()),
     };
-    Err(HeartbeatError::Invalid(invalid))
+    Err(HeartbeatError::Invalid(invalid.to_owned()))
 }
 
-pub(super) fn refused(error: HeartbeatError) -> ShareGroupHeartbeatResponse {
+pub(super) fn refused<T>(
+    error: HeartbeatError,
+    request: &ShareGroupHeartbeatRequest,
+    groups: &Groups<T>,
+) -> ShareGroupHeartbeatResponse {
+    let heartbeat = RefusedHeartbeat {
+        group_type: GroupType::Share,
+        group_id: &request.group_id,
+        member_id: &request.member_id,
+        instance_id: None,
+        member_epoch: request.member_epoch,
+    };
     ShareGroupHeartbeatResponse {
         error_code: error.error_code().code(),
-        error_message: Some(error.message().to_owned()),
+        error_message: Some(error.message(&heartbeat, groups)),
         ..Default::default()
     }
 }

@@ -73,7 +73,9 @@ impl<'a> Configuring<'a> {
             tasks.insert(id.clone(), self.tasks_of(subtopology)?);
         }
         if tasks.values().map(|count| i64::from(*count)).sum::<i64>() > TASKS_MAX {
-            return Err(Misfit::Refused(HeartbeatError::InvalidTopology("The topology has too many tasks.")));
+            return Err(Misfit::Refused(HeartbeatError::InvalidTopology(
+                "The topology has too many tasks.".to_owned(),
+            )));
         }
         let (partitions, missing) = self.internal_topics()?;
         let problem = (!missing.is_empty()).then(|| {
@@ -120,7 +122,10 @@ impl<'a> Configuring<'a> {
     /// Where the application names no number, a repartition topic gets as many partitions as the largest topic that its
     /// writers read. That may be another repartition topic, whose number must be known first.
     fn decide_repartition_topics(&mut self) -> Result<(), Misfit> {
-        let invalid = |message| Err(Misfit::Refused(HeartbeatError::InvalidTopology(message)));
+        let invalid = |reason: &str| {
+            let message = format!("Failed to compute number of partitions for all repartition topics{reason}");
+            Err(Misfit::Refused(HeartbeatError::InvalidTopology(message)))
+        };
         let subtopologies = self.subtopologies();
         let mut counts: BTreeMap<&'a str, i32> = BTreeMap::new();
         let read = || subtopologies.iter().flat_map(|one| &one.repartition_source_topics);
@@ -147,12 +152,12 @@ impl<'a> Configuring<'a> {
             }
             match (is_open, has_progress) {
                 (false, _) => break,
-                (true, false) => return invalid("The repartition topics of the topology depend on each other."),
+                (true, false) => return invalid(". There may be loops in the topology that cannot be resolved."),
                 (true, true) => {}
             }
         }
         if read().any(|topic| !counts.contains_key(topic.name.as_str())) {
-            return invalid("A repartition topic is read, and no subtopology writes it.");
+            return invalid(", because a repartition source topic is never used as a sink topic.");
         }
         self.decided.extend(counts);
         Ok(())
@@ -220,8 +225,10 @@ impl<'a> Configuring<'a> {
     fn tasks_of(&self, subtopology: &Subtopology) -> Result<i32, Misfit> {
         let counts =
             sources(subtopology).map(|topic| self.known_partitions_of(topic)).collect::<Result<Vec<_>, _>>()?;
-        let nothing = HeartbeatError::InvalidTopology("A subtopology reads no topic.");
-        counts.into_iter().max().ok_or(Misfit::Refused(nothing))
+        counts.into_iter().max().ok_or_else(|| {
+            let message = format!("No source topics found for subtopology {}", subtopology.subtopology_id);
+            Misfit::Refused(HeartbeatError::InvalidTopology(message))
+        })
     }
 
     /// The number of partitions of each internal topic, and the topics that are missing.

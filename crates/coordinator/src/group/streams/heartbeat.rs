@@ -39,7 +39,8 @@ impl<T> Groups<T> {
             LEAVES | AWAY => self.leave_streams_group(request, step),
             _ => self.heartbeat_of_streams(caller, request, now, step),
         });
-        step.answer(ticket, GroupAnswer::StreamsGroupHeartbeat(Box::new(answer.unwrap_or_else(refused))));
+        let answer = answer.unwrap_or_else(|error| refused(error, request, self));
+        step.answer(ticket, GroupAnswer::StreamsGroupHeartbeat(Box::new(answer)));
     }
 
     fn heartbeat_of_streams(
@@ -174,7 +175,7 @@ impl Draft<'_> {
         }
         match &self.topology {
             Some(known) if known.epoch > said.epoch || **known == said => Ok(known.clone()),
-            Some(_) => Err(HeartbeatError::Invalid("Topology updates are not supported yet.")),
+            Some(_) => Err(HeartbeatError::Invalid("Topology updates are not supported yet.".to_owned())),
             None => {
                 self.write(StreamsChange::Topology(Some(value)));
                 Ok(Arc::new(said))
@@ -228,13 +229,15 @@ impl StreamsGroup {
         let (member_id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
         let joins = request.member_epoch == JOINS;
         if joins && self.members.len() >= members_max && self.members.needs_place(member_id, instance_id) {
-            return Err(HeartbeatError::GroupFull);
+            return Err(HeartbeatError::GroupFull { members_max });
         }
         let sender = self.members.sender(member_id, instance_id, joins)?;
-        let is_current = |member: &Arc<Member>| joins || member.progress.accepts(request.member_epoch, owned);
-        match sender == Sender::Member && !self.members.get(member_id).is_some_and(is_current) {
-            true => Err(HeartbeatError::FencedEpoch),
-            false => Ok(sender),
+        let member = self.members.get(member_id).filter(|_| sender == Sender::Member && !joins);
+        match member.map(|member| &member.progress) {
+            Some(progress) if !progress.accepts(request.member_epoch, owned) => {
+                Err(HeartbeatError::FencedEpoch { current: progress.epoch, previous: progress.previous_epoch })
+            }
+            _ => Ok(sender),
         }
     }
 }

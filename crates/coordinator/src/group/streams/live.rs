@@ -56,12 +56,15 @@ impl Offsets {
 }
 
 fn by_task(offsets: &[TaskOffset]) -> Result<BTreeMap<Task, i64>, HeartbeatError> {
-    let tasks = offsets.iter().map(|one| ((Arc::from(one.subtopology_id.as_str()), one.partition), one.offset));
-    let tasks: BTreeMap<Task, i64> = tasks.collect();
-    match tasks.len() == offsets.len() {
-        true => Ok(tasks),
-        false => Err(HeartbeatError::Invalid("Task offsets contain a duplicate entry.")),
+    let mut tasks = BTreeMap::new();
+    for TaskOffset { subtopology_id, partition, offset, .. } in offsets {
+        if tasks.insert((Arc::from(subtopology_id.as_str()), *partition), *offset).is_some() {
+            return Err(HeartbeatError::Invalid(format!(
+                "Task offsets contain a duplicate entry for subtopology {subtopology_id} and partition {partition}."
+            )));
+        }
     }
+    Ok(tasks)
 }
 
 impl Streams {

@@ -37,7 +37,7 @@ impl StreamsGroup {
             MemberState::Unrevoked if !has_released(&progress.revoking) => return Ok(progress.clone()),
             MemberState::Unrevoked => progress.epoch + 1,
             MemberState::Unknown if owned.is_some_and(TaskSet::is_empty) => target_epoch,
-            MemberState::Unknown => return Err(HeartbeatError::FencedEpoch),
+            MemberState::Unknown => return Err(HeartbeatError::UnknownState),
         };
         let has = &progress.assigned;
         let active = difference(has.active.keys(), &target.active, |task| self.is_active_taken(task, member));

@@ -6,16 +6,28 @@ use protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use super::StreamsHeartbeat;
 use super::configured::Configured;
 use super::tasks::{Role, TaskSet, tasks_of};
-use crate::group::modern::{AWAY, HeartbeatError, JOINS};
+use crate::group::Groups;
+use crate::group::modern::{AWAY, GroupType, HeartbeatError, JOINS, RefusedHeartbeat};
 
 // Kafka has no such limits. How the topics of an application depend on each other takes time to find out.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 const NAMES_MAX: usize = 50_000;
 
-pub(super) fn refused(error: HeartbeatError) -> StreamsHeartbeat {
+pub(super) fn refused<T>(
+    error: HeartbeatError,
+    request: &StreamsGroupHeartbeatRequest,
+    groups: &Groups<T>,
+) -> StreamsHeartbeat {
+    let heartbeat = RefusedHeartbeat {
+        group_type: GroupType::Streams,
+        group_id: &request.group_id,
+        member_id: &request.member_id,
+        instance_id: request.instance_id.as_deref(),
+        member_epoch: request.member_epoch,
+    };
     let response = StreamsGroupHeartbeatResponse {
         error_code: error.error_code().code(),
-        error_message: Some(error.message().to_owned()),
+        error_message: Some(error.message(&heartbeat, groups)),
         ..Default::default()
     };
     StreamsHeartbeat { response, missing_topics: Vec::new() }
@@ -30,27 +42,32 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Heartb
     let is_some = |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_some_and(|tasks| !tasks.is_empty());
     let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let said = tasks.iter().filter(|tasks| tasks.is_some()).count();
-    let invalid = match () {
-        () if has_pattern => "Regular expressions for source topics are not supported yet.",
-        () if request.member_id.is_empty() => "MemberId is empty.",
-        () if request.group_id.is_empty() => "GroupId is empty.",
-        () if request.instance_id.as_deref() == Some("") => "InstanceId is empty.",
-        () if request.rack_id.as_deref() == Some("") => "RackId is empty.",
-        () if joins && request.rebalance_timeout_ms == -1 => "A member that joins needs a RebalanceTimeoutMs.",
-        () if joins && tasks.iter().any(|tasks| is_some(tasks)) => "A member that joins has no tasks.",
-        () if joins && request.topology.is_none() => "A member that joins needs a Topology.",
-        () if joins
-            && subtopologies().any(|one| one.state_changelog_topics.iter().any(|topic| topic.partitions != 0)) =>
-        {
-            return Err(HeartbeatError::InvalidTopology("A changelog topic has no number of partitions of its own."));
+    let sized_changelog =
+        subtopologies().flat_map(|one| &one.state_changelog_topics).find(|topic| topic.partitions != 0);
+    let invalid = match sized_changelog {
+        _ if has_pattern => "Regular expressions for source topics are not supported yet.",
+        _ if request.member_id.is_empty() => "MemberId can't be empty.",
+        _ if request.group_id.is_empty() => "GroupId can't be empty.",
+        _ if request.instance_id.as_deref() == Some("") => "InstanceId can't be empty.",
+        _ if request.rack_id.as_deref() == Some("") => "RackId can't be empty.",
+        _ if joins && request.rebalance_timeout_ms == -1 => "RebalanceTimeoutMs must be provided in first request.",
+        _ if joins && is_some(&request.active_tasks) => "ActiveTasks must be empty when (re-)joining.",
+        _ if joins && is_some(&request.standby_tasks) => "StandbyTasks must be empty when (re-)joining.",
+        _ if joins && is_some(&request.warmup_tasks) => "WarmupTasks must be empty when (re-)joining.",
+        _ if joins && request.topology.is_none() => "Topology must be non-null when (re-)joining.",
+        Some(topic) if joins => {
+            let (name, count) = (&topic.name, topic.partitions);
+            return Err(HeartbeatError::InvalidTopology(format!(
+                "Changelog topic {name} must have an undefined partition count, but it is set to {count}."
+            )));
         }
-        () if epoch == AWAY && request.instance_id.is_none() => "Only a member with an InstanceId leaves for a while.",
-        () if epoch < AWAY => "There is no such MemberEpoch.",
-        () if said != 0 && said != tasks.len() => "If one kind of tasks is said, all must be.",
-        () if !joins && request.topology.is_some() => "Only a member that joins has a Topology.",
-        () => return request.topology.as_ref().map_or(Ok(()), check_size),
+        _ if epoch == AWAY && request.instance_id.is_none() => "InstanceId can't be null.",
+        _ if epoch < AWAY => &format!("MemberEpoch is {epoch}, but must be greater than or equal to {AWAY}."),
+        _ if said != 0 && said != tasks.len() => "If one task-type is non-null, all must be non-null.",
+        _ if !joins && request.topology.is_some() => "Topology can only be provided when (re-)joining.",
+        _ => return request.topology.as_ref().map_or(Ok(()), check_size),
     };
-    Err(HeartbeatError::Invalid(invalid))
+    Err(HeartbeatError::Invalid(invalid.to_owned()))
 }
 
 fn check_size(topology: &Topology) -> Result<(), HeartbeatError> {
@@ -62,7 +79,7 @@ fn check_size(topology: &Topology) -> Result<(), HeartbeatError> {
         places.chain(topics).chain(names).sum::<usize>()
     });
     match topology.subtopologies.len() > SUBTOPOLOGIES_MAX || names.sum::<usize>() > NAMES_MAX {
-        true => Err(HeartbeatError::InvalidTopology("The topology is too large.")),
+        true => Err(HeartbeatError::InvalidTopology("The topology is too large.".to_owned())),
         false => Ok(()),
     }
 }
@@ -79,13 +96,14 @@ pub(super) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<TaskSet> {
 /// Refuses tasks that do not exist.
 pub(super) fn check_owned(owned: &TaskSet, configured: &Configured) -> Result<(), HeartbeatError> {
     for (subtopology, partition) in Role::ALL.iter().flat_map(|role| owned.of(*role)) {
-        match configured.tasks.get(subtopology) {
-            None => return Err(HeartbeatError::Invalid("The topology has no such subtopology.")),
-            Some(count) if !(0..*count).contains(partition) => {
-                return Err(HeartbeatError::Invalid("The subtopology has no such task."));
-            }
-            Some(_) => {}
-        }
+        let invalid = match configured.tasks.get(subtopology) {
+            None => format!("Subtopology {subtopology} does not exist in the topology."),
+            Some(count) if !(0..*count).contains(partition) => format!(
+                "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this subtopology: {count}"
+            ),
+            Some(_) => continue,
+        };
+        return Err(HeartbeatError::Invalid(invalid));
     }
     Ok(())
 }

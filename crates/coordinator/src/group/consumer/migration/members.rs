@@ -112,7 +112,7 @@ impl<T> Groups<T> {
 impl ConsumerGroup {
     fn member_of(&self, member_id: &str, instance_id: Option<&str>) -> Result<(&Arc<str>, &Member), MemberError> {
         let found = self.members.leaving(member_id, instance_id).map_err(|error| match error {
-            modern::HeartbeatError::FencedInstance => MemberError::FencedInstanceId,
+            modern::HeartbeatError::FencedInstance(_) => MemberError::FencedInstanceId,
             _ => MemberError::UnknownMemberId,
         });
         found.map(|(id, member)| (id, &**member))

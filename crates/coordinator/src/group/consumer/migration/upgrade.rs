@@ -19,13 +19,12 @@ use crate::group::modern::{HeartbeatError, MemberState, hash_topics};
 use crate::mutant::{Mutant, has};
 
 // Why a classic group stays one. The error code is always the same, so only the text tells.
-const BY_POLICY: &str =
-    "This is a classic group, and group.consumer.migration.policy keeps it from becoming a consumer group.";
-const NOT_CONSUMERS: &str = "This is a classic group, and its members are no consumers of topics.";
-const TOO_LARGE: &str = "This is a classic group, and it has more members than a consumer group may have.";
-const MALFORMED: &str = "This is a classic group, and the subscription or the assignment of a member cannot be read.";
-const CUSTOM_ASSIGNOR: &str =
-    "This is a classic group, and its assignor keeps data of its own that would be lost. Use one of Kafka's own first.";
+const BY_POLICY: &str = "online upgrade is disabled";
+const NOT_CONSUMERS: &str = "the group does not use the consumer embedded protocol";
+const TOO_LARGE: &str = "the group size exceeds the consumer group maximum size";
+const MALFORMED: &str = "the embedded consumer protocol is malformed";
+const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
+     default assignor before re-attempting the upgrade";
 
 impl Draft<'_> {
     /// Makes the group out of a classic one with members. The caller must write that group's tombstone in the same
