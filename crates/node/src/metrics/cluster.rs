@@ -63,7 +63,7 @@ pub(super) async fn write_decisions(report: &mut Report, controller: &Handle, qu
         .family("kafka_server_raftmetrics_current_state", |samples| samples.add(&[("current_state", role.state)], 1))
         .await?;
     report.one("kafka_server_raftmetrics_current_leader", role.leader_id.map_or(-1, |id| id.0)).await?;
-    report.one("kafka_server_raftmetrics_current_vote", role.leader_id.map_or(-1, |id| id.0)).await?;
+    report.one("kafka_server_raftmetrics_current_vote", role.voted_id.map_or(-1, |id| id.0)).await?;
     report.one("kafka_server_raftmetrics_current_epoch", role.epoch.0).await?;
     report.one("kafka_server_raftmetrics_high_watermark", role.committed.0).await?;
     report.one("kafka_server_raftmetrics_log_end_offset", role.log_end.0).await

@@ -385,6 +385,14 @@ impl Machine {
         self.voters.latest().contains(self.config.own.key)
     }
 
+    /// The node that this one has voted for in this epoch. A leader has voted for itself.
+    pub fn voted_id(&self) -> Option<BrokerId> {
+        match self.state {
+            EpochState::Leader(_) => Some(self.config.own.key.id),
+            _ => self.voted.map(|voted| voted.id),
+        }
+    }
+
     pub fn is_suspect(&self) -> bool {
         self.is_suspect
     }

@@ -29,6 +29,12 @@ impl Machine {
             ask,
             RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. }
         );
+        // Founders have no cluster id until they have found one another. That makes them no other cluster.
+        let may_become_ours = cluster_id.is_some()
+            && self.config.cluster_id.as_ref().is_none_or(|given| Some(given) == cluster_id.as_ref());
+        if is_of_replicas && self.cluster_id.is_none() && may_become_ours {
+            return self.refuse(token, ErrorCode::BrokerNotAvailable);
+        }
         if !self.is_of_cluster(cluster_id.as_ref(), is_of_replicas) {
             let error = ErrorCode::InconsistentClusterId;
             if !matches!(ask, RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. }) {

@@ -77,7 +77,8 @@ pub struct Role {
     pub leader_id: Option<BrokerId>,
     pub leader_endpoints: Endpoints,
     pub leads: bool,
-    pub is_voter: bool,
+    /// The node that this one has voted for in this epoch.
+    pub voted_id: Option<BrokerId>,
     /// Kafka's name of the state.
     pub state: &'static str,
     pub log_end: Offset,
@@ -202,7 +203,7 @@ impl Quorum {
             leader_id: leader.map(|leader| leader.id),
             leader_endpoints: leader.map_or_else(Endpoints::default, |leader| leader.endpoints.clone()),
             leads: machine.leads_from().is_some(),
-            is_voter: machine.is_voter(),
+            voted_id: machine.voted_id(),
             state: machine.state_name(),
             log_end: machine.log().end,
             committed: machine.committed(),
