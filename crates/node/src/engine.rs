@@ -73,7 +73,10 @@ pub(crate) fn topic_defaults(config: &Config) -> TopicDefaults {
 
 pub(crate) fn internal_topics(config: &Config) -> InternalTopics {
     let number = |name| config.settings.number(name);
+    let is_set = |name| config.settings.find(name).is_some_and(|setting| setting.source.is_written());
     InternalTopics {
+        default_partitions: is_set("num.partitions").then_some(config.topics.num_partitions),
+        default_replication_factor: is_set("default.replication.factor").then_some(config.topics.replication_factor),
         offsets_partitions: config.offsets.topic_partitions,
         offsets_replication_factor: config.offsets.topic_replication_factor,
         offsets_segment_bytes: i32::try_from(config.offsets.topic_segment_bytes).unwrap_or(i32::MAX),

@@ -92,9 +92,13 @@ impl AutoCreation {
     }
 }
 
-/// How the topics of the coordinators are made when they are first needed.
+/// How the topics of the coordinators are made when they are first needed, and the topics of clients.
 #[derive(Clone, Copy, Debug)]
 pub struct InternalTopics {
+    /// `num.partitions`, if this broker's configuration sets it. Otherwise the controller's value counts.
+    pub default_partitions: Option<i32>,
+    /// `default.replication.factor`, if this broker's configuration sets it.
+    pub default_replication_factor: Option<i16>,
     pub offsets_partitions: i32,
     pub offsets_replication_factor: i16,
     pub offsets_segment_bytes: i32,
@@ -270,7 +274,7 @@ fn wanted(internal: &InternalTopics, name: &str) -> CreatableTopic {
                 ("unclean.leader.election.enable", "false".into()),
             ],
         ),
-        _ => topic(-1, -1, &[]),
+        _ => topic(internal.default_partitions.unwrap_or(-1), internal.default_replication_factor.unwrap_or(-1), &[]),
     }
 }
 
@@ -281,6 +285,8 @@ mod tests {
     #[test]
     fn internal_topics_are_made_as_their_coordinators_want_them() {
         let internal = InternalTopics {
+            default_partitions: Some(5),
+            default_replication_factor: None,
             offsets_partitions: 50,
             offsets_replication_factor: 3,
             offsets_segment_bytes: 104_857_600,
@@ -310,6 +316,6 @@ mod tests {
         let (partitions, factor, configs) = shape("__transaction_state");
         assert_eq!((partitions, factor), (40, 2));
         assert!(configs.contains(&"min.insync.replicas=2".to_owned()));
-        assert_eq!(shape("flights"), (-1, -1, Vec::new()), "as the controller's defaults have it");
+        assert_eq!(shape("flights"), (5, -1, Vec::new()), "what the broker does not set is left to the controller");
     }
 }
