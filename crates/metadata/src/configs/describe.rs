@@ -30,6 +30,15 @@ impl ConfigSelection<'_> {
     }
 }
 
+/// Kafka's `DynamicBrokerConfig.LISTENER_MECHANISM_CONFIGS`.
+const OF_MECHANISMS: [&str; 5] = [
+    "connections.max.reauth.ms",
+    "sasl.jaas.config",
+    "sasl.login.callback.handler.class",
+    "sasl.login.class",
+    "sasl.server.callback.handler.class",
+];
+
 type Described = Vec<DescribeConfigsResourceResult>;
 
 /// The configs of one resource by name, as this broker sees them; the error is Kafka's. A topic must be there; other resources have
@@ -183,7 +192,8 @@ fn of_client_metrics(subscription: Option<&Overrides>, asked: &ConfigSelection<'
     client_metrics_keys().iter().filter(|key| asked.wants(key.name)).map(describe).collect()
 }
 
-/// Describes all keys of this broker, and each key that is set for a single listener. There the listener's own values come first.
+/// Describes all keys of this broker, each unknown key that is set, and each key that is set for a single listener. There
+/// the listener's own values come first.
 fn of_broker(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
     let is_shown = |key: &ConfigKey| !key.internal || layers.of_source(Source::Static, key.name).is_some();
     let keys = broker_keys().iter().filter(|key| asked.wants(key.name) && is_shown(key));
@@ -193,32 +203,60 @@ fn of_broker(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
     });
     let set = [layers.dynamic, layers.dynamic_default, layers.fixed].into_iter().flatten().flat_map(Overrides::iter);
     let names: BTreeSet<&str> = set.map(|(name, _)| name).filter(|name| asked.wants(name)).collect();
-    let of_listeners = names.into_iter().filter_map(|name| {
-        let key = broker_key(of_listener(name)?.1)?;
+    let others = names.into_iter().filter(|name| broker_key(name).is_none()).map(|name| {
+        let Some(key) = key_of_listener(name) else { return unknown(name, layers.broker_values(name), asked) };
         let own = layers.broker_values(name).map(|(text, source)| broker_value(key, name, text, source));
-        Some(DescribeConfigsResourceResult {
+        DescribeConfigsResourceResult {
             name: name.to_owned(),
             read_only: true, // Kafka looks for the whole name among the keys that may be altered, and does not find it.
             documentation: None,
             ..entry(key, own.chain(broker_values(key, layers)).collect(), asked)
-        })
+        }
     });
-    entries.chain(of_listeners).collect()
+    entries.chain(others).collect()
 }
 
 /// Describes the configs that are set for all brokers, and no others.
 fn of_all_brokers(set: Option<&Overrides>, asked: &ConfigSelection<'_>) -> Described {
     let set = set.into_iter().flat_map(Overrides::iter).filter(|(name, _)| asked.wants(name));
     let describe = |(name, text): (&str, &str)| {
-        let of_listener = of_listener(name).and_then(|(_, base)| broker_key(base));
-        let key = broker_key(name).or(of_listener)?;
+        let of_listener = key_of_listener(name);
+        let Some(key) = broker_key(name).or(of_listener) else {
+            return unknown(name, [(text, Source::DynamicDefault)].into_iter(), asked);
+        };
         let entry = entry(key, vec![broker_value(key, name, text, Source::DynamicDefault)], asked);
-        Some(DescribeConfigsResourceResult {
+        DescribeConfigsResourceResult {
             name: name.to_owned(),
             read_only: of_listener.is_some(),
             documentation: entry.documentation.clone().filter(|_| of_listener.is_none()),
             ..entry
-        })
+        }
     };
-    set.filter_map(describe).collect()
+    set.map(describe).collect()
+}
+
+/// The key of which `name` is a listener's own value. Some keys may have the name of a SASL mechanism in front.
+fn key_of_listener(name: &str) -> Option<&'static ConfigKey> {
+    let (_, base) = of_listener(name)?;
+    broker_key(OF_MECHANISMS.into_iter().find(|key| base.ends_with(key)).unwrap_or(base))
+}
+
+/// Describes a key that no table has, so that a typing mistake can be found. Its value may be a secret.
+fn unknown<'a>(
+    name: &str,
+    values: impl Iterator<Item = (&'a str, Source)>,
+    asked: &ConfigSelection<'_>,
+) -> DescribeConfigsResourceResult {
+    let without_value = |(_, source)| DescribeConfigsSynonym { value: None, ..value(name, "", source) };
+    let values: Vec<DescribeConfigsSynonym> = values.map(without_value).collect();
+    DescribeConfigsResourceResult {
+        name: name.to_owned(),
+        value: None,
+        read_only: true,
+        config_source: values.first().map_or(Source::Default as i8, |first| first.source),
+        is_sensitive: true,
+        documentation: None,
+        synonyms: if asked.synonyms { values } else { Vec::new() },
+        ..Default::default()
+    }
 }
