@@ -1,5 +1,6 @@
 //! `ottla cluster` shows a cluster's brokers, controllers, features and APIs, and whether it is healthy.
 mod health;
+mod partition_counts;
 mod voter;
 
 use std::collections::BTreeMap;
@@ -20,10 +21,11 @@ use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::table::{Output, Table};
 use health::Health;
+use partition_counts::PartitionCounts;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show brokers, controllers and features; with --apis also the requests that all brokers serve
+    /// Show brokers, controllers, the state of partitions, and features; with --apis also the requests that all brokers serve
     Info(Info),
     /// Check brokers, controllers and replicas; the exit code is 10 if there is a problem
     Health(Health),
@@ -74,12 +76,39 @@ struct Quorum {
     observers: Vec<i32>,
     /// Voters that the leader has not heard from lately.
     away: Vec<i32>,
+    /// The end of the metadata log on each voter that has told the leader.
+    log_ends: BTreeMap<i32, i64>,
+}
+
+impl Quorum {
+    fn role(&self, voter: i32) -> &'static str {
+        if voter == self.leader { "leader" } else { "follower" }
+    }
+
+    /// How many offsets a voter's metadata log is behind the leader's.
+    fn lag(&self, voter: i32) -> Option<i64> {
+        Some((self.log_ends.get(&self.leader)? - self.log_ends.get(&voter)?).max(0))
+    }
+
+    fn state(&self, voter: i32) -> &'static str {
+        if self.away.contains(&voter) { "away" } else { "active" }
+    }
+}
+
+/// All that `cluster info` shows.
+struct Overview {
+    id: Option<String>,
+    brokers: Vec<Broker>,
+    quorum: Option<Quorum>,
+    partitions: PartitionCounts,
+    features: ApiVersionsResponse,
+    apis: BTreeMap<i16, RangeInclusive<i16>>,
 }
 
 impl Info {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        let cluster = session.client.metadata(Topics::None).await?;
+        let cluster = session.client.metadata(Topics::All).await?;
         let brokers = brokers(&session).await?;
         let quorum = quorum(&session).await?;
         let features = features(&session).await?;
@@ -87,25 +116,27 @@ impl Info {
             true => common_apis(&session, cluster.brokers.keys().copied()).await?,
             false => BTreeMap::new(),
         };
+        let partitions = PartitionCounts::of(&session, &cluster).await;
+        let overview = Overview { id: cluster.id.clone(), brokers, quorum, partitions, features, apis };
         match self.output {
-            Output::Json => {
-                let about = to_json(cluster.id.as_deref(), &brokers, quorum.as_ref(), &features, &apis);
-                console.print(&about.to_string())
-            }
-            Output::Table => self.print(cluster.id.as_deref(), &brokers, quorum.as_ref(), &features, &apis, console),
+            Output::Json => console.print(&to_json(&overview).to_string()),
+            Output::Table => overview.print(console),
+        }
+    }
+}
+
+impl Overview {
+    /// The roles of a broker, in the words of `process.roles`.
+    fn roles(&self, broker: i32) -> &'static [&'static str] {
+        match self.quorum.as_ref().is_some_and(|quorum| quorum.voters.contains(&broker)) {
+            true => &["broker", "controller"],
+            false => &["broker"],
         }
     }
 
-    fn print(
-        &self,
-        id: Option<&str>,
-        brokers: &[Broker],
-        quorum: Option<&Quorum>,
-        features: &ApiVersionsResponse,
-        apis: &BTreeMap<i16, RangeInclusive<i16>>,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
-        console.print(&format!("cluster {}", id.unwrap_or("-")))?;
+    fn print(&self, console: &mut Console) -> Result<(), Failure> {
+        let Overview { id, brokers, quorum, partitions, features, apis } = self;
+        console.print(&format!("cluster {}", id.as_deref().unwrap_or("-")))?;
         if let Some(Quorum { leader, epoch, high_watermark, voters, observers, .. }) = quorum {
             console.print(&format!(
                 "controller {leader}  epoch {epoch}  log {high_watermark}  voters {}  observers {}",
@@ -113,12 +144,22 @@ impl Info {
                 listed(observers)
             ))?;
         }
+        console.print(&partitions.to_string())?;
         console.print("")?;
-        let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", "STATE"]);
+        let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", "STATE", "ROLES"]);
         for Broker { id, address, rack, is_fenced } in brokers {
-            table.row(vec![json!(id), json!(address), json!(rack), json!(state(*is_fenced))]);
+            table.row(vec![json!(id), json!(address), json!(rack), json!(state(*is_fenced)), json!(self.roles(*id))]);
         }
         table.print(Output::Table, console)?;
+        if let Some(quorum) = quorum {
+            console.print("")?;
+            let mut table = Table::new(&["CONTROLLER", "ROLE", "STATE", "END", "LAG"]);
+            for &id in &quorum.voters {
+                let (end, lag) = (quorum.log_ends.get(&id), quorum.lag(id));
+                table.row(vec![json!(id), json!(quorum.role(id)), json!(quorum.state(id)), json!(end), json!(lag)]);
+            }
+            table.print(Output::Table, console)?;
+        }
         if !features.supported_features.is_empty() {
             console.print("")?;
             let mut table = Table::new(&["FEATURE", "LEVEL", "MIN", "MAX"]);
@@ -165,18 +206,22 @@ fn level(features: &ApiVersionsResponse, name: &str) -> Option<i16> {
     features.finalized_features.iter().find(|feature| feature.name == name).map(|feature| feature.max_version_level)
 }
 
-fn to_json(
-    id: Option<&str>,
-    brokers: &[Broker],
-    quorum: Option<&Quorum>,
-    features: &ApiVersionsResponse,
-    apis: &BTreeMap<i16, RangeInclusive<i16>>,
-) -> Value {
-    let broker = |broker: &Broker| json!({"id": broker.id, "address": broker.address, "rack": broker.rack, "state": state(broker.is_fenced)});
+fn to_json(overview: &Overview) -> Value {
+    let Overview { id, brokers, quorum, partitions, features, apis } = overview;
+    let broker = |Broker { id, address, rack, is_fenced }: &Broker| json!({"id": id, "address": address, "rack": rack, "state": state(*is_fenced), "roles": overview.roles(*id)});
     let controllers = |quorum: &Quorum| {
-        let Quorum { leader, epoch, high_watermark, voters, observers, .. } = quorum;
-        let (end, voters, observers) = (json!(high_watermark), json!(voters), json!(observers));
-        json!({"leader": leader, "epoch": epoch, "high_watermark": end, "voters": voters, "observers": observers})
+        let voter = |&id: &i32| {
+            let (end, lag) = (quorum.log_ends.get(&id), quorum.lag(id));
+            json!({"id": id, "role": quorum.role(id), "state": quorum.state(id), "log_end": end, "lag": lag})
+        };
+        json!({
+            "leader": quorum.leader,
+            "epoch": quorum.epoch,
+            "high_watermark": quorum.high_watermark,
+            "voters": quorum.voters,
+            "observers": quorum.observers,
+            "voter_states": quorum.voters.iter().map(voter).collect::<Vec<_>>(),
+        })
     };
     let supported = features.supported_features.iter().map(|feature| {
         let level = level(features, &feature.name);
@@ -188,7 +233,8 @@ fn to_json(
     json!({
         "cluster": id,
         "brokers": brokers.iter().map(broker).collect::<Vec<_>>(),
-        "controllers": quorum.map(controllers),
+        "controllers": quorum.as_ref().map(controllers),
+        "partitions": partitions.to_json(),
         "features": supported.collect::<Vec<_>>(),
         "features_epoch": features.finalized_features_epoch,
         "apis": apis.collect::<Vec<_>>(),
@@ -263,6 +309,11 @@ async fn quorum(session: &Session) -> Result<Option<Quorum>, Failure> {
         voters: ids(&partition.current_voters),
         observers: ids(&partition.observers),
         away: away.collect(),
+        log_ends: voters
+            .iter()
+            .map(|voter| (voter.replica_id, voter.log_end_offset))
+            .filter(|(_, end)| *end >= 0)
+            .collect(),
     }))
 }
 

@@ -88,17 +88,25 @@ impl Seek {
             }
             Err(failure) => return Err(failure),
         };
-        let old = match kind {
-            None => BTreeMap::new(),
-            Some(share::KIND) => {
-                let places = share::places(&session, &self.group).await?;
-                places.into_iter().filter_map(|(place, known)| Some((place, known.start?))).collect()
+        let is_share = kind == Some(share::KIND);
+        let (known, mut old): (Vec<TopicPartition>, _) = match kind {
+            None => Default::default(),
+            Some(share::KIND) => (share::places(&session, &self.group).await?.into_keys().collect(), BTreeMap::new()),
+            Some(_) => {
+                let committed = committed(&session, &self.group, None).await?;
+                (committed.keys().cloned().collect(), committed)
             }
-            Some(_) => committed(&session, &self.group, None).await?,
         };
-        let (goals, bounds) = self.goals(&session, &old, &env, console).await?;
+        let (goals, bounds) = self.goals(&session, &known, &env, console).await?;
+        if is_share {
+            old = share::positions(&session, &self.group, &bounds).await?;
+        }
         show(&goals, &old, &bounds, self.output, console)?;
-        let moving: Goals = goals.into_iter().filter(|(place, goal)| old.get(place).copied() != *goal).collect();
+        // A share group also remembers records above its start offset, and a seek to that very offset forgets them.
+        let moves = |(place, goal): &(TopicPartition, Option<i64>)| {
+            old.get(place).copied() != *goal || is_share && goal.is_some()
+        };
+        let moving: Goals = goals.into_iter().filter(moves).collect();
         if moving.is_empty() || self.dry_run {
             console.say(if moving.is_empty() { "there is nothing to move" } else { "nothing was moved" });
             return Ok(());
@@ -119,7 +127,7 @@ impl Seek {
     async fn goals(
         &self,
         session: &Session,
-        old: &BTreeMap<TopicPartition, i64>,
+        known: &[TopicPartition],
         env: &Env,
         console: &mut Console,
     ) -> Result<(Goals, BTreeMap<TopicPartition, Bounds>), Failure> {
@@ -135,7 +143,7 @@ impl Seek {
             return Ok((goals, bounds));
         };
         let bounds = if self.topics.is_empty() {
-            bounds_of(session, old.keys()).await?
+            bounds_of(session, known.iter()).await?
         } else {
             crate::consume::check_topics(session, &self.topics).await?;
             let partitions = crate::consume::partitions(&session.client.cluster(), &self.topics, &self.partition)?;

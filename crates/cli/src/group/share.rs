@@ -17,6 +17,7 @@ use record::TopicPartition;
 use super::places::Goals;
 use super::{Group, GroupMember};
 use crate::connect::Session;
+use crate::consume::offsets::{Bounds, Offsets};
 use crate::failure::Failure;
 
 pub const KIND: &str = "share";
@@ -82,13 +83,28 @@ pub async fn places(session: &Session, name: &str) -> Result<BTreeMap<TopicParti
         }
         for topic in group.topics {
             for partition in topic.partitions {
-                let known = |number: i64| (number >= 0).then_some(number);
+                let known = |number: i64| (number >= 0 && partition.error_code == 0).then_some(number);
                 let place = ShareProgress { start: known(partition.start_offset), lag: known(partition.lag) };
                 places.insert(TopicPartition::new(topic.topic_name.as_str(), partition.partition_index), place);
             }
         }
     }
     Ok(places)
+}
+
+/// The offset below which the group has finished all records, in each partition that it has consumed. The stored start
+/// offset trails the last acknowledgement, so a group without lag is at the end. `bounds` must be older than this call,
+/// or records that came in between would count as finished.
+pub async fn positions(
+    session: &Session,
+    name: &str,
+    bounds: &BTreeMap<TopicPartition, Bounds>,
+) -> Result<Offsets, Failure> {
+    let position = |(place, progress): (TopicPartition, ShareProgress)| {
+        let finished = bounds.get(&place).filter(|_| progress.lag == Some(0)).map(|bounds| bounds.end);
+        Some((place, progress.start.max(finished)?))
+    };
+    Ok(places(session, name).await?.into_iter().filter_map(position).collect())
 }
 
 /// Sets where the group goes on. Without an offset, its `share.auto.offset.reset` decides. The group must have no members.

@@ -2,6 +2,7 @@
 //! trims them.
 mod add_partitions;
 mod alter;
+mod log_ends;
 mod replicate;
 mod trim;
 
@@ -20,6 +21,7 @@ use crate::failure::{Failure, Failures};
 use crate::table::{Output, Table};
 use add_partitions::AddPartitions;
 use alter::Alter;
+use log_ends::LogEnds;
 use replicate::Replicate;
 use trim::Trim;
 
@@ -33,7 +35,7 @@ pub enum TopicCommand {
     Create(Create),
     /// Delete topics with all their records
     Delete(Delete),
-    /// Show partitions and configuration of topics
+    /// Show the configuration and the partitions of topics, and how far each replica is
     Describe(Describe),
     /// List all topics
     List(List),
@@ -292,23 +294,27 @@ impl Describe {
             let resource = Resource { kind: ResourceKind::Topic, name: name.clone() };
             let mut configs = config::describe(&session, &resource, None).await?;
             configs.retain(|config| self.all || !config.is_default());
-            match self.output {
-                Output::Json => described.push(to_json(topic, &configs)),
-                Output::Table => print(topic, &configs, described.is_empty(), console)?,
-            }
-            if self.output == Output::Table {
-                described.push(Value::Null);
-            }
+            described.push((topic, configs));
         }
-        if self.output == Output::Json {
-            console.print(&Value::Array(described).to_string())?;
+        let ends = LogEnds::of(&session, described.iter().map(|(topic, _)| *topic)).await;
+        match self.output {
+            Output::Json => {
+                let topics = described.iter().map(|(topic, configs)| to_json(topic, configs, &ends));
+                console.print(&Value::Array(topics.collect()).to_string())?;
+            }
+            Output::Table => {
+                for (index, (topic, configs)) in described.iter().enumerate() {
+                    print(topic, configs, &ends, index == 0, console)?;
+                }
+            }
         }
         console.end(failures)
     }
 }
 
-fn to_json(topic: &Topic, configs: &[ConfigEntry]) -> Value {
+fn to_json(topic: &Topic, configs: &[ConfigEntry], ends: &LogEnds) -> Value {
     let partition = |partition: &Partition| {
+        let state = |id: &i32| json!({"id": id, "log_end": ends.end(topic, partition, *id), "lag": ends.lag(topic, partition, *id)});
         json!({
             "partition": partition.index,
             "leader": leader(partition),
@@ -316,6 +322,7 @@ fn to_json(topic: &Topic, configs: &[ConfigEntry]) -> Value {
             "replicas": partition.replicas,
             "isr": partition.isr,
             "offline": partition.offline,
+            "replica_states": partition.replicas.iter().map(state).collect::<Vec<_>>(),
         })
     };
     let configs = configs.iter().map(|config| (config.key.clone(), config.shown()));
@@ -328,7 +335,13 @@ fn to_json(topic: &Topic, configs: &[ConfigEntry]) -> Value {
     })
 }
 
-fn print(topic: &Topic, configs: &[ConfigEntry], is_first: bool, console: &mut Console) -> Result<(), Failure> {
+fn print(
+    topic: &Topic,
+    configs: &[ConfigEntry],
+    ends: &LogEnds,
+    is_first: bool,
+    console: &mut Console,
+) -> Result<(), Failure> {
     if !is_first {
         console.print("")?;
     }
@@ -337,10 +350,20 @@ fn print(topic: &Topic, configs: &[ConfigEntry], is_first: bool, console: &mut C
         let value = config.shown();
         console.print(&format!("  {}={}", config.key, value.as_str().unwrap_or("null")))?;
     }
-    let mut table = Table::new(&["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR"]);
+    let mut table = Table::new(&["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "END", "LAG"]);
     for partition in &topic.partitions {
         let Partition { index, leader_epoch, replicas, isr, .. } = partition;
-        table.row(vec![json!(index), leader(partition), json!(leader_epoch), json!(replicas), json!(isr)]);
+        let end = ends.end(topic, partition, partition.leader);
+        let lags: Vec<Option<i64>> = replicas.iter().map(|id| ends.lag(topic, partition, *id)).collect();
+        table.row(vec![
+            json!(index),
+            leader(partition),
+            json!(leader_epoch),
+            json!(replicas),
+            json!(isr),
+            json!(end),
+            json!(lags),
+        ]);
     }
     table.print(Output::Table, console)
 }

@@ -55,7 +55,7 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     loop {
         let described = cluster.run(&["topic", "describe", "letters"]).with_code(0).out;
         let is_whole = |line: &str| {
-            let mut isr: Vec<&str> = line.split_whitespace().last().unwrap_or_default().split(',').collect();
+            let mut isr: Vec<&str> = line.split_whitespace().nth(4).unwrap_or_default().split(',').collect();
             isr.sort_unstable();
             isr.join(",") == in_sync
         };

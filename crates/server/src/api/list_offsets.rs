@@ -28,6 +28,8 @@ const SINCE: [(i64, i16); 6] = [
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 const CONSUMER_REPLICA_ID: i32 = -1;
+/// With this id followers respond too.
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: ListOffsetsRequestView<'_> = call.request()?;
@@ -46,11 +48,14 @@ pub async fn handle(call: Call) -> RequestResult {
             if !answered.insert((topic.name, partition.partition_index)) {
                 continue;
             }
-            let found = match (allowed, asked[&(topic.name, partition.partition_index)]) {
+            let mut found = match (allowed, asked[&(topic.name, partition.partition_index)]) {
                 (Err(error), _) => Err(error),
                 (Ok(()), 1) => find(&call, topic.name, &partition, visibility).await,
                 (Ok(()), _) => Err(ErrorCode::InvalidRequest),
             };
+            if request.replica_id == DEBUGGING_REPLICA_ID && matches!(found, Err(ErrorCode::NotLeaderOrFollower)) {
+                found = find_on_follower(&call, topic.name, &partition).map(Some);
+            }
             partitions.push(respond(call.version, partition.partition_index, found));
         }
         if partitions.is_empty() {
@@ -108,6 +113,27 @@ async fn find(
         (None, Some(error)) => Err(error), // The record may be where clients cannot read yet.
         (found, _) => Ok(found),
     }
+}
+
+/// The start or the end of a follower's log. Only leaders search by time.
+fn find_on_follower(
+    call: &Call,
+    topic: &str,
+    asked: &ListOffsetsPartitionView<'_>,
+) -> Result<TimestampOffset, ErrorCode> {
+    let image = call.broker.image();
+    let known = image.topics.by_name(topic).and_then(|topic| topic.partitions.find(asked.partition_index));
+    let epoch = known.ok_or(ErrorCode::UnknownTopicOrPartition)?.leader_epoch;
+    let log = call.broker.partition(topic, asked.partition_index)?.log();
+    let ends = log.ends();
+    let (offset, leader_epoch) = match (LeaderEpoch(asked.current_leader_epoch), asked.timestamp) {
+        (named, _) if named > epoch => return Err(ErrorCode::UnknownLeaderEpoch),
+        (named, _) if named < epoch && named != LeaderEpoch::NONE => return Err(ErrorCode::FencedLeaderEpoch),
+        (_, LATEST) => (ends.log_end, epoch),
+        (_, EARLIEST | EARLIEST_LOCAL) => (ends.log_start, log.epoch_at(ends.log_start).unwrap_or(LeaderEpoch::NONE)),
+        _ => return Err(ErrorCode::NotLeaderOrFollower),
+    };
+    Ok(TimestampOffset { timestamp: Timestamp::NONE, offset, leader_epoch })
 }
 
 fn by_time(
