@@ -127,6 +127,16 @@ impl Handle {
         self.options.defaults.delete_enabled
     }
 
+    /// The configuration that this node was started with.
+    pub fn broker_configs(&self) -> &metadata::configs::BrokerConfigs {
+        &self.options.broker_configs
+    }
+
+    /// `delegation.token.secret.key`
+    pub fn token_key(&self) -> Option<&env::tls::Secret> {
+        self.options.tokens.key.as_ref()
+    }
+
     /// The newest image that is published here.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()

@@ -75,7 +75,8 @@ impl Beginning {
         let here = reception.serve_controllers(node_id, &metadata, listeners);
         let here = config.cluster.is_controller.then_some(here);
         let to_controller = Arc::new(way_to_controller(&ways.to_controllers, config, &metadata, here));
-        if config.cluster.is_controller && !config.cluster.is_alone(config.node_id) {
+        // The only controller of a cluster registers too: tools find it by that. Without a listener no tool reaches it.
+        if config.cluster.is_controller && !endpoints.is_empty() {
             let registers = controller_registration::keep(
                 env.clone(),
                 metadata.controller.clone(),

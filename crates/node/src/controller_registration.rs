@@ -6,17 +6,19 @@ use std::time::Duration;
 use controller::Handle;
 use env::Env;
 use metadata::MetadataVersion;
-use protocol::Uuid;
 use protocol::controller_registration_request::{ControllerRegistrationRequest, Feature, Listener};
+use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 use server::features::FEATURES;
+use server::log_limit::LogLimit;
 use server::to_controller::{Purpose, ToController};
 
 use crate::config::Config;
 use crate::node::random_id;
 
-/// How long a controller waits before it looks again whether it is registered.
-const PAUSE: Duration = Duration::from_secs(2);
+/// How long a controller waits before it looks again whether it is registered. The time doubles after each look.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) fn request(env: &Env, config: &Config, endpoints: Vec<metadata::Endpoint>) -> ControllerRegistrationRequest {
     let listener = |endpoint: metadata::Endpoint| Listener {
@@ -48,6 +50,7 @@ pub(crate) async fn keep(
     to_controller: Arc<ToController>,
     request: ControllerRegistrationRequest,
 ) {
+    let (mut backoff, warnings) = (BACKOFF_MIN, LogLimit::default());
     loop {
         let image = controller.image();
         let is_begun = image.features.level(MetadataVersion::FEATURE).is_some();
@@ -55,11 +58,20 @@ pub(crate) async fn keep(
         let is_known = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
         if is_begun && image.metadata_version().has_controller_registration() && !is_known {
             match to_controller.call(Purpose::Registration, &request).await {
-                Ok(answer) if answer.error_code == 0 => {}
-                Ok(answer) => tracing::debug!(code = answer.error_code, "this controller is not registered yet"),
+                Ok(answer) => match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+                    ErrorCode::None => {}
+                    error if error.is_retriable() || warnings.allow(env.clock.now()).is_none() => {
+                        tracing::debug!(%error, "this controller is not registered yet");
+                    }
+                    error => tracing::warn!(
+                        %error,
+                        "the active controller refuses to register this controller, so tools cannot find it"
+                    ),
+                },
                 Err(error) => tracing::debug!(%error, "this controller is not registered yet"),
             }
         }
-        env.clock.sleep_until(env.clock.now() + PAUSE).await;
+        env.clock.sleep_until(env.clock.now() + backoff).await;
+        backoff = (backoff * 2).min(BACKOFF_MAX);
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use controller::Handle;
 use env::Env;
 use env::disk::Lock;
+use server::loggers::Loggers;
 use storage::Identity;
 
 use crate::beginning::Beginning;
@@ -66,6 +67,10 @@ impl MereController {
 
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    pub fn loggers(&self) -> &Loggers {
+        &self.reception.loggers
     }
 
     /// Waits until the controller cannot go on, because its log has failed.

@@ -20,7 +20,6 @@ use server::features::FEATURES;
 use server::fetch_session::FetchSessions;
 use server::groups::GroupCoordinators;
 use server::latest_offsets::LatestOffsets;
-use server::loggers::Loggers;
 use server::producer_ids::ProducerIds;
 use server::request_times::RequestTimes;
 use server::share_partitions::{DeadLetterOffice, SharePartitions};
@@ -301,7 +300,7 @@ impl Node {
             transactions,
             fetch_sessions: FetchSessions::new(config.fetch.session_slots),
             answer_memory: AnswerMemory::new(memory.answers_bytes),
-            loggers: Loggers::default(),
+            loggers: reception.loggers.clone(),
             quotas: reception.quotas.clone(),
             telemetry,
             auto_creation: AutoCreation::default(),

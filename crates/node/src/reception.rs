@@ -14,6 +14,7 @@ use server::broker::Broker;
 use server::connection::Limits;
 use server::controller_api::{Asker, ControllerConnection, ControllerNode};
 use server::listener::{Door, accept};
+use server::loggers::Loggers;
 use server::login::Entrance;
 use server::memory::FrameMemory;
 use server::quotas::{Quotas, Windows};
@@ -36,6 +37,7 @@ pub(crate) struct Reception {
     /// controllers and brokers out.
     pub counts: Arc<ConnectionCounts>,
     pub quotas: Arc<Quotas>,
+    pub loggers: Arc<Loggers>,
     pub limits: Limits,
     /// The limits on the controllers' listener. Its connections close later than the clients', since others need this
     /// node until it has left.
@@ -81,6 +83,7 @@ impl Reception {
             connection_limits: CurrentLimits::new(env.clone(), configs.clone(), counts.clone()),
             counts,
             quotas: Arc::new(Quotas::new(windows, mutations)),
+            loggers: Arc::default(),
             of_controllers: Limits { closing: Arc::new(Semaphore::new(0)), ..limits.clone() },
             limits,
             windows,
@@ -104,6 +107,7 @@ impl Reception {
             authorizer: self.authorizer.clone(),
             audit: self.audit.clone(),
             quotas: self.quotas.clone(),
+            loggers: self.loggers.clone(),
         });
         let counts = ConnectionCounts::new(self.windows);
         for (name, listener) in listeners {

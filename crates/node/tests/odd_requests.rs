@@ -7,7 +7,7 @@ use std::time::Duration;
 use node::config::{Config, Profile, Sources};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
-use server::rights::OF_CONTROLLERS;
+use server::rights::{OF_CONTROLLERS, UNFORWARDED};
 
 use crate::home::{self, Home};
 use crate::wire::Wire;
@@ -94,7 +94,7 @@ fn frame(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
 fn a_controller_survives_whatever_a_node_asks() {
     home::story(|home| async move {
         let node = home.start_with(&config(&home)).await.expect("an empty disk");
-        let mut apis: Vec<ApiKey> = OF_CONTROLLERS.iter().map(|right| right.api).collect();
+        let mut apis: Vec<ApiKey> = OF_CONTROLLERS.iter().chain(UNFORWARDED).map(|right| right.api).collect();
         apis.dedup();
         let (mut answered, mut closed, mut late) = (0, 0, 0);
         for api in apis {

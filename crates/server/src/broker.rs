@@ -52,7 +52,7 @@ pub struct Broker {
     pub share_sessions: ShareSessions<Peer>,
     pub share_states: ShareStates,
     pub latest_offsets: LatestOffsets,
-    pub loggers: Loggers,
+    pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
     pub answer_memory: Arc<AnswerMemory>,
     pub producer_ids: Arc<ProducerIds>,

@@ -242,6 +242,19 @@ pub static OF_CONTROLLERS: &[Right] = rights![
     UnregisterController Cluster Alter Fails,
 ];
 
+/// The rights that a controller asks for in requests that no broker forwards.
+#[rustfmt::skip]
+pub static UNFORWARDED: &[Right] = rights![
+    DescribeConfigs Topic DescribeConfigs Marks,
+    DescribeConfigs Group DescribeConfigs Marks,
+    DescribeConfigs Cluster DescribeConfigs Marks,
+    DescribeDelegationToken DelegationToken Describe Hides,
+    DescribeDelegationToken User DescribeTokens Hides,
+    // For the controller's own loggers.
+    IncrementalAlterConfigs Cluster ClusterAction Marks,
+    DescribeUserScramCredentials Cluster Describe Fails,
+];
+
 /// The first right on such a resource that a request needs; `operation` if it may need several.
 pub fn find(
     rights: &'static [Right],
@@ -296,7 +309,7 @@ mod tests {
 
     #[test]
     fn an_operation_suits_its_resource() {
-        for Right { api, resource, operation, .. } in OF_BROKERS.iter().chain(OF_CONTROLLERS) {
+        for Right { api, resource, operation, .. } in OF_BROKERS.iter().chain(OF_CONTROLLERS).chain(UNFORWARDED) {
             // Kafka asks for this one, which only an entry of all operations gives.
             let is_odd = (*resource, *operation) == (ResourceType::Cluster, Operation::Delete);
             assert!(is_odd || resource.operations().contains(operation), "{api:?}: {operation:?} on {resource:?}");

@@ -1,14 +1,18 @@
-//! BROKER_LOGGER in DescribeConfigs and IncrementalAlterConfigs: the log levels of this broker, which no other broker
-//! and no controller knows. The rules and texts are those of Kafka's `ConfigHelper` and `ConfigAdminManager`.
+//! BROKER_LOGGER in DescribeConfigs and IncrementalAlterConfigs: the log levels of this broker or controller, which
+//! no other node knows. The rules and texts are those of Kafka's `ConfigHelper` and `ConfigAdminManager`.
 use std::collections::BTreeSet;
 
+use metadata::Resource;
 use metadata::configs::ConfigSelection;
 use protocol::ErrorCode;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
-use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use record::BrokerId;
 
-use super::Call;
-use crate::loggers::{Level, ROOT, exists};
+use crate::loggers::{Level, Loggers, ROOT, exists};
 use crate::rights::{self, On};
 
 /// Kafka's config source `DYNAMIC_BROKER_LOGGER_CONFIG`.
@@ -23,19 +27,19 @@ const SUBTRACT: i8 = 3;
 type Refusal = (ErrorCode, String);
 
 pub fn describe(
-    call: &Call,
+    loggers: &Loggers,
+    own: BrokerId,
     name: &str,
     asked: &ConfigSelection<'_>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let invalid = |text: String| Err((ErrorCode::InvalidRequest, text));
-    let own = call.broker.node_id;
     match name.parse::<i32>() {
         Ok(id) if id == own.0 => {}
         Ok(id) => return invalid(format!("Unexpected broker id, expected {own} but received {id}")),
         Err(_) if name.is_empty() => return invalid("Broker id must not be empty".to_owned()),
         Err(_) => return invalid(format!("Broker id must be an integer, but it is: {name}")),
     }
-    let levels = call.broker.loggers.levels().into_iter().filter(|(logger, _)| asked.wants(logger));
+    let levels = loggers.levels().into_iter().filter(|(logger, _)| asked.wants(logger));
     let configs = levels.map(|(logger, level)| DescribeConfigsResourceResult {
         name: logger.to_owned(),
         value: Some(level.name().to_owned()),
@@ -46,7 +50,46 @@ pub fn describe(
     Ok(configs.collect())
 }
 
-pub fn alter(call: &Call, wanted: &AlterConfigsResource, validate_only: bool) -> Result<(), Refusal> {
+fn is_logger(resource: &AlterConfigsResource) -> bool {
+    resource.resource_type == Resource::BROKER_LOGGER_TYPE
+}
+
+/// Loggers are this node's own: they are taken out of the request, and the active controller decides on everything else.
+pub fn alter_all(
+    levels: &Loggers,
+    own: BrokerId,
+    request: &mut IncrementalAlterConfigsRequest,
+    authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
+) -> Vec<AlterConfigsResourceResponse> {
+    let (loggers, others): (Vec<_>, Vec<_>) = std::mem::take(&mut request.resources).into_iter().partition(is_logger);
+    request.resources = others;
+    let repeated = |wanted: &AlterConfigsResource| {
+        loggers.iter().filter(|other| other.resource_name == wanted.resource_name).count() > 1
+    };
+    let of_loggers = loggers.iter().map(|wanted| {
+        let outcome = match repeated(wanted) {
+            true => Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned())),
+            false => alter(levels, own, wanted, request.validate_only, &authorize),
+        };
+        let (error, text) = outcome.err().map_or((ErrorCode::None, None), |(error, text)| (error, Some(text)));
+        AlterConfigsResourceResponse {
+            error_code: error.code(),
+            error_message: text,
+            resource_type: wanted.resource_type,
+            resource_name: wanted.resource_name.clone(),
+            ..Default::default()
+        }
+    });
+    of_loggers.collect()
+}
+
+fn alter(
+    loggers: &Loggers,
+    own: BrokerId,
+    wanted: &AlterConfigsResource,
+    validate_only: bool,
+    authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
+) -> Result<(), Refusal> {
     let invalid = |text: String| Err((ErrorCode::InvalidRequest, text));
     let mut names = BTreeSet::new();
     if !wanted.configs.iter().all(|config| names.insert(&*config.name)) {
@@ -57,8 +100,8 @@ pub fn alter(call: &Call, wanted: &AlterConfigsResource, validate_only: bool) ->
     if !missing.is_empty() {
         return invalid(format!("Null value not supported for : {}", missing.join(", ")));
     }
-    call.check(On::Cluster).map_err(|error| (error, rights::message(error).to_owned()))?;
-    let (name, own) = (&wanted.resource_name, call.broker.node_id);
+    authorize(On::Cluster).map_err(|error| (error, rights::message(error).to_owned()))?;
+    let name = &wanted.resource_name;
     match name.parse::<i32>() {
         Ok(id) if id == own.0 => {}
         Ok(id) => return invalid(format!("Unexpected node id. Expected {own}, but received {id}")),
@@ -67,7 +110,7 @@ pub fn alter(call: &Call, wanted: &AlterConfigsResource, validate_only: bool) ->
     let changes: Result<Vec<_>, Refusal> = wanted.configs.iter().map(change).collect();
     let changes = changes?;
     if !validate_only && !changes.is_empty() {
-        call.broker.loggers.alter(&changes);
+        loggers.alter(&changes);
     }
     Ok(())
 }

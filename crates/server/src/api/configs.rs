@@ -1,23 +1,24 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs, of topics and of this broker. Rules of Kafka's `ConfigHelper`;
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs, of topics and of this node. Rules of Kafka's `ConfigHelper`;
 //! what is altered goes to the controller.
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::Resource;
-use metadata::configs::ConfigSelection;
+use metadata::configs::{BrokerConfigs, ConfigSelection};
+use metadata::{Image, Resource};
 use protocol::alter_configs_request::{AlterConfigsRequest, AlterConfigsRequestView};
 use protocol::alter_configs_response::AlterConfigsResponse;
 use protocol::describe_configs_request::{DescribeConfigsRequestView, DescribeConfigsResourceView};
 use protocol::describe_configs_response::{DescribeConfigsResponse, DescribeConfigsResult};
-use protocol::incremental_alter_configs_request::{
-    AlterConfigsResource, IncrementalAlterConfigsRequest, IncrementalAlterConfigsRequestView,
-};
-use protocol::incremental_alter_configs_response::{AlterConfigsResourceResponse, IncrementalAlterConfigsResponse};
+use protocol::incremental_alter_configs_request::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsRequestView};
+use protocol::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use protocol::{ErrorCode, View};
+use record::BrokerId;
 
 use super::find_coordinator::MALFORMED;
 use super::{Call, RequestResult, broker_loggers, forwarded};
 use crate::connection::Close;
+use crate::loggers::Loggers;
 use crate::rights::{self, On};
 
 /// The kinds of resources that have configs.
@@ -29,59 +30,74 @@ const DESCRIBED: [i8; 5] = [
     Resource::GROUP_TYPE,
 ];
 
-pub async fn describe(call: Call) -> RequestResult {
-    let request: DescribeConfigsRequestView<'_> = call.request()?;
-    let is_served = |resource: DescribeConfigsResourceView<'_>| DESCRIBED.contains(&resource.resource_type);
-    if !request.resources.iter().all(is_served) {
-        // One resource of another kind, and Kafka looks at none of them.
-        let results = request.resources.iter().map(|resource| DescribeConfigsResult {
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.to_owned(),
-            ..refused(ErrorCode::InvalidRequest, MALFORMED.to_owned())
-        });
-        return call.reply(&DescribeConfigsResponse { results: results.collect(), ..Default::default() });
-    }
-    let results = request.resources.iter().map(|resource| DescribeConfigsResult {
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.to_owned(),
-        ..describe_one(&call, &request, &resource)
-    });
-    call.reply(&DescribeConfigsResponse { results: results.collect(), ..Default::default() })
+/// What a broker or a controller describes configs from.
+pub struct NodeConfigs<'a> {
+    pub node_id: BrokerId,
+    pub image: Arc<Image>,
+    /// The configuration that the node was started with.
+    pub fixed: &'a BrokerConfigs,
+    pub loggers: &'a Loggers,
 }
 
-fn describe_one(
-    call: &Call,
-    request: &DescribeConfigsRequestView<'_>,
-    resource: &DescribeConfigsResourceView<'_>,
-) -> DescribeConfigsResult {
-    let on = match resource.resource_type {
-        Resource::TOPIC_TYPE => On::Topic(resource.resource_name),
-        Resource::GROUP_TYPE => On::Group(resource.resource_name),
-        _ => On::Cluster,
+pub async fn describe(call: Call) -> RequestResult {
+    let broker = &call.broker;
+    let configs = NodeConfigs {
+        node_id: broker.node_id,
+        image: broker.image(),
+        fixed: broker.replicas.broker_configs(),
+        loggers: &broker.loggers,
     };
-    if let Err(error) = call.check(on) {
-        return refused(error, rights::message(error).to_owned());
+    call.reply(&configs.describe(&call.request()?, |on| call.check(on)))
+}
+
+impl NodeConfigs<'_> {
+    pub fn describe(
+        &self,
+        request: &DescribeConfigsRequestView<'_>,
+        authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
+    ) -> DescribeConfigsResponse {
+        // One resource of another kind, and Kafka looks at none of them.
+        let is_served = request.resources.iter().all(|resource| DESCRIBED.contains(&resource.resource_type));
+        let results = request.resources.iter().map(|resource| {
+            let on = match resource.resource_type {
+                Resource::TOPIC_TYPE => On::Topic(resource.resource_name),
+                Resource::GROUP_TYPE => On::Group(resource.resource_name),
+                _ => On::Cluster,
+            };
+            let result = match is_served.then(|| authorize(on)) {
+                None => refused(ErrorCode::InvalidRequest, MALFORMED.to_owned()),
+                Some(Err(error)) => refused(error, rights::message(error).to_owned()),
+                Some(Ok(())) => self.describe_one(request, &resource),
+            };
+            DescribeConfigsResult {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.to_owned(),
+                ..result
+            }
+        });
+        DescribeConfigsResponse { results: results.collect(), ..Default::default() }
     }
-    let asked = ConfigSelection {
-        // None and an empty list both mean all.
-        names: resource.configuration_keys.filter(|names| !names.is_empty()).map(|names| names.iter().collect()),
-        synonyms: request.include_synonyms,
-        documentation: request.include_documentation,
-    };
-    let (broker, name) = (&call.broker, resource.resource_name);
-    let described = match resource.resource_type {
-        Resource::BROKER_LOGGER_TYPE => broker_loggers::describe(call, name, &asked),
-        kind => metadata::configs::describe(
-            &broker.image(),
-            broker.node_id,
-            broker.replicas.broker_configs(),
-            (kind, name),
-            &asked,
-        ),
-    };
-    match described {
-        Ok(configs) => DescribeConfigsResult { error_message: Some(String::new()), configs, ..Default::default() },
-        Err((error, text)) => refused(error, text),
+
+    fn describe_one(
+        &self,
+        request: &DescribeConfigsRequestView<'_>,
+        resource: &DescribeConfigsResourceView<'_>,
+    ) -> DescribeConfigsResult {
+        let asked = ConfigSelection {
+            // None and an empty list both mean all.
+            names: resource.configuration_keys.filter(|names| !names.is_empty()).map(|names| names.iter().collect()),
+            synonyms: request.include_synonyms,
+            documentation: request.include_documentation,
+        };
+        let name = resource.resource_name;
+        let described = match resource.resource_type {
+            Resource::BROKER_LOGGER_TYPE => broker_loggers::describe(self.loggers, self.node_id, name, &asked),
+            kind => metadata::configs::describe(&self.image, self.node_id, self.fixed, (kind, name), &asked),
+        };
+        match described {
+            Ok(configs) => DescribeConfigsResult { error_message: Some(String::new()), configs, ..Default::default() },
+            Err((error, text)) => refused(error, text),
+        }
     }
 }
 
@@ -107,7 +123,8 @@ pub async fn incremental_alter(call: Call) -> RequestResult {
     let mut request: IncrementalAlterConfigsRequest =
         call.request::<IncrementalAlterConfigsRequestView<'_>>()?.to_message();
     let order = Order::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
-    let mut responses = alter_loggers(&call, &mut request);
+    let mut responses =
+        broker_loggers::alter_all(&call.broker.loggers, call.broker.node_id, &mut request, |on| call.check(on));
     responses.extend(call.broker.controller.as_asked_broker(|broker| broker.refuse_incremental(&mut request)));
     let mut silence = Duration::ZERO;
     if !request.resources.is_empty() || responses.is_empty() {
@@ -143,32 +160,4 @@ impl Order {
 
 fn unanswered(error: ErrorCode) -> Close {
     Close(format!("a change of configs could not be passed on to the controller: {error}"))
-}
-
-fn is_logger(resource: &AlterConfigsResource) -> bool {
-    resource.resource_type == Resource::BROKER_LOGGER_TYPE
-}
-
-/// Loggers are this broker's own: they are taken out of the request, and the controller hears of everything else.
-fn alter_loggers(call: &Call, request: &mut IncrementalAlterConfigsRequest) -> Vec<AlterConfigsResourceResponse> {
-    let (loggers, others): (Vec<_>, Vec<_>) = std::mem::take(&mut request.resources).into_iter().partition(is_logger);
-    request.resources = others;
-    let repeated = |wanted: &AlterConfigsResource| {
-        loggers.iter().filter(|other| other.resource_name == wanted.resource_name).count() > 1
-    };
-    let of_loggers = loggers.iter().map(|wanted| {
-        let outcome = match repeated(wanted) {
-            true => Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned())),
-            false => broker_loggers::alter(call, wanted, request.validate_only),
-        };
-        let (error, text) = outcome.err().map_or((ErrorCode::None, None), |(error, text)| (error, Some(text)));
-        AlterConfigsResourceResponse {
-            error_code: error.code(),
-            error_message: text,
-            resource_type: wanted.resource_type,
-            resource_name: wanted.resource_name.clone(),
-            ..Default::default()
-        }
-    });
-    of_loggers.collect()
 }

@@ -1,5 +1,7 @@
 //! The APIs of delegation tokens, for clients that have logged in with a password or a certificate of their own. As in
 //! Kafka's `KafkaApis`, the broker checks who asks; the controller makes and changes the tokens.
+use env::tls::Secret;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::create_delegation_token_request::CreateDelegationTokenRequestView;
 use protocol::create_delegation_token_response::CreateDelegationTokenResponse;
@@ -15,6 +17,7 @@ use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 use security::Principal;
 
 use super::{Call, RequestResult, forwarded};
+use crate::controller_api::Asker;
 use crate::rights::On;
 
 /// The error for clients that may not have tokens.
@@ -71,30 +74,39 @@ pub async fn expire(call: Call) -> RequestResult {
     call.reply(&ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms: -1, ..Default::default() })
 }
 
+pub async fn describe(call: Call) -> RequestResult {
+    let (image, key) = (call.broker.image(), call.broker.settings.token_key.as_ref());
+    call.reply(&description(&call.request()?, &image, &call.peer.asker(), key, |on| call.may(on)))
+}
+
 /// Describes the tokens of these owners. Clients see their own tokens and those that they may renew; others need a
 /// right.
-pub async fn describe(call: Call) -> RequestResult {
-    let request: DescribeDelegationTokenRequestView<'_> = call.request()?;
+pub fn description(
+    request: &DescribeDelegationTokenRequestView<'_>,
+    image: &Image,
+    asker: &Asker,
+    key: Option<&Secret>,
+    may: impl Fn(On<'_>) -> bool,
+) -> DescribeDelegationTokenResponse {
     let refused = |error: ErrorCode| DescribeDelegationTokenResponse { error_code: error.code(), ..Default::default() };
-    if !call.peer.asker().may_have_tokens() {
-        return call.reply(&refused(REFUSED));
+    if !asker.may_have_tokens() {
+        return refused(REFUSED);
     }
-    let Some(key) = &call.broker.settings.token_key else {
-        return call.reply(&refused(ErrorCode::DelegationTokenAuthDisabled));
+    let Some(key) = key else {
+        return refused(ErrorCode::DelegationTokenAuthDisabled);
     };
     let owners: Option<Vec<String>> = request.owners.map(|owners| {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
-    let requester = call.peer.principal.to_string();
+    let requester = asker.principal.to_string();
     let is_of = |token: &DelegationTokenRecord, name: &String| token.owner == *name || token.renewers.contains(name);
-    let image = call.broker.image();
     let tokens = image.delegation_tokens.iter().filter(|token| {
         let is_asked_for = owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| is_of(token, owner)));
-        let may_see = || call.may(On::DelegationToken(&token.token_id)) || call.may(On::User(&token.owner));
+        let may_see = || may(On::DelegationToken(&token.token_id)) || may(On::User(&token.owner));
         is_asked_for && (is_of(token, &requester) || may_see())
     });
     let tokens = tokens.map(|token| described(token, controller::token_hmac(key, &token.token_id)));
-    call.reply(&DescribeDelegationTokenResponse { tokens: tokens.collect(), ..Default::default() })
+    DescribeDelegationTokenResponse { tokens: tokens.collect(), ..Default::default() }
 }
 
 fn described(token: &DelegationTokenRecord, hmac: Vec<u8>) -> DescribedDelegationToken {

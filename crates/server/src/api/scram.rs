@@ -12,19 +12,26 @@ use super::{Call, RequestResult};
 use crate::rights::{self, On};
 
 pub async fn describe(call: Call) -> RequestResult {
-    let request: DescribeUserScramCredentialsRequestView<'_> = call.request()?;
-    if let Err(error) = call.check(On::Cluster) {
+    call.reply(&response(&call.request()?, &call.broker.image(), call.check(On::Cluster)))
+}
+
+pub fn response(
+    request: &DescribeUserScramCredentialsRequestView<'_>,
+    image: &Image,
+    authorized: Result<(), ErrorCode>,
+) -> DescribeUserScramCredentialsResponse {
+    if let Err(error) = authorized {
         let text = rights::message(error);
         // There is one result for each user in the request, but without its name.
         let results = request.users.iter().flatten().map(|_| refused("", error, text.to_owned()));
-        return call.reply(&DescribeUserScramCredentialsResponse {
+        return DescribeUserScramCredentialsResponse {
             error_code: error.code(),
             error_message: Some(text.to_owned()),
             results: results.collect(),
             ..Default::default()
-        });
+        };
     }
-    let credentials = by_user(&call.broker.image());
+    let credentials = by_user(image);
     let named = request.users.filter(|users| !users.is_empty());
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     match &named {
@@ -47,11 +54,11 @@ pub async fn describe(call: Call) -> RequestResult {
             refused(user, ErrorCode::DuplicateResource, text)
         }
     });
-    call.reply(&DescribeUserScramCredentialsResponse {
+    DescribeUserScramCredentialsResponse {
         error_message: Some(String::new()),
         results: results.collect(),
         ..Default::default()
-    })
+    }
 }
 
 fn by_user(image: &Image) -> BTreeMap<String, Vec<CredentialInfo>> {

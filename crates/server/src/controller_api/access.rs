@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 
 use super::ControllerCall;
 use crate::authorizer::{Asking, Who, cluster_operations};
-use crate::rights::{OF_CONTROLLERS, On};
+use crate::rights::{OF_CONTROLLERS, On, UNFORWARDED};
 
 impl ControllerCall {
     /// Checks that the client has the right that this API needs on the resource; the error belongs into the answer.
@@ -26,6 +26,16 @@ impl ControllerCall {
 
     pub fn may_to(&self, operation: Operation, on: On<'_>) -> bool {
         self.asking().is_none_or(|asking| asking.finds(Some(operation), on))
+    }
+
+    /// Like `check`, for what no broker forwards.
+    pub fn check_unforwarded(&self, on: On<'_>) -> Result<(), ErrorCode> {
+        self.asking().map_or(Ok(()), |asking| Asking { rights: UNFORWARDED, ..asking }.check(None, on))
+    }
+
+    /// Like `may`, for what no broker forwards.
+    pub fn may_unforwarded(&self, on: On<'_>) -> bool {
+        self.asking().is_none_or(|asking| Asking { rights: UNFORWARDED, ..asking }.finds(None, on))
     }
 
     /// The operations that the client may use on the cluster, as bits of Kafka's `AclOperation` codes.

@@ -46,12 +46,14 @@ pub async fn describe(call: ControllerCall) -> ControllerAnswer {
             ..Default::default()
         });
     }
-    let image = call.node.image();
+    let brokers = controllers(&call.node.image(), &call.asker.listener);
+    // As in Kafka, an active controller that is not listed is not named.
+    let active = call.node.quorum.role().leader_id.filter(|id| brokers.iter().any(|listed| listed.broker_id == id.0));
     call.reply(&DescribeClusterResponse {
         endpoint_type: CONTROLLERS,
         cluster_id: call.node.quorum.cluster_id().unwrap_or_default(),
-        controller_id: call.node.quorum.role().leader_id.map_or(-1, |id| id.0),
-        brokers: controllers(&image, &call.asker.listener),
+        controller_id: active.map_or(-1, |id| id.0),
+        brokers,
         cluster_authorized_operations: call.cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     })

@@ -7,9 +7,10 @@ use protocol::ErrorCode;
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::AlterConfigsResourceResponse as LegacyResponse;
 use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use protocol::incremental_alter_configs_response::{AlterConfigsResourceResponse, IncrementalAlterConfigsResponse};
 
 use super::{ControllerAnswer, ControllerCall};
+use crate::api::broker_loggers;
 use crate::rights::{self, On};
 
 pub async fn alter(call: ControllerCall) -> ControllerAnswer {
@@ -29,9 +30,17 @@ pub async fn alter(call: ControllerCall) -> ControllerAnswer {
 
 pub async fn incremental_alter(call: ControllerCall) -> ControllerAnswer {
     let mut request: IncrementalAlterConfigsRequest = call.message()?;
+    let node = &call.node;
+    let of_loggers =
+        broker_loggers::alter_all(&node.loggers, node.node_id, &mut request, |on| call.check_unforwarded(on));
+    // A controller that is not the active one has loggers too.
+    if request.resources.is_empty() && !of_loggers.is_empty() {
+        return call.reply(&IncrementalAlterConfigsResponse { responses: of_loggers, ..Default::default() });
+    }
     let sender = sender(&call);
     let refused = refuse(&call, &mut request.resources, |asked| (asked.resource_type, &asked.resource_name));
     let mut response = call.node.controller.incremental_alter_configs(request, sender).await;
+    response.responses.extend(of_loggers);
     response.responses.extend(refused.into_iter().map(|(asked, error)| AlterConfigsResourceResponse {
         error_code: error.code(),
         error_message: Some(rights::message(error).to_owned()),

@@ -18,6 +18,7 @@ use security::Principal;
 use crate::audit::{Audit, Event};
 use crate::authorizer::Authorizer;
 use crate::connection::Close;
+use crate::loggers::Loggers;
 use crate::quotas::Quotas;
 
 mod access;
@@ -29,6 +30,7 @@ mod clients;
 mod cluster;
 mod configs;
 mod connection;
+mod descriptions;
 mod envelope;
 mod partitions;
 mod raft;
@@ -47,6 +49,7 @@ pub struct ControllerNode {
     pub audit: Option<Arc<dyn Audit>>,
     /// The quotas for changes of topics, which count where the change is decided.
     pub quotas: Arc<Quotas>,
+    pub loggers: Arc<Loggers>,
 }
 
 /// Who sends a request.
@@ -142,16 +145,19 @@ static SERVED: &[Served] = served![
     DescribeAcls 1..=3 => acls::describe,
     CreateAcls 1..=3 => acls::create,
     DeleteAcls 1..=3 => acls::delete,
+    DescribeConfigs 1..=4 => descriptions::configs,
     AlterConfigs 0..=2 => configs::alter,
     CreatePartitions 0..=3 => topics::create_partitions,
     CreateDelegationToken 1..=3 => clients::create_delegation_token,
     RenewDelegationToken 1..=2 => clients::renew_delegation_token,
     ExpireDelegationToken 1..=2 => clients::expire_delegation_token,
+    DescribeDelegationToken 1..=3 => descriptions::delegation_tokens,
     ElectLeaders 0..=2 => partitions::elect_leaders,
     IncrementalAlterConfigs 0..=1 => configs::incremental_alter,
     AlterPartitionReassignments 0..=1 => partitions::reassign,
     ListPartitionReassignments 0..=0 => partitions::list_reassignments,
     AlterClientQuotas 0..=1 => clients::alter_quotas,
+    DescribeUserScramCredentials 0..=0 => descriptions::scram_credentials,
     AlterUserScramCredentials 0..=0 => clients::alter_scram_credentials,
     Vote 0..=2 => raft::vote,
     BeginQuorumEpoch 0..=1 => raft::begin_quorum_epoch,
