@@ -2,6 +2,7 @@
 //! these do.
 mod allocator;
 mod banner;
+mod log_limiter;
 mod quorum;
 mod serve;
 mod several;

@@ -9,7 +9,10 @@ use node::config::{Config, Profile, Sources};
 use node::{MereController, Node, Resources};
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::log_limiter::{self, LogLimiter};
 use crate::signals::Signals;
 use crate::{allocator, banner};
 
@@ -78,10 +81,14 @@ fn run_in(start: Start, log: Log, ephemeral: Option<&Path>) -> Result<(), Failur
     // One core is left to the committer, since a commit mostly costs the hand-over between busy threads.
     let runtime =
         Runtime::new(env::real::cores() - 1).map_err(|error| Failure::Start(format!("no threads: {error}")))?;
-    match config.cluster.is_broker {
-        true => runtime.block_on(serve(with_tls(runtime.env()), &config, log)),
-        false => runtime.block_on(serve_controller(with_tls(runtime.env()), &config)),
-    }
+    let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
+    env.spawn.task("log limiter", Box::pin(log_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
+    let ended = match config.cluster.is_broker {
+        true => runtime.block_on(serve(env, &config, log)),
+        false => runtime.block_on(serve_controller(env, &config, log)),
+    };
+    limiter.end_minute();
+    ended
 }
 
 /// Adds TLS to the environment of a runtime.
@@ -93,6 +100,7 @@ pub fn with_tls(env: Env) -> Env {
 struct Log {
     directives: String,
     change: Box<dyn Fn(&str) + Send>,
+    limiter: LogLimiter,
 }
 
 fn start_log() -> Log {
@@ -107,7 +115,8 @@ fn start_log() -> Log {
         .with_env_filter(filter)
         .with_filter_reloading();
     let handle = log.reload_handle();
-    log.init();
+    let limiter = LogLimiter::default();
+    log.finish().with(limiter.clone()).init();
     let change = move |directives: &str| {
         // This cannot fail: the broker itself makes the directives, and the handle lives as long as the process.
         let changed = EnvFilter::try_new(directives).map(|filter| handle.reload(filter));
@@ -115,7 +124,7 @@ fn start_log() -> Log {
             tracing::error!(directives, "the log levels could not be changed");
         }
     };
-    Log { directives, change: Box::new(change) }
+    Log { directives, change: Box::new(change), limiter }
 }
 
 pub fn load(start: Start, ephemeral: Option<&Path>) -> Result<Config, String> {
@@ -159,11 +168,12 @@ fn resources() -> Resources {
 }
 
 /// Runs a node that is only a controller. A stop at any moment loses nothing of it.
-async fn serve_controller(env: Env, config: &Config) -> Result<(), Failure> {
+async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("no signals: {error}")))?;
     let started = MereController::start(env.clone(), config, resources()).await;
     signals.stop_in_order();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
+    node.loggers().connect(&log.directives, log.change);
     tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
     banner::print_places(node.addresses(), node.http());
     tokio::select! {
