@@ -1,4 +1,5 @@
 # Alerts for Prometheus (rule_files). A test runs each query against a broker, so keep one query a line.
+# Kafka and other programs have metrics of the same names, so those are joined with ottla_build_info or ottla_node_info.
 groups:
   - name: ottla
     rules:
@@ -8,8 +9,26 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No broker is scraped
+      - alert: OttlaNodeDown
+        expr: up == 0 and on (job, instance) max_over_time(ottla_build_info[7d])
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not respond"
+      - alert: OttlaBrokerFenced
+        expr: max by (cluster_id) (kafka_controller_kafkacontroller_fencedbrokercount * on (job, instance) group_left (cluster_id) ottla_node_info) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} brokers of cluster {{ $labels.cluster_id }} are fenced; `ottla cluster health` names them"
+      - alert: OttlaCertificateExpires
+        expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The certificate {{ $labels.subject }} in the {{ $labels.store }} of {{ $labels.instance }} expires within 14 days, or has expired
       - alert: OttlaLogDirectoryOffline
-        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0 and on (job, instance) ottla_build_info
         labels: { severity: critical }
         annotations:
           summary: A log directory of {{ $labels.instance }} is offline after an error of its disk
@@ -47,29 +66,30 @@ groups:
         annotations:
           summary: Logs in {{ $labels.directory }} are kept and not served; the broker's log tells which, and why
       - alert: OttlaOfflinePartitions
-        expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0
+        expr: max by (cluster_id) (kafka_controller_kafkacontroller_offlinepartitionscount * on (job, instance) group_left (cluster_id) ottla_node_info) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions have no leader"
+          summary: "{{ $value }} partitions of cluster {{ $labels.cluster_id }} have no leader"
       - alert: OttlaUnderMinIsr
-        expr: kafka_server_replicamanager_underminisrpartitioncount > 0
+        expr: kafka_server_replicamanager_underminisrpartitioncount > 0 and on (job, instance) ottla_build_info
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions that {{ $labels.instance }} leads have fewer replicas in sync than min.insync.replicas, and refuse acks=all"
       - alert: OttlaUnderReplicated
-        expr: kafka_server_replicamanager_underreplicatedpartitions > 0
+        expr: kafka_server_replicamanager_underreplicatedpartitions > 0 and on (job, instance) ottla_build_info
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions that {{ $labels.instance }} leads have a replica out of sync"
+      # An observer follows an active controller. That one may be Kafka's, or not be scraped.
       - alert: OttlaNoController
-        expr: sum(kafka_controller_kafkacontroller_activecontrollercount) != 1
+        expr: sum by (cluster_id) (kafka_controller_kafkacontroller_activecontrollercount * on (job, instance) group_left (cluster_id) ottla_node_info) != 1 unless on (cluster_id) (kafka_server_raftmetrics_current_state{current_state="observer"} * on (job, instance) group_left (cluster_id) ottla_node_info)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: There are {{ $value }} controllers, and there should be one
+          summary: Cluster {{ $labels.cluster_id }} has {{ $value }} active controllers, and should have one
       - alert: OttlaCommitsAreSlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(ottla_commit_seconds_bucket[5m]))) > 0.25
         for: 10m
@@ -83,7 +103,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.directory }} cannot keep up, and producers wait
       - alert: OttlaThreadsAreBusy
-        expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.2
+        expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.2 and on (job, instance) ottla_build_info
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -95,19 +115,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections: see max.connections.per.ip"
       - alert: OttlaFilesRunOut
-        expr: process_open_fds / process_max_fds > 0.85
+        expr: process_open_fds / process_max_fds > 0.85 and on (job, instance) ottla_build_info
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has nearly as many files open as it may"
       - alert: OttlaGroupIsBehind
-        expr: max by (group) (kafka_consumergroup_group_max_lag_seconds) > 300
+        expr: max by (cluster_id, group) (kafka_consumergroup_group_max_lag_seconds * on (job, instance) group_left (cluster_id) ottla_node_info) > 300
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind
       - alert: OttlaProducesFail
-        expr: sum by (topic) (rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic!=""}[5m])) > 0
+        expr: sum by (cluster_id, topic) (rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic!=""}[5m]) * on (job, instance) group_left (cluster_id) ottla_node_info) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -197,7 +197,9 @@ fn check(scraped: &Scraped, expected: &str, query: &str) -> Result<(), String> {
         if series.is_empty() {
             return Err(format!("{} has no such series", selector.name));
         }
-        for label in selectors::groupings(query) {
+        // Alerts join `ottla_node_info` to other metrics, for its label `cluster_id`.
+        let is_own = |label: &String| (label == "cluster_id") == (selector.name == "ottla_node_info");
+        for label in selectors::groupings(query).into_iter().filter(is_own) {
             // A query can only group by labels that all series have.
             if !series.iter().all(|sample| sample.labels.contains_key(&label)) {
                 return Err(format!("{} has no label {label}", selector.name));
@@ -239,6 +241,9 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
     assert!(in_dashboard > 20 && queries.len() > in_dashboard + 10, "{queries:?}");
     let wrong: Vec<String> = queries
         .iter()
+        // A healthy broker has no series for the exception of an alert, and one without TLS has no certificates.
+        .map(|query| query.split_once(" unless ").map_or(query.as_str(), |(rule, _)| rule))
+        .filter(|query| !query.contains("ottla_certificate_expiry_timestamp_seconds"))
         .filter_map(|query| check(&scraped, "any", query).err().map(|why| format!("{why}: {query}")))
         .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -1,0 +1,156 @@
+# Tests of the alerts: promtool test rules alerts_test.yml. Each query lists all alerts that fire.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+
+  - name: two healthy clusters are quiet, whatever happens to a Kafka beside them
+    interval: 1m
+    input_series:
+      - { series: 'up{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="a1", cluster_id="a"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'up{job="ottla", instance="a2"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="a2"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="a2", cluster_id="a"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a2"}', values: 0x120 }
+      - { series: 'up{job="ottla", instance="b1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="b1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="b1", cluster_id="b"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="b1"}', values: 1x120 }
+      - { series: 'process_open_fds{job="ottla", instance="a1"}', values: 50x120 }
+      - { series: 'process_max_fds{job="ottla", instance="a1"}', values: 1000x120 }
+      - { series: 'ottla_certificate_expiry_timestamp_seconds{job="ottla", instance="a1"}', values: 7776000x120 }
+      - { series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="ottla", instance="a1"}', values: 0x120 }
+      - { series: 'ottla_log_directory_free_bytes{job="ottla", instance="a1"}', values: 900x120 }
+      - { series: 'ottla_log_directory_size_bytes{job="ottla", instance="a1"}', values: 1000x120 }
+      - { series: 'up{job="kafka", instance="k1"}', values: 1x120 }
+      - { series: 'up{job="kafka", instance="k2"}', values: 1x10 0x110 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="kafka", instance="k1"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="kafka", instance="k1"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="kafka", instance="k1"}', values: 3x120 }
+      - { series: 'kafka_log_logmanager_offlinelogdirectorycount{job="kafka", instance="k1"}', values: 1x120 }
+      - { series: 'kafka_server_replicamanager_underminisrpartitioncount{job="kafka", instance="k1"}', values: 2x120 }
+      - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="kafka", instance="k1"}', values: 2x120 }
+      - { series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="kafka", instance="k1"}', values: 0.1x120 }
+      - { series: 'kafka_consumergroup_group_max_lag_seconds{job="kafka", instance="k1", group="billing"}', values: 600x120 }
+      - { series: 'kafka_server_brokertopicmetrics_failedproducerequests_total{job="kafka", instance="k1", topic="orders"}', values: 0+5x120 }
+      - { series: 'process_open_fds{job="kafka", instance="k1"}', values: 950x120 }
+      - { series: 'process_max_fds{job="kafka", instance="k1"}', values: 1000x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2h
+        exp_samples: []
+
+  - name: one dead node of two fires, and goes on firing
+    interval: 1m
+    input_series:
+      - { series: 'up{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="a1", cluster_id="a"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'up{job="ottla", instance="a2"}', values: 1x10 0x110 }
+      - { series: 'ottla_build_info{job="ottla", instance="a2"}', values: 1x10 stale }
+      - { series: 'ottla_node_info{job="ottla", instance="a2", cluster_id="a"}', values: 1x10 stale }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a2"}', values: 0x10 stale }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2h
+        exp_samples:
+          - { labels: '{alertname="OttlaNodeDown"}', value: 1 }
+    alert_rule_test:
+      - alertname: OttlaNodeDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: ottla, instance: a2 }
+            exp_annotations: { summary: a2 does not respond }
+
+  - name: a cluster without an active controller fires, and one under Kafka's controllers does not
+    interval: 1m
+    input_series:
+      - { series: 'up{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="a1", cluster_id="a"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'up{job="ottla", instance="b1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="b1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="b1", cluster_id="b"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="b1"}', values: 0x120 }
+      - { series: 'kafka_server_raftmetrics_current_state{job="ottla", instance="b1", current_state="unattached"}', values: 1x120 }
+      - { series: 'up{job="ottla", instance="c1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="c1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="c1", cluster_id="c"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="c1"}', values: 0x120 }
+      - { series: 'kafka_server_raftmetrics_current_state{job="ottla", instance="c1", current_state="observer"}', values: 1x120 }
+    promql_expr_test:
+      - expr: count by (alertname, cluster_id) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="OttlaNoController", cluster_id="b"}', value: 1 }
+
+  - name: no target at all fires
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kafka", instance="k1"}', values: 1x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="OttlaDown"}', value: 1 }
+
+  - name: a node with every other problem fires every other alert
+    interval: 1m
+    input_series:
+      - { series: 'up{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_node_info{job="ottla", instance="a1", cluster_id="a"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="ottla", instance="a1"}', values: 3x120 }
+      - { series: 'kafka_log_logmanager_offlinelogdirectorycount{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'kafka_server_replicamanager_underminisrpartitioncount{job="ottla", instance="a1"}', values: 2x120 }
+      - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="ottla", instance="a1"}', values: 2x120 }
+      - { series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="ottla", instance="a1"}', values: 0.1x120 }
+      - { series: 'kafka_consumergroup_group_max_lag_seconds{job="ottla", instance="a1", group="billing"}', values: 600x120 }
+      - { series: 'kafka_server_brokertopicmetrics_failedproducerequests_total{job="ottla", instance="a1", topic="orders"}', values: 0+5x120 }
+      - { series: 'process_open_fds{job="ottla", instance="a1"}', values: 950x120 }
+      - { series: 'process_max_fds{job="ottla", instance="a1"}', values: 1000x120 }
+      - { series: 'ottla_certificate_expiry_timestamp_seconds{job="ottla", instance="a1"}', values: 864000x120 }
+      - { series: 'ottla_log_directory_full{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_log_directory_free_bytes{job="ottla", instance="a1"}', values: 200-1x120 }
+      - { series: 'ottla_log_directory_size_bytes{job="ottla", instance="a1"}', values: 1000x120 }
+      - { series: 'ottla_log_faulty_ranges{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_log_set_aside_directories{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_log_strays{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_commit_seconds_bucket{job="ottla", instance="a1", le="0.25"}', values: 0+90x120 }
+      - { series: 'ottla_commit_seconds_bucket{job="ottla", instance="a1", le="1"}', values: 0+100x120 }
+      - { series: 'ottla_commit_seconds_bucket{job="ottla", instance="a1", le="+Inf"}', values: 0+100x120 }
+      - { series: 'ottla_log_tails_bytes{job="ottla", instance="a1"}', values: 95x120 }
+      - { series: 'ottla_log_tails_max_bytes{job="ottla", instance="a1"}', values: 100x120 }
+      - { series: 'ottla_connections_refused_total{job="ottla", instance="a1"}', values: 0+5x120 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2h
+        exp_samples:
+          - { labels: '{alertname="OttlaBrokerFenced"}', value: 1 }
+          - { labels: '{alertname="OttlaCertificateExpires"}', value: 1 }
+          - { labels: '{alertname="OttlaLogDirectoryOffline"}', value: 1 }
+          - { labels: '{alertname="OttlaDiskFull"}', value: 1 }
+          - { labels: '{alertname="OttlaDiskFillsUp"}', value: 1 }
+          - { labels: '{alertname="OttlaDiskWillBeFull"}', value: 1 }
+          - { labels: '{alertname="OttlaDamagedRecords"}', value: 1 }
+          - { labels: '{alertname="OttlaRecordsSetAside"}', value: 1 }
+          - { labels: '{alertname="OttlaStrayLogs"}', value: 1 }
+          - { labels: '{alertname="OttlaOfflinePartitions"}', value: 1 }
+          - { labels: '{alertname="OttlaUnderMinIsr"}', value: 1 }
+          - { labels: '{alertname="OttlaUnderReplicated"}', value: 1 }
+          - { labels: '{alertname="OttlaCommitsAreSlow"}', value: 1 }
+          - { labels: '{alertname="OttlaProducersWait"}', value: 1 }
+          - { labels: '{alertname="OttlaThreadsAreBusy"}', value: 1 }
+          - { labels: '{alertname="OttlaConnectionsRefused"}', value: 1 }
+          - { labels: '{alertname="OttlaFilesRunOut"}', value: 1 }
+          - { labels: '{alertname="OttlaGroupIsBehind"}', value: 1 }
+          - { labels: '{alertname="OttlaProducesFail"}', value: 1 }
