@@ -374,6 +374,22 @@ class Prometheus(OurProgram):
         return [run.cache.with_python(), HERE / "python" / "prometheus_checks.py"]
 
 
+class Alerts(OurProgram):
+    name = "alerts"
+    client = "promtool"
+    version = "2.42 (Debian)"
+    language = "Go"
+    exercises = "every shipped alert fires, and none for two healthy clusters beside a Kafka; the filters of the dashboard"
+    waits_mostly = True
+
+    def prepare(self, cache):
+        runtime("promtool", "prometheus")
+        cache.with_python()
+
+    def command(self, run):
+        return [run.cache.with_python(), HERE / "python" / "alert_checks.py"]
+
+
 def limit_properties(name="PROPERTIES"):
     """Reads the properties from `wire/limits.py`, which stands beside the scenes that need them."""
     found = runpy.run_path(str(HERE / "wire" / "limits.py"))
@@ -803,7 +819,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
                                 RollingRestart,
                                 Streams, StreamsOverCluster, Flink, Spark,
-                                OttlaCommands, Prometheus, Transactions, Logins, TokensBesideKafka, Tls,
+                                OttlaCommands, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
                                 LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,
@@ -814,6 +830,9 @@ SUITES += [
     RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),
     RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator"),
     RawOperations("keys_transactions", "the effect of each configuration key of transactions, producers and internal topics"),
+    Operations("commands", "`cluster info` and `topic describe` while replicas lag; `group seek` with a share group"),
+    RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),
+    Operations("logs", "the limit on repeated log lines; starts and stops that log nothing misleading"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),

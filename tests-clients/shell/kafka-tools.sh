@@ -211,6 +211,11 @@ versions_cluster_and_features() {
   has "features" "metadata.version" "$(with_server $tools.FeatureCommand describe)"
 }
 
+bootstrap_controller() {
+  has "configs of the only controller" "process.roles=broker,controller" \
+    "$(java_tool kafka.admin.ConfigCommand --bootstrap-controller "$CONTROLLER" --describe --all --broker 0)"
+}
+
 check "kafka-topics: create, describe, list" topics_create_describe_list
 check "kafka-topics: alter, delete" topics_alter_delete
 check "kafka-console-producer and -consumer" console_producer_and_consumer
@@ -223,4 +228,5 @@ check "producer and consumer performance; kafka-dump-log" performance_and_dump_l
 check "__consumer_offsets is readable" offsets_topic_is_readable
 check "kafka-transactions" transaction_of_a_producer_that_died
 check "versions, cluster, features" versions_cluster_and_features
+check "kafka-configs with --bootstrap-controller" bootstrap_controller
 all_done
