@@ -1,16 +1,8 @@
-"""Tools that connect to a controller, and brokers whose controllers run apart. KAFKA_CLIENTS_JAR has the schemas of requests."""
+"""Tools that connect to a controller, and brokers whose controllers run apart."""
 
-import os
-import sys
+from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from raw_client import SCHEMAS, Connection
 
-from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
-
-sys.path.append(str(ROOT / "tests-clients/wire"))
-
-from connection import Connection
-from schema import Schemas
-
-SCHEMAS = Schemas(os.environ["KAFKA_CLIENTS_JAR"])
 TOPIC, BROKER, LOGGER = 2, 4, 8
 DYNAMIC_BROKER, DYNAMIC_DEFAULT = 2, 3
 TOPIC_AUTHORIZATION_FAILED, CLUSTER_AUTHORIZATION_FAILED = 29, 31
