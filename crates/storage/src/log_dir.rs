@@ -25,7 +25,7 @@ use crate::reader::Reader;
 use crate::recovery::{OpenError, extra_slot, io_error, recover, sync_dir};
 use crate::registry::Registry;
 use crate::segment::{Segment, Summary};
-use crate::settings::{Durability, Identity, LogConfig, Settings};
+use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
 use crate::shared::{CommitTimes, Counters, Handles, Offline, Shared, Ticket, TicketAnswer};
 use crate::syncers::Syncer;
 
@@ -399,6 +399,20 @@ impl LogDir {
 
     pub fn counters(&self) -> Counters {
         self.inner.shared.counters()
+    }
+
+    /// The settings with which the directory was opened.
+    pub fn settings(&self) -> &Settings {
+        &self.inner.shared.settings
+    }
+
+    /// Replaces the settings of compaction. The backoff and the rate count at once, and the memory for keys from the next run on.
+    pub fn configure_compaction(&self, settings: CompactionSettings) {
+        let shared = &self.inner.shared;
+        let previous = std::mem::replace(&mut *shared.compaction.lock(), settings);
+        if previous != settings {
+            shared.wake_compactor();
+        }
     }
 
     /// Looks for something to compact before it is time.

@@ -6,7 +6,7 @@ use crate::rare::Rare;
 #[cfg(feature = "mutants")]
 use crate::rare::Reached;
 
-/// Settings of one log directory. They do not change while it is open.
+/// Settings of one log directory. Only those of compaction can change while it is open.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The size of a journal file. A group never spans two.
@@ -42,6 +42,7 @@ pub struct Settings {
     pub retention_check: Duration,
     /// `producer.id.expiration.check.interval.ms`
     pub producer_expiration_check: Duration,
+    /// These count until [`crate::LogDir::configure_compaction`] replaces them.
     pub compaction: CompactionSettings,
     /// Produces are refused if less space than this is free, beside what is not yet flushed.
     pub free_bytes_min: u64,
@@ -107,7 +108,7 @@ impl Settings {
 }
 
 /// Kafka's `log.cleaner.*`, as far as they mean something here.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionSettings {
     /// `log.cleaner.enable`
     pub is_enabled: bool,
@@ -115,7 +116,7 @@ pub struct CompactionSettings {
     pub backoff: Duration,
     /// `log.cleaner.dedupe.buffer.size`: memory for keys, in one run.
     pub key_bytes_max: usize,
-    /// `log.cleaner.io.max.bytes.per.second`: read and written together.
+    /// `log.cleaner.io.max.bytes.per.second`: read and written together. A negative rate is no limit, as in Kafka.
     pub bytes_per_second_max: f64,
 }
 

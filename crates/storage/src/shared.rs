@@ -18,7 +18,7 @@ use crate::rare::Rare;
 use crate::reader::Readers;
 use crate::segment::OpenFiles;
 use crate::set_aside;
-use crate::settings::Settings;
+use crate::settings::{CompactionSettings, Settings};
 use crate::syncers::Syncs;
 
 pub(crate) struct Shared {
@@ -26,6 +26,8 @@ pub(crate) struct Shared {
     pub path: Arc<Path>,
     pub files: Arc<OpenFiles>,
     pub settings: Settings,
+    /// The current settings of compaction. `settings` has those of the start.
+    pub compaction: Mutex<CompactionSettings>,
     pub budget: Budget,
     /// Work for the committer.
     pub queue: Mutex<Queue>,
@@ -154,6 +156,7 @@ impl Shared {
             path,
             files: OpenFiles::new(env.disk.clone(), settings.open_segments_max),
             budget: Budget::new(settings.memory_bytes_max),
+            compaction: Mutex::new(settings.compaction),
             settings,
             queue: Mutex::default(),
             work: Mutex::default(),

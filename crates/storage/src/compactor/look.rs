@@ -19,20 +19,21 @@ const CHECKPOINTS: u32 = 3;
 
 impl Compactor {
     pub(super) fn idle(&mut self) -> Next {
-        let settings = &self.shared.settings.compaction;
+        let settings = self.settings();
         if !settings.is_enabled {
             return Next::Idle;
         }
         let is_wanted = self.shared.compaction_is_wanted.swap(false, Ordering::AcqRel);
-        if self.now() < self.look_at && !is_wanted {
-            return Next::At(self.look_at);
+        let look_at = self.backoff_since.map(|since| since + settings.backoff);
+        if let Some(look_at) = look_at.filter(|at| self.now() < *at && !is_wanted) {
+            return Next::At(look_at);
         }
         let logs = self.registry.logs();
         if let Some(log) = logs.iter().find(|log| self.wants_sweep(log)) {
-            self.look_at = self.now();
+            self.backoff_since = None;
             return self.begin_sweep(log);
         }
-        self.look_at = self.now() + self.shared.settings.compaction.backoff;
+        self.backoff_since = Some(self.now());
         if self.shared.is_full() {
             return Next::Again;
         }
@@ -86,7 +87,7 @@ impl Compactor {
         let doubt_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
         let rules = CompactionRules {
             delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(doubt_ms) },
-            key_bytes_max: self.shared.settings.compaction.key_bytes_max,
+            key_bytes_max: self.settings().key_bytes_max,
             segment_bytes_max: config.segment_bytes,
         };
         let log = log.clone();

@@ -19,15 +19,15 @@ use crate::log::Log;
 use crate::producer_files;
 use crate::registry::Registry;
 use crate::segment::Segment;
-use crate::settings::Mutant;
+use crate::settings::{CompactionSettings, Mutant};
 use crate::shared::{Shared, Ticket};
 
 pub(crate) struct Compactor {
     shared: Arc<Shared>,
     registry: Arc<Registry>,
     stage: Stage,
-    /// When to look again for something to do.
-    look_at: Instant,
+    /// When the backoff before the next look began. `None` if the compactor is to look at once.
+    backoff_since: Option<Instant>,
     /// Logs whose directories have been looked through for what a crash has left.
     swept: BTreeSet<u64>,
     /// Logs that cannot be compacted as they are: not tried again before the next start, as in Kafka.
@@ -51,12 +51,12 @@ enum Stage {
 
 impl Compactor {
     pub fn new(shared: Arc<Shared>, registry: Arc<Registry>) -> Self {
-        let look_at = shared.env.clock.now() + shared.settings.compaction.backoff;
+        let backoff_since = Some(shared.env.clock.now());
         Self {
             shared,
             registry,
             stage: Stage::Idle,
-            look_at,
+            backoff_since,
             swept: BTreeSet::new(),
             given_up: BTreeSet::new(),
             forgotten_at: BTreeMap::new(),
@@ -106,7 +106,7 @@ impl Compactor {
             Ok(Progress::Segment(finished)) => self.stage = Stage::SyncNames { log, run, finished },
             Ok(Progress::Done) => {
                 self.shared.counters.compactions.add(1);
-                self.look_at = self.now();
+                self.backoff_since = None;
             }
             Err(error) => return self.fail(&log, &run, &error),
         }
@@ -166,7 +166,7 @@ impl Compactor {
         if let Some(segment) = segment {
             self.stage = Stage::Discard { segment };
         }
-        self.look_at = self.now() + self.shared.settings.compaction.backoff;
+        self.backoff_since = Some(self.now());
         Next::Again
     }
 
@@ -191,9 +191,13 @@ impl Compactor {
 
     /// Pauses, so that compaction is no faster than allowed.
     fn after(&self, io_bytes: u64) -> Next {
-        let seconds = io_bytes as f64 / self.shared.settings.compaction.bytes_per_second_max;
+        let seconds = (io_bytes as f64 / self.settings().bytes_per_second_max).max(0.0);
         let pause = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
         if pause < PAUSE_MIN { Next::Again } else { Next::At(self.now() + pause) }
+    }
+
+    fn settings(&self) -> CompactionSettings {
+        *self.shared.compaction.lock()
     }
 
     fn now(&self) -> Instant {
