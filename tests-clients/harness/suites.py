@@ -838,6 +838,7 @@ SUITES += [
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
+    Operations("keys_without_effect", "replication throttles and other keys without effect are validated, described and warned about"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]

@@ -12,6 +12,8 @@ pub struct ConfigKey {
     pub update_mode: UpdateMode,
     /// Kafka applies a change of the key at runtime, and Ottla only at the start.
     pub at_start: bool,
+    /// Kafka knows the key only as a dynamic config. It ignores the key in a file, and describes it only where it is set.
+    pub runtime_only: bool,
     /// Kafka shows the key only where it is set.
     pub internal: bool,
     pub effect: Effect,

@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use configs::{Value, broker_key};
 use metadata::configs::{BrokerConfigs, Layers};
 use metadata::{Image, Overrides, Resource, Update};
 use record::BrokerId;
@@ -67,6 +68,13 @@ impl NodeConfigs {
     pub fn value(&self, image: &Image, name: &str) -> Option<String> {
         let layers = Layers::of_broker(&image.configs, self.node_id, &self.fixed);
         layers.broker_value(name).map(str::to_owned)
+    }
+
+    /// The value that was set at runtime, for this broker or for all. A text that does not parse is passed over.
+    pub fn dynamic_value(&self, image: &Image, name: &str) -> Option<Value> {
+        let key = broker_key(name)?;
+        let resources = [Resource::Broker(self.node_id), Resource::BrokerDefault];
+        resources.iter().find_map(|resource| key.parse(image.configs.value(resource, name)?).ok())
     }
 
     /// The value that counts for one listener: its own, or that of all.

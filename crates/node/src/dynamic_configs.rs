@@ -8,6 +8,7 @@ use metadata::Image;
 use protocol::ErrorCode;
 
 use crate::broker_configs::NodeConfigs;
+use crate::cleaner;
 use crate::config::per_ip_overrides;
 
 type Refused = (ErrorCode, String);
@@ -41,7 +42,6 @@ const PER_LISTENER: [&str; 10] = [
 const ALSO_FOR_ALL: [&str; 3] = ["max.connection.creation.rate", "max.connections", "num.network.threads"];
 /// Keys whose value must be positive, although their range begins with 0.
 const POSITIVE: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
-const DEDUPE_BUFFER_BYTES_MIN: i64 = 1024 * 1024;
 
 impl NodeConfigs {
     /// Checks whether these keys may get these values at runtime, for one broker or for all. `None` takes a value back.
@@ -63,6 +63,7 @@ impl NodeConfigs {
             let checked = crate::listener_checks::check(self.config(), &self.dynamic(image), changes);
             checked.map_err(|text| (ErrorCode::InvalidRequest, text))?;
         }
+        cleaner::check_buffer(self, image, changes).map_err(|text| (ErrorCode::InvalidRequest, text))?;
         check_certificates(self, image, &by_name).map_err(|text| (ErrorCode::InvalidRequest, text))
     }
 }
@@ -219,11 +220,6 @@ fn check_together(configs: &NodeConfigs, image: &Image, name: &str, value: &str)
         }
         "log.roll.ms" => required(number() >= 1, format!("{name} must be greater than or equal to 1")),
         "log.roll.jitter.ms" => required(number() >= 0, format!("{name} must be greater than or equal to 0")),
-        "log.cleaner.dedupe.buffer.size" => {
-            let threads = present_number("log.cleaner.threads").max(1);
-            let rule = format!("{name} must be at least 1MB per cleaner thread.");
-            required(number() / threads >= DEDUPE_BUFFER_BYTES_MIN, rule)
-        }
         "log.cleaner.threads" => {
             let (now, text) = (present_number(name), "Log cleaner threads cannot be");
             required(number() >= 1, format!("{name} must be at least 1"))?;

@@ -18,13 +18,13 @@ use server::auto_creation::InternalTopics;
 use server::features::FEATURES;
 use server::share_partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
 
+use crate::cleaner;
 use crate::config::{AccessConfig, Config, SHARE_GROUP_BOUNDS, Source};
 use crate::memory::Memory;
 
 /// Most requests that may wait for a decision of the controller. Further callers wait.
 const CONTROLLER_REQUESTS_MAX: usize = 1024;
 
-const CLEANER_BACKOFF_MIN: Duration = Duration::from_millis(100);
 const OPEN_SEGMENTS_MIN: u64 = 64;
 /// An open segment costs the kernel a kilobyte, and a checkpoint that syncs many of them takes long.
 const OPEN_SEGMENTS_MAX: u64 = 20_000;
@@ -41,8 +41,7 @@ pub(crate) fn settings(config: &Config, memory: &Memory, open_files_max: u64) ->
         producer_expiration_check: config.log.producer_expiration_check_interval,
         compaction: storage::CompactionSettings {
             is_enabled: config.log.cleaner.is_enabled,
-            // Without a pause the compactor would look for work all the time.
-            backoff: config.log.cleaner.backoff.max(CLEANER_BACKOFF_MIN),
+            backoff: config.log.cleaner.backoff.max(cleaner::BACKOFF_MIN),
             key_bytes_max: config.log.cleaner.key_bytes_max,
             bytes_per_second_max: config.log.cleaner.bytes_per_second_max,
         },

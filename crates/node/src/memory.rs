@@ -17,7 +17,7 @@ pub(crate) struct Memory {
     pub answers_bytes: usize,
     answer_bytes_max: usize,
     /// For keys, while a log is compacted.
-    keys_bytes_max: usize,
+    pub keys_bytes_max: usize,
     /// The kernel's buffers of each connection; `None` leaves their size to the kernel.
     socket_bytes: Option<usize>,
 }

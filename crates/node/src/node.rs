@@ -32,6 +32,7 @@ use server::transactions::{self, Transactions};
 use storage::LogDirs;
 
 use crate::beginning::Beginning;
+use crate::cleaner::Cleaner;
 use crate::client_listeners::ClientListeners;
 use crate::cluster_metadata::{ClusterMetadata, log_ended};
 use crate::cluster_time::ClusterClock;
@@ -40,6 +41,7 @@ use crate::controller_link::ControllerLink;
 use crate::directories::{self, Directories, MetadataDir};
 use crate::disk_monitor::{self, BrokerParts};
 use crate::failure::{Failure, Watch};
+use crate::keys_without_effect::KeysWithoutEffect;
 use crate::lifecycle::{Lifecycle, Times};
 use crate::listeners::{self, advertised};
 use crate::log_reports::LogReports;
@@ -157,7 +159,6 @@ impl Node {
             engine::replication(config),
             directories.logs.clone(),
             engine::broker_configs(config),
-            config.producer_id_expiration,
         );
         #[cfg(feature = "mutants")]
         {
@@ -237,6 +238,8 @@ impl Node {
             share_states: share_states.clone(),
             transactions: transactions.clone(),
             configs: configs.clone(),
+            cleaner: Cleaner { key_bytes_max: memory.keys_bytes_max },
+            keys_without_effect: KeysWithoutEffect::new(node_id),
             connection_limits: reception.connection_limits.clone(),
             telemetry: telemetry.clone(),
             lifecycle: lifecycle.clone(),

@@ -13,7 +13,9 @@ use server::telemetry::Telemetry;
 use server::transactions::Transactions;
 
 use crate::broker_configs::NodeConfigs;
+use crate::cleaner::Cleaner;
 use crate::connection_limits::CurrentLimits;
+use crate::keys_without_effect::KeysWithoutEffect;
 use crate::lifecycle::Lifecycle;
 use crate::removed_topics::RemovedTopicsFile;
 
@@ -25,6 +27,8 @@ pub(crate) struct Publisher {
     pub share_states: ShareStates,
     pub transactions: Transactions,
     pub configs: Arc<NodeConfigs>,
+    pub cleaner: Cleaner,
+    pub keys_without_effect: KeysWithoutEffect,
     pub connection_limits: Arc<CurrentLimits>,
     pub telemetry: Arc<Telemetry>,
     pub lifecycle: Arc<Lifecycle>,
@@ -60,13 +64,15 @@ impl Publisher {
         self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));
     }
 
-    fn tell(&self, update: &Update) {
+    fn tell(&mut self, update: &Update) {
         let cordoned = self.configs.cordoned_log_dirs(&update.image);
         let directories = self.replicas.directories();
         let ids = cordoned.iter().filter_map(|path| directories.find(path.to_str()?)?.online());
         let can_cordon = update.image.metadata_version().has_cordoned_directories();
         self.lifecycle.cordon(can_cordon.then(|| ids.map(|directory| Uuid(directory.id().0)).collect()));
         self.replicas.placement().cordon(cordoned);
+        self.cleaner.reconfigure(&self.configs, update, directories);
+        self.keys_without_effect.warn(update);
         self.replicas.apply(update);
         if self.replicas.has_new_reports(update) {
             self.lifecycle.heartbeat_now();

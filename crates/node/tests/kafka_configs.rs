@@ -17,7 +17,8 @@ fn every_key_of_kafka_is_as_kafka_has_it() {
 
     let ours: BTreeMap<&str, &ConfigKey> = broker_keys().iter().map(|key| (key.name, *key)).collect();
     assert_eq!(ours.len(), broker_keys().len(), "no key is in two tables");
-    let own: Vec<&str> = ours.keys().copied().filter(|name| !facts.contains_key(name)).collect();
+    let own: Vec<&str> =
+        ours.keys().copied().filter(|name| !facts.contains_key(name) && !ours[name].runtime_only).collect();
     let without_prefix: Vec<&str> = own.into_iter().filter(|name| !name.starts_with("ottla.")).collect();
     // Kafka's authorizer reads two keys that no table of Kafka's has.
     let wanted = ["allow.everyone.if.no.acl.found", "log.durability", "replica.lag.max.messages", "super.users"];

@@ -1,6 +1,4 @@
 //! A topic's configuration, as the log and the checks of batches want it.
-use std::time::Duration;
-
 use metadata::configs::{CompressionSetting, Durability, TopicConfig};
 use record::{Compression, TopicPartition};
 use storage::LogConfig;
@@ -8,7 +6,7 @@ use storage::validate::{CompressionPolicy, Rules};
 
 const UNLIMITED: i64 = -1;
 
-pub(crate) fn of_log(name: &TopicPartition, config: &TopicConfig, producer_expiration: Duration) -> LogConfig {
+pub(crate) fn of_log(name: &TopicPartition, config: &TopicConfig) -> LogConfig {
     let limit = |limit: Option<i64>| limit.unwrap_or(UNLIMITED);
     LogConfig {
         durability: match config.durability {
@@ -31,7 +29,7 @@ pub(crate) fn of_log(name: &TopicPartition, config: &TopicConfig, producer_expir
         dirty_ratio_min: config.min_cleanable_dirty_ratio,
         compaction_lag_ms_min: config.min_compaction_lag_ms,
         compaction_lag_ms_max: config.max_compaction_lag_ms.unwrap_or(i64::MAX),
-        producer_expiration_ms: producer_expiration.as_millis() as i64,
+        producer_expiration_ms: config.producer_id_expiration_ms,
     }
 }
 
@@ -59,7 +57,7 @@ pub(crate) fn of_rules(config: &TopicConfig) -> Rules {
             CompressionSetting::Producer => CompressionPolicy::Producer,
             CompressionSetting::Uncompressed => target(Compression::None, None),
             CompressionSetting::Gzip { level } => target(Compression::Gzip, level.map(|level| level as i32)),
-            CompressionSetting::Lz4 { level } => target(Compression::Lz4, Some(level)),
+            CompressionSetting::Lz4 => target(Compression::Lz4, None),
             CompressionSetting::Snappy => target(Compression::Snappy, None),
             CompressionSetting::Zstd { level } => target(Compression::Zstd, Some(level)),
         },

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Env;
@@ -43,8 +42,6 @@ pub struct Replicas {
     waiting: Arc<Doubtful>,
     isr_changes: Arc<IsrChanges>,
     broker_configs: BrokerConfigs,
-    /// `producer.id.expiration.ms`
-    producer_expiration: Duration,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     turns: Arc<Turns>,
     traffic: TrafficByTopic,
@@ -89,7 +86,6 @@ impl Replicas {
         settings: ReplicationSettings,
         directories: LogDirs,
         broker_configs: BrokerConfigs,
-        producer_expiration: Duration,
     ) -> Self {
         Self {
             fetchers: Fetchers::new(env.clone(), node_id, settings.fetch.clone()),
@@ -103,7 +99,6 @@ impl Replicas {
             isr_changes: Arc::default(),
             placement: Placement::new(directories),
             broker_configs,
-            producer_expiration,
             topics: RwLock::default(),
             turns: Arc::default(),
             traffic: TrafficByTopic::default(),
@@ -428,12 +423,12 @@ impl Replicas {
             if let Some(assigned) = wanted.directory_of(self.node_id)
                 && partition.take_over(assigned)
             {
-                partition.log().configure(config::of_log(partition.name(), config, self.producer_expiration));
+                partition.log().configure(config::of_log(partition.name(), config));
             }
             return Some(partition);
         }
         let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = config::of_log(&name, config, self.producer_expiration);
+        let log_config = config::of_log(&name, config);
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
         let missing = match (wanted.leader, was_there) {
@@ -500,7 +495,7 @@ impl Replicas {
         let config = image.topic_config(name, self.node_id, &self.broker_configs);
         for partition in self.partitions(name) {
             partition.set_rules(config::of_rules(&config));
-            partition.log().configure(config::of_log(partition.name(), &config, self.producer_expiration));
+            partition.log().configure(config::of_log(partition.name(), &config));
             self.apply_partition(image, topic, partition.name().partition);
         }
     }

@@ -1,6 +1,5 @@
 //! What becomes of a replica whose records are damaged: it is given up only where others have everything, and then made anew.
 use std::sync::Arc;
-use std::time::Duration;
 
 use env::sim::{Settings, simulate};
 use metadata::configs::BrokerConfigs;
@@ -41,8 +40,7 @@ fn a_damaged_replica_gives_way_where_others_have_everything_and_begins_anew() {
         let name = TopicPartition::new("letters", 0);
         directory.create_lost_log(name, TOPIC, LogConfig::default(), None).expect("the first");
         let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);
-        let (settings, day) = (ReplicationSettings::default(), Duration::from_secs(86_400));
-        let replicas = Replicas::new(env, NODE, settings, directories, BrokerConfigs::default(), day);
+        let replicas = Replicas::new(env, NODE, ReplicationSettings::default(), directories, BrokerConfigs::default());
         let (mut image, mut delta) = (Image::default(), Delta::default());
         let topic = TopicRecord { name: "letters".into(), topic_id: Uuid(TOPIC.0), ..Default::default() };
         image.apply(topic.into(), &mut delta).expect("it fits");

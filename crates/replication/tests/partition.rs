@@ -41,14 +41,8 @@ impl Replica {
         let identity = Identity { cluster_id: None, node_id: NODE.0 };
         let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
         let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);
-        let replicas = Replicas::new(
-            env.clone(),
-            NODE,
-            ReplicationSettings::default(),
-            directories,
-            BrokerConfigs::default(),
-            Duration::from_secs(3600),
-        );
+        let replicas =
+            Replicas::new(env.clone(), NODE, ReplicationSettings::default(), directories, BrokerConfigs::default());
         let mut replica = Self { env, replicas, image: Image::default() };
         let config = |(name, value): &(&str, &str)| {
             config_record(&Resource::topic("letters"), Some(TOPIC), name, Some(value)).into()

@@ -195,7 +195,10 @@ fn of_client_metrics(subscription: Option<&Overrides>, asked: &ConfigSelection<'
 /// Describes all keys of this broker, each unknown key that is set, and each key that is set for a single listener. There
 /// the listener's own values come first.
 fn of_broker(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
-    let is_shown = |key: &ConfigKey| !key.internal || layers.of_source(Source::Static, key.name).is_some();
+    let is_shown = |key: &ConfigKey| match key.runtime_only {
+        true => layers.broker_value(key.name).is_some(),
+        false => !key.internal || layers.of_source(Source::Static, key.name).is_some(),
+    };
     let keys = broker_keys().iter().filter(|key| asked.wants(key.name) && is_shown(key));
     let entries = keys.map(|key| DescribeConfigsResourceResult {
         read_only: key.update_mode == UpdateMode::ReadOnly,

@@ -16,7 +16,6 @@ pub struct TopicConfig {
     pub compression: CompressionSetting,
     pub delete_retention_ms: i64,
     pub durability: Durability,
-    pub file_delete_delay_ms: i64,
     pub index_interval_bytes: u32,
     pub max_compaction_lag_ms: Option<i64>,
     pub max_decompressed_message_bytes: u32,
@@ -24,7 +23,8 @@ pub struct TopicConfig {
     pub min_cleanable_dirty_ratio: f64,
     pub min_compaction_lag_ms: i64,
     pub min_insync_replicas: u32,
-    pub preallocate: bool,
+    /// The broker's `producer.id.expiration.ms`. A topic has no value of its own.
+    pub producer_id_expiration_ms: i64,
     pub retention_bytes: Option<u64>,
     pub retention_ms: Option<i64>,
     pub segment_bytes: u32,
@@ -34,7 +34,6 @@ pub struct TopicConfig {
     pub timestamp_after_max_ms: i64,
     pub timestamp_before_max_ms: i64,
     pub timestamp_type: TimestampType,
-    pub unclean_leader_election: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,9 +47,7 @@ pub enum CompressionSetting {
     Gzip {
         level: Option<u32>,
     },
-    Lz4 {
-        level: i32,
-    },
+    Lz4,
     /// Batches stay as their producer compressed them.
     Producer,
     Snappy,
@@ -105,7 +102,7 @@ impl TopicConfig {
             },
             compression: match &*value("compression.type").text() {
                 "gzip" => CompressionSetting::Gzip { level: u32::try_from(level("compression.gzip.level")).ok() },
-                "lz4" => CompressionSetting::Lz4 { level: level("compression.lz4.level") },
+                "lz4" => CompressionSetting::Lz4,
                 "snappy" => CompressionSetting::Snappy,
                 "uncompressed" => CompressionSetting::Uncompressed,
                 "zstd" => CompressionSetting::Zstd { level: level("compression.zstd.level") },
@@ -116,7 +113,6 @@ impl TopicConfig {
                 "relaxed" => Durability::Relaxed,
                 _ => Durability::Flush,
             },
-            file_delete_delay_ms: number("file.delete.delay.ms"),
             index_interval_bytes: size("index.interval.bytes"),
             max_compaction_lag_ms: unless_max(number("max.compaction.lag.ms")),
             max_decompressed_message_bytes: size("max.decompressed.message.bytes"),
@@ -127,7 +123,10 @@ impl TopicConfig {
             },
             min_compaction_lag_ms: number("min.compaction.lag.ms"),
             min_insync_replicas: size("min.insync.replicas"),
-            preallocate: layers.boolean("preallocate"),
+            producer_id_expiration_ms: layers
+                .broker_values("producer.id.expiration.ms")
+                .find_map(|(text, _)| text.trim().parse().ok())
+                .expect("the default is a number"),
             retention_bytes: unless_negative(number("retention.bytes")).map(i64::unsigned_abs),
             retention_ms: unless_negative(number("retention.ms")),
             segment_bytes: size_of_tests.unwrap_or_else(|| size("segment.bytes")),
@@ -140,7 +139,6 @@ impl TopicConfig {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
-            unclean_leader_election: layers.boolean("unclean.leader.election.enable"),
         }
     }
 }

@@ -105,6 +105,9 @@ impl Given {
         let Some(key) = configs::broker_key(name).or(of_listener) else {
             return self.unknown(name, &place, sources.strict);
         };
+        if key.runtime_only {
+            return self.notes.push(format!("{place}: {name} has no effect: Kafka, too, takes it only at runtime"));
+        }
         match key.read(text) {
             Ok(value) if of_listener.is_some() => settings.set_of_listener(name, value, source),
             Ok(value) => settings.set(key.name, value, source),

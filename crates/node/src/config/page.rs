@@ -1,7 +1,7 @@
 //! `docs/configuration.md`, made from the tables, so that it cannot say anything else than they do.
 use std::fmt::Write as _;
 
-use configs::{ConfigKey, Effect, Rule, Unit, UpdateMode, broker_areas};
+use configs::{ConfigKey, Effect, Rule, Unit, UpdateMode, broker_areas, client_metrics_keys, group_keys, topic_keys};
 
 use super::profile::DEVIATIONS;
 
@@ -22,17 +22,18 @@ pub fn configuration_page() -> String {
         let kafka = deviation.kafka;
         line(&mut page, format!("| `{}` | {kafka} | {server} | {dev} | {} |", deviation.name, deviation.why));
     }
-    line(&mut page, "\n## Every key\n".to_owned());
+    line(&mut page, "\n## Every key of brokers\n".to_owned());
     line(&mut page, legend());
     for area in broker_areas() {
         line(&mut page, format!("\n### {}\n", area.heading));
-        line(
-            &mut page,
-            "| key | type | default | may be | effect | what it is |\n|---|---|---|---|---|---|".to_owned(),
-        );
-        for key in &area.keys {
-            line(&mut page, row(key));
-        }
+        line(&mut page, table(&area.keys, "at runtime", |key| at_runtime(key).to_owned()));
+    }
+    for (owners, keys) in
+        [("topics", topic_keys()), ("groups", group_keys()), ("client metrics subscriptions", client_metrics_keys())]
+    {
+        line(&mut page, format!("\n## Every key of {owners}\n\nEach of these keys can be altered at runtime.\n"));
+        let synonyms = |key: &ConfigKey| key.synonyms.iter().map(|name| code(name)).collect::<Vec<_>>().join(", ");
+        line(&mut page, table(keys, "default from the broker's", synonyms));
     }
     page
 }
@@ -45,14 +46,32 @@ fn legend() -> String {
     let without = count(|effect| matches!(effect, Effect::WithoutEffect(_)));
     let refused = count(|effect| matches!(effect, Effect::Refused(_)));
     format!(
-        "Of {} keys {served} do what they do in Kafka, {without} are accepted without effect (named in one warning at \
-         start), and {refused} are refused unless they have their default, since ignoring them would do harm. \
-         `dynamic` keys are those that Kafka can change while it runs.",
+        "Of {} keys {served} do what they do in Kafka, {without} are accepted without effect, and {refused} \
+         are refused unless they have their default, since ignoring them would do harm.",
         served + without + refused
     )
 }
 
-fn row(key: &ConfigKey) -> String {
+/// A table of keys, with one column that only their kind has.
+fn table(keys: &[ConfigKey], column: &str, cell: fn(&ConfigKey) -> String) -> String {
+    let heading =
+        format!("| key | type | default | may be | effect | {column} | what it is |\n|---|---|---|---|---|---|---|");
+    keys.iter().fold(heading, |table, key| table + "\n" + &row(key, &cell(key)))
+}
+
+/// Whether a broker key can be altered at runtime in Ottla. `page.md` explains the words.
+fn at_runtime(key: &ConfigKey) -> &'static str {
+    match key.update_mode {
+        UpdateMode::ReadOnly => "no",
+        _ if key.at_start || matches!(key.effect, Effect::Refused(_)) => "no, unlike Kafka",
+        _ if key.runtime_only => "accepted, and only then",
+        _ if key.effect != Effect::Served => "accepted",
+        UpdateMode::PerBroker => "per broker",
+        UpdateMode::ClusterWide => "yes",
+    }
+}
+
+fn row(key: &ConfigKey, cell: &str) -> String {
     let mut row = format!("| `{}` | {} | ", key.name, key.kind);
     row.push_str(&key.default.map_or("null".to_owned(), code));
     let unit = match key.unit() {
@@ -74,12 +93,7 @@ fn row(key: &ConfigKey) -> String {
         Effect::WithoutEffect(why) => format!("none: {why}"),
         Effect::Refused(why) => format!("refused: {why}"),
     });
-    let dynamic = match key.update_mode {
-        UpdateMode::ReadOnly => "",
-        _ if key.at_start => " *dynamic in Kafka; here only at the start*",
-        UpdateMode::PerBroker | UpdateMode::ClusterWide => " *dynamic*",
-    };
-    let _ = write!(row, " | {}{dynamic} |", key.documentation);
+    let _ = write!(row, " | {cell} | {} |", key.documentation);
     row
 }
 

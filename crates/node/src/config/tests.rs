@@ -1,7 +1,7 @@
 //! The configuration as a whole: who wins, what is refused, what is said.
 use std::time::Duration;
 
-use configs::{Effect, Rule, broker_key, broker_keys, group_keys, topic_keys};
+use configs::{Rule, broker_key};
 
 use super::*;
 
@@ -303,33 +303,6 @@ fn secrets_are_in_no_message() {
     let config = server("ssl.key.password=hunter2").config();
     assert!(!config.notes.iter().any(|note| note.contains("hunter2")), "{:?}", config.notes);
     assert!(config.settings.find("ssl.key.password").unwrap().key.is_sensitive());
-}
-
-/// A key must not claim an effect if neither the broker nor a topic's configuration reads it.
-#[test]
-fn keys_are_served_only_if_something_reads_them() {
-    let readers = concat!(
-        include_str!("access.rs"),
-        include_str!("cluster.rs"),
-        include_str!("listeners.rs"),
-        include_str!("rules.rs"),
-        include_str!("security.rs"),
-        include_str!("../../../oauth/src/settings.rs"),
-        include_str!("../../../security/src/tls.rs"),
-        include_str!("typed.rs"),
-        include_str!("../connection_limits.rs"),
-        include_str!("../engine.rs"),
-        include_str!("../node.rs"),
-        include_str!("../../../metadata/src/configs/group.rs"), // Bounds of what groups may set.
-    );
-    let of_others: Vec<&str> = topic_keys().iter().chain(group_keys()).flat_map(|key| key.synonyms.clone()).collect();
-    for key in broker_keys() {
-        // Most bounds of what groups may set are named after it.
-        let bounded = key.name.replace(".min.", ".").replace(".max.", ".");
-        let is_bound = key.name.starts_with("group.") && of_others.contains(&&*bounded);
-        let is_read = is_bound || of_others.contains(&key.name) || readers.contains(&format!("\"{}\"", key.name));
-        assert!(is_read || key.effect != Effect::Served, "{} is served, and nothing reads it", key.name);
-    }
 }
 
 #[test]

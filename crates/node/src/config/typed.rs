@@ -59,8 +59,6 @@ pub struct Config {
     pub quotas: QuotaConfig,
     pub metrics: Wanted,
     pub describe_topic_partitions_max: usize,
-    /// `producer.id.expiration.ms`
-    pub producer_id_expiration: Duration,
     /// `ottla.memory.bytes`; `None`: a quarter of the machine's memory.
     pub memory_bytes: Option<u64>,
     pub settings: Settings,
@@ -263,7 +261,6 @@ pub(super) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
             topic_replication_factor: number("offsets.topic.replication.factor") as i16,
             topic_segment_bytes: number("offsets.topic.segment.bytes") as u64,
         },
-        producer_id_expiration: ms("producer.id.expiration.ms"),
         quotas: QuotaConfig {
             windows: number("quota.window.num") as u32,
             window: Duration::from_secs(number("quota.window.size.seconds") as u64),

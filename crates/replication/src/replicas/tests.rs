@@ -26,8 +26,7 @@ impl Broker {
         let directories = ["/a", "/b"].map(open);
         let configured = directories.iter().map(|one| ConfiguredDir::new(one.path().into(), Some(one.clone())));
         let all = LogDirs::new(configured.collect());
-        let (settings, day) = (ReplicationSettings::default(), Duration::from_secs(86_400));
-        let replicas = Replicas::new(env, NODE, settings, all, BrokerConfigs::default(), day);
+        let replicas = Replicas::new(env, NODE, ReplicationSettings::default(), all, BrokerConfigs::default());
         let mut image = Image::default();
         let topic = TopicRecord { name: "letters".into(), topic_id: Uuid(TOPIC.0), ..Default::default() };
         image.apply(topic.into(), &mut Delta::default()).unwrap();

@@ -1,0 +1,63 @@
+//! Warns about keys without effect that are set in the cluster's metadata, such as replication throttles. Kafka's tools set them,
+//! so they are accepted. The keys of the broker's own configuration are named at the start, by `config`.
+use std::collections::BTreeSet;
+
+use configs::{
+    ConfigKey, Effect, broker_key, client_metrics_keys, group_keys, of_listener, served_of_listener, topic_key,
+};
+use metadata::{Resource, Update};
+use record::BrokerId;
+
+pub(crate) struct KeysWithoutEffect {
+    node_id: BrokerId,
+    /// The resource types and keys that were warned about. The key tables bound this set, and so the number of warnings.
+    reported: BTreeSet<(i8, &'static str)>,
+}
+
+impl KeysWithoutEffect {
+    pub fn new(node_id: BrokerId) -> Self {
+        Self { node_id, reported: BTreeSet::new() }
+    }
+
+    /// Warns once for each key, however many topics or groups have it.
+    pub fn warn(&mut self, update: &Update) {
+        let is_of_other_broker = |resource: &Resource| matches!(resource, Resource::Broker(id) if *id != self.node_id);
+        for resource in update.delta.configs.iter().filter(|resource| !is_of_other_broker(resource)) {
+            for (name, _) in update.image.configs.of(resource).into_iter().flat_map(|configs| configs.iter()) {
+                if let Some((key, reason)) = without_effect(resource, name)
+                    && self.reported.insert((resource.type_code(), key.name))
+                {
+                    tracing::warn!("{name} is set for {}, and has no effect: {reason}", subject(resource));
+                }
+            }
+        }
+    }
+}
+
+/// Returns the key with the reason, if setting it has no effect. Unknown names are for plugins, and are passed over.
+fn without_effect(resource: &Resource, name: &str) -> Option<(&'static ConfigKey, &'static str)> {
+    let listener_key = of_listener(name).map(|(_, key)| key);
+    let key = match resource {
+        Resource::Broker(_) | Resource::BrokerDefault => broker_key(listener_key.unwrap_or(name)),
+        Resource::ClientMetrics(_) => client_metrics_keys().iter().find(|key| key.name == name),
+        Resource::Group(_) => group_keys().iter().find(|key| key.name == name),
+        Resource::Topic(_) => topic_key(name),
+    }?;
+    match key.effect {
+        Effect::WithoutEffect(reason) => Some((key, reason)),
+        _ if listener_key.is_some() && served_of_listener(name).is_none() => {
+            Some((key, "a listener has no value of its own for this key"))
+        }
+        Effect::Served | Effect::Refused(_) => None,
+    }
+}
+
+fn subject(resource: &Resource) -> String {
+    match resource {
+        Resource::Broker(id) => format!("broker {id}"),
+        Resource::BrokerDefault => "all brokers".to_owned(),
+        Resource::ClientMetrics(name) => format!("the client metrics subscription {name:?}"),
+        Resource::Group(name) => format!("the group {name:?}"),
+        Resource::Topic(name) => format!("the topic {name:?}"),
+    }
+}
