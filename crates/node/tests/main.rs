@@ -15,6 +15,7 @@ mod failing_disks;
 mod fuzz;
 mod kafka_configs;
 mod log_dirs;
+mod log_keys;
 mod logins;
 mod monitoring_page;
 mod network_keys;

@@ -38,7 +38,7 @@ pub struct Cluster {
     /// Further configuration of all nodes.
     pub keys: Vec<&'static str>,
     pub running: BTreeMap<i32, Node>,
-    machines: BTreeMap<i32, Machine>,
+    pub machines: BTreeMap<i32, Machine>,
     client: Machine,
 }
 

@@ -1,6 +1,6 @@
 //! A wrong clock on one node deletes nothing. In each test that node is the leader of some partitions, a follower of
 //! others, and the coordinator of some groups and transactions.
-mod cluster;
+pub mod cluster;
 mod data;
 
 use std::collections::BTreeSet;
