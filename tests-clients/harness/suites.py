@@ -836,6 +836,7 @@ SUITES += [
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
+    Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
     Operations("keys_without_effect", "replication throttles and other keys without effect are validated, described and warned about"),

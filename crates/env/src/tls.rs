@@ -27,21 +27,44 @@ pub trait Tls: Send + Sync {
     ) -> Result<Vec<u8>, String>;
 }
 
-pub trait TlsServer: Send + Sync {
+pub trait TlsServer: TlsStores {
     /// Shakes hands. The caller must limit the time.
     fn accept(&self, connection: Connection) -> BoxFuture<io::Result<Accepted>>;
-    /// Returns what [`Self::renew`] would return, but changes nothing.
-    fn check(&self, settings: &TlsSettings, may_differ: MayDiffer) -> Result<(), String>;
-    /// Reads all files again, and serves new connections with them. After an error nothing has changed.
-    fn renew(&self, settings: &TlsSettings, may_differ: MayDiffer) -> Result<(), String>;
-    /// When the server's certificate expires, in milliseconds since 1970.
-    fn expires_ms(&self) -> i64;
 }
 
-pub trait TlsClient: Send + Sync {
+pub trait TlsClient: TlsStores {
     /// Shakes hands with a host that was reached by this name.
     fn connect(&self, connection: Connection, host: &str) -> BoxFuture<io::Result<Connection>>;
-    fn renew(&self, settings: &TlsSettings) -> Result<(), String>;
+}
+
+/// The keystore and the truststore with which a server or a client makes new connections.
+pub trait TlsStores: Send + Sync {
+    /// Reads the stores again, and checks that they may replace those in force. Nothing changes until the result is called.
+    fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String>;
+    /// The certificates in force, one for each store and subject. The CAs of the operating system are not among them.
+    fn lifetimes(&self) -> Vec<CertificateLifetime>;
+}
+
+/// Puts stores in force that were read and checked.
+pub type Reload<'s> = Box<dyn FnOnce() + 's>;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ReloadTrigger {
+    /// An operator has altered the broker's configs, and gets the result of the checks.
+    AlterConfigs,
+    /// A file has changed. Nobody may be watching, so the checks are stricter.
+    FileChange,
+}
+
+/// When a certificate is valid, in milliseconds since 1970.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct CertificateLifetime {
+    /// `keystore` or `truststore`
+    pub store: &'static str,
+    /// The subject as Java writes it (RFC 2253).
+    pub subject: String,
+    pub begins_ms: i64,
+    pub expires_ms: i64,
 }
 
 /// A connection after its handshake.
@@ -69,6 +92,7 @@ pub struct TlsSettings {
     /// Only for the side that accepts: nodes of one cluster connect with the same stores, so the truststore must trust the
     /// own certificate.
     pub is_between_nodes: bool,
+    pub may_differ: MayDiffer,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

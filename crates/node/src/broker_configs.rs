@@ -1,6 +1,7 @@
 //! Knows the present values of this broker's own keys: those of its configuration, and those that the cluster has set since.
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use configs::{Value, broker_key};
 use metadata::configs::{BrokerConfigs, Layers};
@@ -17,7 +18,7 @@ pub(crate) struct NodeConfigs {
     /// The names of this broker's listeners in lower case.
     listeners: Vec<String>,
     log_dirs: Vec<PathBuf>,
-    pub certificates: Certificates,
+    pub certificates: Arc<Certificates>,
     config: Config,
 }
 
@@ -28,7 +29,7 @@ impl NodeConfigs {
             fixed: engine::broker_configs(config),
             listeners: config.listeners.iter().map(|listener| listener.name.to_lowercase()).collect(),
             log_dirs: config.log_dirs.clone(),
-            certificates: Certificates::default(),
+            certificates: Certificates::new(),
             config: config.clone(),
         }
     }

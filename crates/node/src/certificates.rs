@@ -1,92 +1,183 @@
-//! Certificates that change while the node runs: `listener.name.*.ssl.keystore.*` and `.truststore.*`, altered for this
-//! broker (`DynamicBrokerConfig`, `SslFactory`). Files are not watched: every change of the broker's configs reads them
-//! again, even a change to the same value. Open connections keep the old certificates.
-use std::sync::Arc;
+//! The keystore and the truststore of each listener, for the connections that this node accepts and those that it opens.
+//! They are read again when the broker's configs are altered, even to the same values (`DynamicBrokerConfig`, `SslFactory`),
+//! and when `certificate_watcher` finds a changed file. Open connections keep the old certificates.
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Once, Weak};
 
-use env::tls::{MayDiffer, TlsSettings};
-use env::{TlsClient, TlsServer};
+use env::tls::{CertificateLifetime, Reload, ReloadTrigger, StoreSource, TlsSettings, TlsStores};
+use env::{Disk, Env, TlsClient, TlsServer};
 use parking_lot::Mutex;
-
 use security::tls::tls_settings;
 
-/// Every TLS server and client that the node has made from its `ssl.*` keys.
-#[derive(Default)]
-pub(crate) struct Certificates(Mutex<Vec<Opened>>);
+use crate::{certificate_expiry, certificate_watcher};
 
-#[derive(Clone)]
-struct Opened {
-    listener: String,
-    /// The settings from the start. Only the stores in them can change.
-    settings: TlsSettings,
-    side: Side,
+const NO_TLS: &str = "this program was built without TLS";
+/// The largest file that is read as a store.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+pub(crate) struct Certificates {
+    /// The listeners by their names in lower case. The lock is never held while a file is read.
+    listeners: Mutex<BTreeMap<String, Listener>>,
+    /// Held for every change of `listeners`, so that a reload cannot undo a newer change.
+    changing: Mutex<()>,
+    /// The watcher starts with the first listener that uses TLS, which may be added at runtime.
+    watcher: Once,
+    this: Weak<Self>,
 }
 
 #[derive(Clone)]
-enum Side {
-    Accepts(Arc<dyn TlsServer>, MayDiffer),
-    Connects(Arc<dyn TlsClient>),
+pub(crate) struct Listener {
+    disk: Arc<dyn Disk>,
+    /// The listener's server, this node's client for it, or both. They all have the same stores.
+    sides: Vec<Side>,
+    /// The fingerprint of the files just before they were last read.
+    pub read_fingerprint: u64,
+    /// Why the last reload has failed.
+    pub problem: Option<String>,
+}
+
+#[derive(Clone)]
+struct Side {
+    /// The settings that should be in force. Only the stores in them can change.
+    settings: TlsSettings,
+    tls: Arc<dyn TlsStores>,
 }
 
 /// Returns the present value of a key for a listener.
 pub(crate) type ValueOf<'v> = &'v dyn Fn(&str, &str) -> Option<String>;
 
 impl Certificates {
-    pub fn accepts(&self, listener: &str, settings: &TlsSettings, tls: Arc<dyn TlsServer>, may_differ: MayDiffer) {
-        self.open(listener, settings, Side::Accepts(tls, may_differ));
+    pub fn new() -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            listeners: Mutex::default(),
+            changing: Mutex::default(),
+            watcher: Once::new(),
+            this: this.clone(),
+        })
     }
 
-    pub fn connects(&self, listener: &str, settings: &TlsSettings, tls: Arc<dyn TlsClient>) {
-        self.open(listener, settings, Side::Connects(tls));
+    /// Makes the TLS server of a listener.
+    pub fn server(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
+        let fingerprint = fingerprint(&*env.disk, settings);
+        let server = env.tls.as_ref().ok_or(NO_TLS)?.server(settings)?;
+        self.add(env, listener, fingerprint, Side { settings: settings.clone(), tls: server.clone() });
+        Ok(server)
     }
 
-    fn open(&self, listener: &str, settings: &TlsSettings, side: Side) {
-        self.0.lock().push(Opened { listener: listener.to_lowercase(), settings: settings.clone(), side });
+    /// Makes the TLS client with which this node connects to a listener of other nodes.
+    pub fn client(&self, env: &Env, listener: &str, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
+        let fingerprint = fingerprint(&*env.disk, settings);
+        let client = env.tls.as_ref().ok_or(NO_TLS)?.client(settings)?;
+        self.add(env, listener, fingerprint, Side { settings: settings.clone(), tls: client.clone() });
+        Ok(client)
+    }
+
+    fn add(&self, env: &Env, listener: &str, read_fingerprint: u64, side: Side) {
+        let _changing = self.changing.lock();
+        let first = Listener { disk: env.disk.clone(), sides: Vec::new(), read_fingerprint, problem: None };
+        self.listeners.lock().entry(listener.to_lowercase()).or_insert(first).sides.push(side);
+        self.watcher.call_once(|| certificate_watcher::start(env, self.this.clone()));
     }
 
     /// Forgets the certificates of a listener that was removed.
     pub fn forget(&self, listener: &str) {
-        self.0.lock().retain(|opened| !opened.listener.eq_ignore_ascii_case(listener));
+        let _changing = self.changing.lock();
+        self.listeners.lock().remove(&listener.to_lowercase());
+    }
+
+    pub fn listeners(&self) -> BTreeMap<String, Listener> {
+        self.listeners.lock().clone()
     }
 
     /// Checks new values for a listener, and returns what is wrong with them.
-    pub fn check(&self, listener: &str, value_of: ValueOf<'_>) -> Result<(), String> {
-        for opened in self.opened().iter().filter(|opened| opened.listener == listener) {
-            let settings = opened.renewed(value_of)?;
-            match &opened.side {
-                Side::Accepts(tls, may_differ) => tls.check(&settings, *may_differ)?,
-                Side::Connects(_) => {} // The stores are checked with the listener's server.
+    pub fn check(&self, name: &str, value_of: ValueOf<'_>) -> Result<(), String> {
+        let Some(mut listener) = self.listeners().remove(name) else { return Ok(()) };
+        listener.configure(name, value_of)?;
+        listener.prepare(ReloadTrigger::AlterConfigs).map(drop)
+    }
+
+    /// Reads the stores of all listeners again, after the broker's configs were altered.
+    pub fn renew(&self, value_of: ValueOf<'_>) {
+        let _changing = self.changing.lock();
+        for (name, mut listener) in self.listeners() {
+            let outcome =
+                listener.configure(&name, value_of).and_then(|()| listener.reload(ReloadTrigger::AlterConfigs));
+            if let Err(error) = &outcome {
+                tracing::error!("{}", keeps_old_stores(&name, error));
             }
+            self.listeners.lock().insert(name, Listener { problem: outcome.err(), ..listener });
+        }
+    }
+
+    /// Reads the stores of one listener again, after a file has changed.
+    pub fn reload_files(&self, name: &str) {
+        let _changing = self.changing.lock();
+        let Some(mut listener) = self.listeners().remove(name) else { return };
+        let outcome = listener.reload(ReloadTrigger::FileChange);
+        match &outcome {
+            Ok(()) => tracing::info!(listener = name, "new connections use the changed keystore or truststore"),
+            Err(error) => tracing::warn!("{}", keeps_old_stores(name, error)),
+        }
+        self.listeners.lock().insert(name.to_owned(), Listener { problem: outcome.err(), ..listener });
+    }
+
+    /// What health says about expired certificates and refused files. The node stays ready: its open connections and other
+    /// listeners work, and the certificates of a cluster tend to expire together.
+    pub fn notices(&self, now_ms: i64) -> Vec<String> {
+        let mut notices = Vec::new();
+        for (name, listener) in self.listeners() {
+            let findings = certificate_expiry::find(&name, &listener.lifetimes(), now_ms);
+            notices.extend(findings.into_iter().filter(|finding| finding.has_expired).map(|finding| finding.text));
+            notices.extend(listener.problem.map(|error| keeps_old_stores(&name, &error)));
+        }
+        notices
+    }
+}
+
+fn keeps_old_stores(listener: &str, error: &str) -> String {
+    format!("the listener {listener} keeps its old keystore and truststore, as the new ones cannot be used: {error}")
+}
+
+impl Listener {
+    pub fn lifetimes(&self) -> Vec<CertificateLifetime> {
+        self.sides[0].tls.lifetimes()
+    }
+
+    /// The fingerprint of the files as they are now.
+    pub fn fingerprint(&self) -> u64 {
+        fingerprint(&*self.disk, &self.sides[0].settings)
+    }
+
+    fn configure(&mut self, name: &str, value_of: ValueOf<'_>) -> Result<(), String> {
+        let new = tls_settings(&|key| value_of(name, key));
+        let new = new.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
+        for side in &mut self.sides {
+            side.settings.keystore.clone_from(&new.keystore);
+            side.settings.truststore.clone_from(&new.truststore);
         }
         Ok(())
     }
 
-    /// Reads all certificates again. If one cannot be read, the old one stays in use.
-    pub fn renew(&self, value_of: ValueOf<'_>) {
-        for opened in self.opened() {
-            let renewed = opened.renewed(value_of).and_then(|settings| match &opened.side {
-                Side::Accepts(tls, may_differ) => tls.renew(&settings, *may_differ),
-                Side::Connects(tls) => tls.renew(&settings),
-            });
-            if let Err(error) = renewed {
-                let listener = opened.listener;
-                tracing::error!(
-                    listener,
-                    "the listener keeps its old certificate, as the new one cannot be used: {error}"
-                );
-            }
-        }
+    fn prepare(&self, trigger: ReloadTrigger) -> Result<Vec<Reload<'_>>, String> {
+        self.sides.iter().map(|side| side.tls.prepare_reload(&side.settings, trigger)).collect()
     }
 
-    /// A copy, so that no lock is held while files are read.
-    fn opened(&self) -> Vec<Opened> {
-        self.0.lock().clone()
+    /// Reloads all sides or none, so that a node never shows a certificate to others that its own listener has refused.
+    fn reload(&mut self, trigger: ReloadTrigger) -> Result<(), String> {
+        self.read_fingerprint = self.fingerprint();
+        self.prepare(trigger)?.into_iter().for_each(|reload| reload());
+        Ok(())
     }
 }
 
-impl Opened {
-    fn renewed(&self, value_of: ValueOf<'_>) -> Result<TlsSettings, String> {
-        let new = tls_settings(&|key| value_of(&self.listener, key).filter(|value| !value.is_empty()))
-            .map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
-        Ok(TlsSettings { keystore: new.keystore, truststore: new.truststore, ..self.settings.clone() })
+/// A hash of the content of the stores' files. Times of modification would miss a swapped symlink or a copy that keeps them.
+fn fingerprint(disk: &dyn Disk, settings: &TlsSettings) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for store in settings.keystore.iter().chain(&settings.truststore) {
+        if let StoreSource::File(path) = &store.source {
+            env::disk::read_file(disk, path, FILE_BYTES_MAX).ok().hash(&mut hasher);
+        }
     }
+    hasher.finish()
 }

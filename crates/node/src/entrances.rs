@@ -26,20 +26,13 @@ struct Opened {
     tokens: Option<Arc<TokenRules>>,
 }
 
-const NO_TLS: &str = "this program was built without TLS";
-
 impl Entrances {
     pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
         let mut by_listener = BTreeMap::new();
         for (name, security) in &config.security {
             let failed = |error: String| StartError(format!("the listener {name} cannot be opened: {error}"));
             let tls = match &security.tls {
-                Some(settings) => {
-                    let tls = env.tls.as_ref().ok_or_else(|| failed(NO_TLS.to_owned()))?;
-                    let server = tls.server(settings).map_err(failed)?;
-                    certificates.accepts(name, settings, server.clone(), security.may_differ);
-                    Some(server)
-                }
+                Some(settings) => Some(certificates.server(env, name, settings).map_err(failed)?),
                 None => None,
             };
             let tokens = match security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
@@ -136,12 +129,7 @@ fn own_way(
     certificates: &Certificates,
 ) -> Result<Env, StartError> {
     let tls = match &login.tls {
-        Some(settings) => {
-            let tls = env.tls.as_ref().ok_or_else(|| failed(NO_TLS.to_owned()))?;
-            let client = tls.client(settings).map_err(failed)?;
-            certificates.connects(&login.listener, settings, client.clone());
-            Some(client)
-        }
+        Some(settings) => Some(certificates.client(env, &login.listener, settings).map_err(failed)?),
         None => None,
     };
     Ok(Login { tls, sasl }.secure(env))

@@ -2,6 +2,8 @@
 mod audit_log;
 mod beginning;
 mod broker_configs;
+mod certificate_expiry;
+mod certificate_watcher;
 mod certificates;
 mod cleaner;
 mod client_listeners;

@@ -36,7 +36,7 @@ impl MereController {
         let config = &memory.fit(config);
         let place = MetadataDir::find(&env, config).await?;
         let begun = Beginning::of(&env, clock, config, &place, &memory).await?;
-        let Beginning { reception, metadata, pages, addresses, .. } = begun;
+        let Beginning { configs, reception, metadata, pages, addresses, .. } = begun;
         let controller = metadata.controller.clone();
         let claimed = async {
             let cluster_id = metadata.cluster_id(&env).await?;
@@ -51,7 +51,7 @@ impl MereController {
                 return Err(error);
             }
         };
-        pages.show(ControllerStatus::new(&env, &metadata, &cluster_id, config));
+        pages.show(ControllerStatus::new(&env, &metadata, &cluster_id, config, configs.certificates.clone()));
         let http = pages.address();
         Ok(MereController { _lock, controller, reception, addresses, http, cluster_id })
     }

@@ -230,6 +230,7 @@ impl Node {
         };
         let lifecycle = Lifecycle::new(env.clone(), registration, log_reports.clone(), times);
         pages.follow(lifecycle.clone());
+        let certificates = configs.certificates.clone();
         let mut publisher = Publisher {
             node_id,
             replicas: replicas.clone(),
@@ -332,6 +333,7 @@ impl Node {
             closing: reception.limits.closing.clone(),
             started_ms: env.clock.wall_ms(),
             disks,
+            certificates,
         };
         pages.show(status::of_broker(&env, config, source, lifecycle.clone()));
         let http = pages.address();

@@ -164,6 +164,7 @@ impl Status for NodeStatus {
             0 => None,
             count => Some(format!("{count} partitions of this broker have no leader; `ottla cluster health` says why")),
         });
+        notices.extend(source.certificates.notices(source.broker.env.clock.wall_ms()));
         notices.extend(crate::cluster_time::notice(&*source.broker.env.clock));
         let notice = (!notices.is_empty()).then(|| notices.join("; "));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);

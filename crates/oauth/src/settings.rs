@@ -157,7 +157,7 @@ impl TokenSettings {
 /// The TLS of connections to a provider, which Kafka takes from the options of the login only.
 pub fn provider_tls(login: Option<&Login>) -> Result<TlsSettings, WrongValue> {
     tls_settings(&|key| match login.and_then(|login| login.option(key)) {
-        Some(value) => Some(value.reveal().to_owned()).filter(|value| !value.is_empty()),
+        Some(value) => Some(value.reveal().to_owned()),
         None => configs::broker_key(key).and_then(|key| key.default).map(str::to_owned),
     })
 }

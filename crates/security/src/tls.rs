@@ -1,12 +1,15 @@
 //! Reads Kafka's `ssl.*` for brokers and for clients, and checks the rules between the keys (`DefaultSslEngineFactory`). Opens
 //! no file.
-use env::tls::{ClientAuth, Secret, Store, StoreKind, StoreSource, TlsSettings};
+use env::tls::{ClientAuth, MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 
 /// A wrong value: its key, the rule that it breaks, and the remedy.
 pub type WrongValue = (&'static str, String, String);
 
-/// The settings for one side of TLS. `value` finds the value in force for a key, wherever it is set.
+/// The settings for one side of TLS. `value` finds the value in force for a key, wherever it is set. An empty value
+/// counts as none, except as the password of a keystore.
 pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSettings, WrongValue> {
+    let has_empty_password = value(KEYSTORE.password).is_some_and(|password| password.is_empty());
+    let value = &|key: &str| value(key).filter(|value| !value.is_empty());
     let secret = |key: &str| value(key).map(Secret::new);
     let key_password = secret("ssl.key.password");
     let (key, chain) = (secret("ssl.keystore.key"), value("ssl.keystore.certificate.chain"));
@@ -22,7 +25,14 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
             return Err(("ssl.keystore.key", "must be set with ssl.keystore.certificate.chain".to_owned(), remedy));
         }
     };
-    let keystore = store(value, &KEYSTORE, inline, key_password)?;
+    let mut keystore = store(value, &KEYSTORE, inline, key_password)?;
+    if let Some(keystore) = keystore.as_mut().filter(|store| store.kind != StoreKind::Pem && store.password.is_none()) {
+        if !has_empty_password {
+            let remedy = "write the password of the store, or an empty value if it has none".to_owned();
+            return Err((KEYSTORE.password, "must be set".to_owned(), remedy));
+        }
+        keystore.password = Some(Secret::new(""));
+    }
     let trusted =
         value("ssl.truststore.certificates").map(|certificates| StoreSource::Text { key: None, certificates });
     let truststore = store(value, &TRUSTSTORE, trusted, None)?;
@@ -39,6 +49,7 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         let rule = format!("must be any of TLSv1.2, TLSv1.3, and {other} is none of them");
         return Err(("ssl.enabled.protocols", rule, "take it out".to_owned()));
     }
+    let is_true = |key: &str| value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     Ok(TlsSettings {
         keystore,
         truststore,
@@ -47,6 +58,10 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         client_auth: ClientAuth::None,
         checks_host: value("ssl.endpoint.identification.algorithm").is_some(),
         is_between_nodes: false,
+        may_differ: MayDiffer {
+            subject: is_true("ssl.allow.dn.changes"),
+            alternative_names: is_true("ssl.allow.san.changes"),
+        },
     })
 }
 
@@ -58,21 +73,12 @@ struct StoreKeys {
     kind: &'static str,
     location: &'static str,
     password: &'static str,
-    needs_password: bool,
 }
 
-const KEYSTORE: StoreKeys = StoreKeys {
-    kind: "ssl.keystore.type",
-    location: "ssl.keystore.location",
-    password: "ssl.keystore.password",
-    needs_password: true,
-};
-const TRUSTSTORE: StoreKeys = StoreKeys {
-    kind: "ssl.truststore.type",
-    location: "ssl.truststore.location",
-    password: "ssl.truststore.password",
-    needs_password: false,
-};
+const KEYSTORE: StoreKeys =
+    StoreKeys { kind: "ssl.keystore.type", location: "ssl.keystore.location", password: "ssl.keystore.password" };
+const TRUSTSTORE: StoreKeys =
+    StoreKeys { kind: "ssl.truststore.type", location: "ssl.truststore.location", password: "ssl.truststore.password" };
 
 fn store(
     value: &dyn Fn(&str) -> Option<String>,
@@ -107,9 +113,6 @@ fn store(
     if kind == StoreKind::Pem && password.is_some() {
         return wrong(keys.password, "must not be set for PEM", "write ssl.key.password if the key is encrypted");
     }
-    if kind != StoreKind::Pem && keys.needs_password && password.is_none() {
-        return wrong(keys.password, "must be set", "write the password of the store");
-    }
     Ok(Some(Store { kind, source, password, key_password }))
 }
 
@@ -126,5 +129,20 @@ mod tests {
         };
         assert!(is_taken("TLSv1.2,TLSv1.1,TLSv1"));
         assert!(!is_taken("TLSv1.1,TLSv1") && !is_taken("TLSv1.2,TLSv1.4"));
+    }
+
+    #[test]
+    fn an_empty_password_counts_only_for_a_keystore_that_needs_one() {
+        let password_of = |kind: &str, password: Option<&str>| {
+            let value = |key: &str| match key {
+                "ssl.keystore.location" => Some("/keystore".to_owned()),
+                "ssl.keystore.password" => password.map(str::to_owned),
+                _ => Some(if key.ends_with(".type") { kind } else { "" }.to_owned()),
+            };
+            super::tls_settings(&value).map(|settings| settings.keystore.unwrap().password).map_err(|wrong| wrong.1)
+        };
+        assert_eq!(password_of("PKCS12", Some("")), Ok(Some(super::Secret::new(""))));
+        assert_eq!(password_of("PKCS12", None), Err("must be set".to_owned()));
+        assert_eq!(password_of("PEM", Some("")), Ok(None));
     }
 }

@@ -10,11 +10,13 @@ mod handshake;
 mod issue;
 mod jks;
 mod keystore;
+mod lifetimes;
 mod name;
 mod old;
 mod pem;
 mod pkcs12;
 mod record;
+mod reload;
 mod settings;
 mod signature;
 mod store;
@@ -30,16 +32,17 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use env::tls::{
-    Accepted, IssuedCertificates, MayDiffer, PublicKey, Secret, TlsClient, TlsServer, TlsSettings, WantedCertificate,
+    Accepted, CertificateLifetime, IssuedCertificates, PublicKey, Reload, ReloadTrigger, Secret, TlsClient, TlsServer,
+    TlsSettings, TlsStores, WantedCertificate,
 };
 use env::{BoxFuture, Connection, Disk, Tls};
-use rustls::ClientConfig;
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
 use rustls::server::UnbufferedServerConnection;
+use rustls::{ClientConfig, ServerConfig};
 
 use certificate::Certificate;
-use settings::Served;
+use settings::Loaded;
 
 /// An implementation of TLS that reads keystores from `disk`.
 pub fn provider(disk: Arc<dyn Disk>) -> Arc<dyn Tls> {
@@ -52,14 +55,11 @@ struct Provider {
 
 impl Tls for Provider {
     fn server(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
-        let served = settings::served(&*self.disk, settings)?;
-        Ok(Arc::new(Server { disk: self.disk.clone(), served: RwLock::new(Arc::new(served)) }))
+        Ok(Arc::new(Side::new(self.disk.clone(), settings::server(&*self.disk, settings)?)))
     }
 
     fn client(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
-        let config = settings::client(&*self.disk, settings)?;
-        let current = RwLock::new((Arc::new(config), settings.checks_host));
-        Ok(Arc::new(Client { disk: self.disk.clone(), current }))
+        Ok(Arc::new(Side::new(self.disk.clone(), settings::client(&*self.disk, settings)?)))
     }
 
     fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String> {
@@ -81,28 +81,31 @@ impl Tls for Provider {
     }
 }
 
-struct Server {
+/// A server or a client, with the configuration for its new connections.
+struct Side<Config> {
     disk: Arc<dyn Disk>,
-    served: RwLock<Arc<Served>>,
+    loaded: RwLock<Arc<Loaded<Config>>>,
 }
 
-impl Server {
-    fn served(&self) -> Arc<Served> {
-        self.served.read().unwrap_or_else(PoisonError::into_inner).clone()
+impl<Config> Side<Config> {
+    fn new(disk: Arc<dyn Disk>, loaded: Loaded<Config>) -> Self {
+        Self { disk, loaded: RwLock::new(Arc::new(loaded)) }
     }
 
-    fn renewed(&self, settings: &TlsSettings, may_differ: MayDiffer) -> Result<Served, String> {
-        let renewed = settings::served(&*self.disk, settings)?;
-        settings::compare(&self.served().identity, &renewed.identity, may_differ)?;
-        Ok(renewed)
+    fn loaded(&self) -> Arc<Loaded<Config>> {
+        self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn reload(&self, new: Loaded<Config>) -> Reload<'_> {
+        Box::new(move || *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new))
     }
 }
 
-impl TlsServer for Server {
+impl TlsServer for Side<ServerConfig> {
     fn accept(&self, mut connection: Connection) -> BoxFuture<io::Result<Accepted>> {
-        let served = self.served();
+        let loaded = self.loaded();
         Box::pin(async move {
-            let mut session = UnbufferedServerConnection::new(served.config.clone()).map_err(io::Error::other)?;
+            let mut session = UnbufferedServerConnection::new(loaded.config.clone()).map_err(io::Error::other)?;
             let received = handshake::shake(&mut session, &mut connection).await?;
             let subject = match session.peer_certificates().and_then(<[_]>::first) {
                 Some(certificate) => {
@@ -117,31 +120,27 @@ impl TlsServer for Server {
             Ok(Accepted { connection, subject })
         })
     }
+}
 
-    fn check(&self, settings: &TlsSettings, may_differ: MayDiffer) -> Result<(), String> {
-        self.renewed(settings, may_differ).map(|_| ())
+impl TlsStores for Side<ServerConfig> {
+    fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
+        let (old, new) = (self.loaded(), settings::server(&*self.disk, settings)?);
+        match trigger {
+            ReloadTrigger::AlterConfigs => reload::check_names(&old.stores, &new.stores, settings.may_differ)?,
+            ReloadTrigger::FileChange => reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?,
+        }
+        Ok(self.reload(new))
     }
 
-    fn renew(&self, settings: &TlsSettings, may_differ: MayDiffer) -> Result<(), String> {
-        let renewed = self.renewed(settings, may_differ)?;
-        *self.served.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(renewed);
-        Ok(())
-    }
-
-    fn expires_ms(&self) -> i64 {
-        self.served().identity.expires_ms
+    fn lifetimes(&self) -> Vec<CertificateLifetime> {
+        self.loaded().stores.lifetimes.clone()
     }
 }
 
-struct Client {
-    disk: Arc<dyn Disk>,
-    /// The configuration, and whether the names of hosts are checked.
-    current: RwLock<(Arc<ClientConfig>, bool)>,
-}
-
-impl TlsClient for Client {
+impl TlsClient for Side<ClientConfig> {
     fn connect(&self, mut connection: Connection, host: &str) -> BoxFuture<io::Result<Connection>> {
-        let (config, checks_host) = self.current.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let loaded = self.loaded();
+        let (config, checks_host) = (loaded.config.clone(), loaded.checks_host);
         let name = match ServerName::try_from(host.trim_end_matches('.').to_owned()) {
             Ok(name) => Ok(name),
             Err(_) if !checks_host => Ok(ServerName::from(connection.peer.ip())),
@@ -157,10 +156,19 @@ impl TlsClient for Client {
             connection::encrypted(connection, received, version, &secrets, Box::new(keys))
         })
     }
+}
 
-    fn renew(&self, settings: &TlsSettings) -> Result<(), String> {
-        let config = settings::client(&*self.disk, settings)?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = (Arc::new(config), settings.checks_host);
-        Ok(())
+impl TlsStores for Side<ClientConfig> {
+    fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
+        let (old, new) = (self.loaded(), settings::client(&*self.disk, settings)?);
+        if trigger == ReloadTrigger::FileChange {
+            reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
+            reload::check_own_trust(&old.stores, &new.stores)?;
+        }
+        Ok(self.reload(new))
+    }
+
+    fn lifetimes(&self) -> Vec<CertificateLifetime> {
+        self.loaded().stores.lifetimes.clone()
     }
 }

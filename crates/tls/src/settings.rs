@@ -1,8 +1,8 @@
-//! Turns Kafka's `ssl.*` into configurations of rustls, and decides how a renewed certificate may differ from the old one.
+//! Turns Kafka's `ssl.*` into configurations of rustls.
 use std::sync::Arc;
 
 use env::Disk;
-use env::tls::{ClientAuth, MayDiffer, Store, TlsSettings};
+use env::tls::{CertificateLifetime, ClientAuth, Store, TlsSettings};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::CertificateDer;
@@ -11,16 +11,40 @@ use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedProtocolVersion};
 
+use crate::lifetimes;
 use crate::store::{self, Identity};
 use crate::trust::{Clients, Servers, Trusted};
 
-/// The configuration and the identity for new connections of a server.
-pub struct Served {
-    pub config: Arc<ServerConfig>,
-    pub identity: Identity,
+/// The configuration for new connections of a server or a client.
+pub struct Loaded<Config> {
+    pub config: Arc<Config>,
+    pub checks_host: bool,
+    pub stores: Stores,
 }
 
-pub fn served(disk: &dyn Disk, settings: &TlsSettings) -> Result<Served, String> {
+/// What the keystore and the truststore of a configuration held.
+pub struct Stores {
+    pub identity: Option<Identity>,
+    /// Whether the truststore would accept a server with the certificate of the keystore.
+    pub trusts_itself: bool,
+    pub lifetimes: Vec<CertificateLifetime>,
+}
+
+impl Stores {
+    fn new(
+        identity: Option<Identity>,
+        trusted: Option<&Trusted>,
+        settings: &TlsSettings,
+        provider: &CryptoProvider,
+    ) -> Self {
+        let chain = identity.as_ref().map_or(&[][..], |identity| &identity.certified.cert);
+        let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], Trusted::listed);
+        let trusts_itself = trusted.is_some_and(|trusted| trusted.accepts(chain, provider));
+        Self { lifetimes: lifetimes::of(chain, listed), trusts_itself, identity }
+    }
+}
+
+pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerConfig>, String> {
     let keystore = settings.keystore.as_ref().ok_or("a listener with TLS needs a certificate: set ssl.keystore.*")?;
     let identity = store::identity(disk, keystore)?;
     let provider = provider(settings)?;
@@ -34,9 +58,8 @@ pub fn served(disk: &dyn Disk, settings: &TlsSettings) -> Result<Served, String>
         true => Some(trusted(disk, settings.truststore.as_ref())?),
         false => None,
     };
-    if settings.is_between_nodes
-        && !trusted.as_ref().is_some_and(|trusted| trusted.accepts(&identity.certified.cert, &provider))
-    {
+    let stores = Stores::new(Some(identity), trusted.as_ref(), settings, &provider);
+    if settings.is_between_nodes && !stores.trusts_itself {
         return Err("the nodes of this cluster would not trust each other: the listener between them has a certificate that its own \
                     truststore does not accept; import the authority's certificate into ssl.truststore.*, or renew the certificate"
             .to_owned());
@@ -60,54 +83,30 @@ pub fn served(disk: &dyn Disk, settings: &TlsSettings) -> Result<Served, String>
     }
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.enable_secret_extraction = true; // `connection` needs the secrets.
-    Ok(Served { config: Arc::new(config), identity })
+    Ok(Loaded { config: Arc::new(config), checks_host: false, stores })
 }
 
-pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<ClientConfig, String> {
+pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientConfig>, String> {
     let provider = provider(settings)?;
-    let servers = Servers::new(trusted(disk, settings.truststore.as_ref())?, settings.checks_host, &provider);
+    let trusted = trusted(disk, settings.truststore.as_ref())?;
+    let identity = settings.keystore.as_ref().map(|keystore| store::identity(disk, keystore)).transpose()?;
+    let stores = Stores::new(identity, Some(&trusted), settings, &provider);
+    let servers = Servers::new(trusted, settings.checks_host, &provider);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(settings)?)
         .map_err(|_| no_common_cipher())?
         .dangerous() // It is not dangerous: `Servers` has the rules of Java.
         .with_custom_certificate_verifier(Arc::new(servers));
-    let mut config = match &settings.keystore {
-        Some(keystore) => {
-            let identity = store::identity(disk, keystore)?;
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.certified)))
+    let mut config = match &stores.identity {
+        Some(identity) => {
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.certified.clone())))
         }
         None => builder.with_no_client_auth(),
     };
     // Connections between nodes live long, and are few.
     config.resumption = Resumption::disabled();
     config.enable_secret_extraction = true;
-    Ok(config)
-}
-
-/// Kafka's rules for a new certificate (`DynamicBrokerConfig`, `SslFactory`): clients that accept the old one, and know its
-/// names, must accept the new one.
-pub fn compare(old: &Identity, new: &Identity, may_differ: MayDiffer) -> Result<(), String> {
-    if old.entries != new.entries {
-        return Err(format!(
-            "the new keystore has {} entries, and the old one {}: renew the certificate, and leave the rest as it is",
-            new.entries, old.entries
-        ));
-    }
-    if !may_differ.subject && !old.subject.eq_ignore_ascii_case(&new.subject) {
-        return Err(format!(
-            "the new certificate is for {}, and the old one for {}: keep the name, or set ssl.allow.dn.changes=true",
-            new.subject, old.subject
-        ));
-    }
-    let keeps_names = old.alternative_names.iter().all(|name| new.alternative_names.contains(name));
-    if !may_differ.alternative_names && !keeps_names {
-        return Err(
-            "the new certificate lacks names of hosts (subjectAltName) that the old one has: name them too, or set \
-                    ssl.allow.san.changes=true"
-                .to_owned(),
-        );
-    }
-    Ok(())
+    Ok(Loaded { config: Arc::new(config), checks_host: settings.checks_host, stores })
 }
 
 fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<Trusted, String> {

@@ -20,10 +20,15 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub struct Identity {
     pub certified: Arc<CertifiedKey>,
     pub subject: String,
-    pub alternative_names: Vec<Vec<u8>>,
-    pub expires_ms: i64,
     /// The number of entries in the keystore, as Java counts them.
     pub entries: usize,
+}
+
+impl Identity {
+    /// The certificate that belongs to the key.
+    pub fn own(&self) -> Certificate<'_> {
+        Certificate::parse(&self.certified.cert[0]).expect("`identity` has parsed it")
+    }
 }
 
 /// Reads `ssl.keystore.*`.
@@ -59,10 +64,8 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
     let unreadable = |_| format!("{place} has a certificate that cannot be read: make it again as X.509");
     let own = Certificate::parse(certificates.first().ok_or("a key has a certificate")?).map_err(unreadable)?;
     let subject = name::of(own.subject).map_err(unreadable)?;
-    let alternative_names = own.alternative_names.iter().map(|name| name.to_vec()).collect();
-    let expires_ms = own.expires_ms;
     let certified = Arc::new(CertifiedKey::new(certificates, key));
-    Ok(Identity { certified, subject, alternative_names, expires_ms, entries: count })
+    Ok(Identity { certified, subject, entries: count })
 }
 
 /// Reads `ssl.truststore.*`: the certificates of all who are trusted.

@@ -73,6 +73,10 @@ impl Trusted {
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, others, now, algorithms.all)
     }
 
+    pub fn listed(&self) -> &[CertificateDer<'static>] {
+        &self.listed
+    }
+
     fn lists(&self, certificate: &CertificateDer<'_>) -> bool {
         self.listed.iter().any(|listed| listed == certificate)
     }

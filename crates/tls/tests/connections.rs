@@ -8,7 +8,7 @@ use env::tls::{ClientAuth, MayDiffer, TlsSettings};
 use env::{Connection, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{self, asking, client, plain, provider, run, server, shake, store};
+use crate::support::{self, asking, client, plain, provider, renew, run, server, shake, store};
 
 /// Sends a word and waits for that of the other side. Fails if the connection does.
 async fn talk(connection: &mut Connection) -> std::io::Result<()> {
@@ -264,7 +264,7 @@ fn a_new_certificate_is_for_new_connections() {
         let (accepted, connected) = plain(&env).await;
         let (accepted, connected) = tokio::join!(serving.accept(accepted), client.connect(connected, "localhost"));
         let (mut old, mut old_client) = (accepted.unwrap().connection, connected.unwrap());
-        serving.renew(&server("renewed.pem"), Default::default()).unwrap();
+        renew(&*serving, "renewed.pem", Default::default()).unwrap();
         let (accepted, connected) = plain(&env).await;
         // The name is only in the new one.
         let (accepted, connected) = tokio::join!(serving.accept(accepted), client.connect(connected, "more.example"));
@@ -287,11 +287,11 @@ fn a_thousand_renewals_disturb_nobody() {
             (accepted.unwrap().connection, connected.unwrap())
         };
         let is_over = Cell::new(false);
-        let renew = async {
+        let renewals = async {
             let may_differ = MayDiffer { alternative_names: true, ..Default::default() };
             for name in ["renewed.pem", "server.pem"].into_iter().cycle().take(RENEWALS) {
-                serving.renew(&server(name), may_differ).unwrap();
-                assert!(serving.renew(&server("client.pem"), may_differ).is_err(), "it is for somebody else");
+                renew(&*serving, name, may_differ).unwrap();
+                assert!(renew(&*serving, "client.pem", may_differ).is_err(), "it is for somebody else");
                 tokio::task::yield_now().await;
             }
             is_over.set(true);
@@ -306,7 +306,7 @@ fn a_thousand_renewals_disturb_nobody() {
                 }
             }
         };
-        tokio::join!(renew, go_on);
+        tokio::join!(renewals, go_on);
     });
 }
 

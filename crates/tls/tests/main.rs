@@ -1,9 +1,11 @@
 //! The integration tests of `tls`. They are one program, so that what they share is compiled and linked once.
 
 // Helpers.
+mod made;
 mod support;
 
 // Tests.
 mod connections;
+mod reload;
 mod stores;
 mod trust;

@@ -3,7 +3,7 @@
 use env::tls::{MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{self, client, provider, run, server, shake, store};
+use crate::support::{self, client, provider, renew, run, server, shake, store};
 
 fn with_key_password(name: &str, password: &str) -> Store {
     Store { key_password: Some(Secret::new(password)), ..store(name) }
@@ -77,7 +77,7 @@ fn keys_may_stand_in_the_configuration_itself() {
     };
     let keystore = Store { kind: StoreKind::Pem, source, password: None, key_password: None };
     let settings = TlsSettings { keystore: Some(keystore), ..TlsSettings::default() };
-    assert!(provider().server(&settings).unwrap().expires_ms() > 4_000_000_000_000);
+    assert!(provider().server(&settings).unwrap().lifetimes()[0].expires_ms > 4_000_000_000_000);
 }
 
 #[test]
@@ -151,14 +151,14 @@ fn a_renewed_certificate_must_keep_its_names() {
     let serving = provider().server(&server("server.pem")).unwrap();
     let strict = MayDiffer::default();
     let lenient = MayDiffer { subject: true, alternative_names: true };
-    serving.renew(&server("renewed.pem"), strict).unwrap();
-    let error = serving.renew(&server("server.pem"), strict).unwrap_err();
+    renew(&*serving, "renewed.pem", strict).unwrap();
+    let error = renew(&*serving, "server.pem", strict).unwrap_err();
     assert!(error.contains("ssl.allow.san.changes"), "{error}");
-    let error = serving.renew(&server("client.pem"), strict).unwrap_err();
+    let error = renew(&*serving, "client.pem", strict).unwrap_err();
     assert!(error.contains("CN=alice,OU=Clients,O=Ottla,C=DE") && error.contains("ssl.allow.dn.changes"), "{error}");
-    let error = serving.renew(&server("missing.pem"), lenient).unwrap_err();
+    let error = renew(&*serving, "missing.pem", lenient).unwrap_err();
     assert!(error.contains("missing.pem"), "{error}");
-    serving.renew(&server("client.pem"), lenient).unwrap();
+    renew(&*serving, "client.pem", lenient).unwrap();
 }
 
 #[test]

@@ -3,51 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::Env;
-use env::tls::{ClientAuth, Secret, Store, StoreKind, StoreSource, TlsSettings};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use env::tls::{ClientAuth, Secret, Store, TlsSettings};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 
+use crate::made::{Made, text};
 use crate::support::{self, asking, client, plain, provider, run, server, shake, store};
-
-/// Somebody with a key and a certificate.
-struct Made {
-    key: KeyPair,
-    parameters: CertificateParams,
-    certificate: String,
-}
-
-impl Made {
-    fn parameters(name: &str) -> CertificateParams {
-        let mut parameters = CertificateParams::new(Vec::new()).unwrap();
-        parameters.distinguished_name = rcgen::DistinguishedName::new();
-        parameters.distinguished_name.push(DnType::CommonName, name);
-        parameters
-    }
-
-    /// Signed by itself.
-    fn alone(parameters: CertificateParams) -> Made {
-        let key = KeyPair::generate().unwrap();
-        let certificate = parameters.self_signed(&key).unwrap().pem();
-        Made { key, parameters, certificate }
-    }
-
-    fn signs(&self, parameters: CertificateParams) -> Made {
-        let key = KeyPair::generate().unwrap();
-        let certificate = parameters.signed_by(&key, &Issuer::from_params(&self.parameters, &self.key)).unwrap().pem();
-        Made { key, parameters, certificate }
-    }
-
-    fn keystore(&self) -> Store {
-        text(Some(Secret::new(self.key.serialize_pem())), self.certificate.clone())
-    }
-
-    fn truststore(&self) -> Store {
-        text(None, self.certificate.clone())
-    }
-}
-
-fn text(key: Option<Secret>, certificates: String) -> Store {
-    Store { kind: StoreKind::Pem, source: StoreSource::Text { key, certificates }, password: None, key_password: None }
-}
 
 /// The name under which a client with this certificate comes in, or why it stays out.
 async fn judged(env: &Env, truststore: &Store, shown: Store, version: &str) -> Result<String, String> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use configs::broker_key;
-use env::tls::{ClientAuth, MayDiffer, Secret, TlsSettings};
+use env::tls::{ClientAuth, Secret, TlsSettings};
 use oauth::{TokenSettings, provider_tls};
 use security::MappingRules;
 use security::jaas::{Login, Module};
@@ -22,8 +22,6 @@ pub struct ListenerSecurity {
     pub tls: Option<TlsSettings>,
     /// `ssl.principal.mapping.rules`
     pub principal_rules: Arc<MappingRules>,
-    /// `ssl.allow.dn.changes`, `ssl.allow.san.changes`
-    pub may_differ: MayDiffer,
     pub sasl: Option<SaslConfig>,
 }
 
@@ -110,6 +108,10 @@ impl<'s> Values<'s> {
         self.own(key).or_else(|| self.settings.text(key)).filter(|value| !value.is_empty())
     }
 
+    fn tls(&self) -> Result<TlsSettings, WrongValue> {
+        tls_settings(&|key| self.own(key).or_else(|| self.settings.text(key)).map(str::to_owned))
+    }
+
     /// Of one mechanism, of the listener, or of all.
     fn of_mechanism(&self, mechanism: Mechanism, key: &str) -> Option<&'s str> {
         self.own(&format!("{}.{key}", mechanism.name().to_lowercase())).or_else(|| self.of(key))
@@ -177,15 +179,12 @@ impl ListenerSecurity {
         let principal_rules = MappingRules::parse(values.of(key).unwrap_or("DEFAULT")).map_err(|why| {
             values.problem((key, format!("is no list of rules: {why}"), "write DEFAULT, or correct it".to_owned()))
         })?;
-        let is_set = |key| values.of(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let may_differ =
-            MayDiffer { subject: is_set("ssl.allow.dn.changes"), alternative_names: is_set("ssl.allow.san.changes") };
-        Ok(Self { tls, principal_rules: Arc::new(principal_rules), may_differ, sasl })
+        Ok(Self { tls, principal_rules: Arc::new(principal_rules), sasl })
     }
 }
 
 fn served_tls(values: &Values<'_>, protocol: SecurityProtocol) -> Result<TlsSettings, WrongValue> {
-    let settings = tls_settings(&|key| values.of(key).map(str::to_owned))?;
+    let settings = values.tls()?;
     if settings.keystore.is_none() {
         let rule = "must be set, as the listener speaks TLS".to_owned();
         return Err(("ssl.keystore.location", rule, "write the file with the key and its certificates".to_owned()));
@@ -297,9 +296,7 @@ impl OwnLogin {
     ) -> Result<Self, Problem> {
         let values = Values::new(settings, listener);
         let tls = match protocol.has_tls() {
-            true => {
-                Some(tls_settings(&|key| values.of(key).map(str::to_owned)).map_err(|wrong| values.problem(wrong))?)
-            }
+            true => Some(values.tls().map_err(|wrong| values.problem(wrong))?),
             false => None,
         };
         if !protocol.has_sasl() {

@@ -600,6 +600,13 @@ const ENGINE: &[Family] = &[
 const PROCESS: &[Family] = &[
     own(
         Gauge,
+        "ottla_certificate_expiry_timestamp_seconds",
+        &["listener", "store", "subject"],
+        "When a certificate in a listener's `keystore` or `truststore` expires, since 1970",
+    )
+    .in_unit("seconds"),
+    own(
+        Gauge,
         "ottla_clock_skew_seconds",
         &[],
         "How far the machine's clock is ahead of the cluster time (negative: behind); 0 within 2 s",

@@ -1,5 +1,6 @@
 //! The metrics of a node (`/metrics`), under the names that existing dashboards ask for. Values are read when a scrape
 //! asks for them. Only quantiles need readings from some minutes ago.
+mod certificates;
 mod cluster;
 pub(crate) mod controller;
 mod engine;
@@ -48,6 +49,7 @@ pub(crate) struct Source {
     pub closing: Arc<Semaphore>,
     pub started_ms: i64,
     pub disks: Arc<crate::disk_monitor::DiskHealth>,
+    pub certificates: Arc<crate::certificates::Certificates>,
 }
 
 impl Source {
@@ -113,6 +115,7 @@ impl Metrics {
         let (source, broker) = (&self.source, &*self.source.broker);
         let (now, before) = (Reading::of(source), self.recent.lock().oldest().clone());
         cluster::write(&mut report, source, &now, &before).await?;
+        certificates::write(&mut report, &source.certificates).await?;
         engine::write(&mut report, source, &now, &before).await?;
         requests::write(&mut report, source, &now, &before).await?;
         partitions::write_traffic(&mut report, broker).await?;

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::real::Runtime;
-use env::tls::{Accepted, ClientAuth, Secret, Store, StoreKind, StoreSource, TlsSettings};
+use env::tls::{
+    Accepted, ClientAuth, MayDiffer, ReloadTrigger, Secret, Store, StoreKind, StoreSource, TlsSettings, TlsStores,
+};
 use env::{Connection, Env, Listening, Tls};
 
 pub fn path(name: &str) -> PathBuf {
@@ -41,6 +43,12 @@ pub fn client(keystore: Option<&str>) -> TlsSettings {
         checks_host: true,
         ..TlsSettings::default()
     }
+}
+
+/// Gives a server another keystore, as AlterConfigs does.
+pub fn renew(serving: &dyn TlsStores, keystore: &str, may_differ: MayDiffer) -> Result<(), String> {
+    let settings = TlsSettings { may_differ, ..server(keystore) };
+    serving.prepare_reload(&settings, ReloadTrigger::AlterConfigs).map(|reload| reload())
 }
 
 /// Runs a test in the real world.

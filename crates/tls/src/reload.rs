@@ -1,0 +1,73 @@
+//! Decides whether stores that were read again may replace those in force.
+use env::tls::MayDiffer;
+use rustls::CertificateError;
+use rustls::pki_types::UnixTime;
+
+use crate::certificate::Certificate;
+use crate::settings::Stores;
+use crate::store::Identity;
+
+/// Kafka's rules for a new certificate (`DynamicBrokerConfig`, `SslFactory`): clients that accept the old one, and know its
+/// names, must accept the new one.
+pub fn check_names(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
+    let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };
+    if old.entries != new.entries {
+        return Err(format!(
+            "the new keystore has {} entries, and the old one {}: renew the certificate, and leave the rest as it is",
+            new.entries, old.entries
+        ));
+    }
+    if !may_differ.subject && !old.subject.eq_ignore_ascii_case(&new.subject) {
+        return Err(format!(
+            "the new certificate is for {}, and the old one for {}: keep the name, or set ssl.allow.dn.changes=true",
+            new.subject, old.subject
+        ));
+    }
+    let (old_names, new_names) = (old.own().alternative_names, new.own().alternative_names);
+    if !may_differ.alternative_names && !old_names.iter().all(|name| new_names.contains(name)) {
+        return Err(
+            "the new certificate lacks names of hosts (subjectAltName) that the old one has: name them too, or \
+                    set ssl.allow.san.changes=true"
+                .to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// The rules for files that have changed by themselves: Kafka's, and that peers can still verify the new certificate.
+pub fn check_changed_files(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
+    check_names(old, new, may_differ)?;
+    let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };
+    // An expired certificate that stays as it is must not keep a new truststore out.
+    if old.certified.cert == new.certified.cert {
+        return Ok(());
+    }
+    let problem = match new.own().check_validity(UnixTime::now()) {
+        Err(CertificateError::NotValidYet) => "is not valid yet: it is loaded as soon as it is; check the clock",
+        Err(_) => "has expired: renew it",
+        Ok(()) if has_intermediate(old) && !has_intermediate(new) && old.own().issuer == new.own().issuer => {
+            "comes without the intermediate CA that has signed it: add that certificate to the keystore"
+        }
+        Ok(()) => return Ok(()),
+    };
+    Err(format!("the new certificate {problem}"))
+}
+
+/// Whether the chain has the CA that has signed the own certificate, and that CA is no root.
+fn has_intermediate(identity: &Identity) -> bool {
+    let issuer = identity.own().issuer;
+    let mut chain = identity.certified.cert.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
+    chain.any(|ca| ca.subject == issuer && ca.issuer != issuer)
+}
+
+/// The nodes of a cluster usually share their CAs. So a node whose truststore stops accepting its own certificate would
+/// most likely lose its connections to the others.
+pub fn check_own_trust(old: &Stores, new: &Stores) -> Result<(), String> {
+    match old.trusts_itself && !new.trusts_itself {
+        true => Err("the truststore would no longer accept this node's own certificate, so the nodes would not trust \
+                     each other: to change the CA, add the new one to all truststores, then replace the keystores, and \
+                     then remove the old one"
+            .to_owned()),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,51 @@
+//! Certificates that a test makes itself.
+
+use env::tls::{Secret, Store, StoreKind, StoreSource};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+
+/// Somebody with a key and a certificate.
+pub struct Made {
+    pub key: KeyPair,
+    pub parameters: CertificateParams,
+    pub certificate: String,
+}
+
+impl Made {
+    pub fn parameters(name: &str) -> CertificateParams {
+        let mut parameters = CertificateParams::new(Vec::new()).unwrap();
+        parameters.distinguished_name = rcgen::DistinguishedName::new();
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        parameters
+    }
+
+    pub fn ca_parameters(name: &str) -> CertificateParams {
+        let mut parameters = Made::parameters(name);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters
+    }
+
+    /// Signed by itself.
+    pub fn alone(parameters: CertificateParams) -> Made {
+        let key = KeyPair::generate().unwrap();
+        let certificate = parameters.self_signed(&key).unwrap().pem();
+        Made { key, parameters, certificate }
+    }
+
+    pub fn signs(&self, parameters: CertificateParams) -> Made {
+        let key = KeyPair::generate().unwrap();
+        let certificate = parameters.signed_by(&key, &Issuer::from_params(&self.parameters, &self.key)).unwrap().pem();
+        Made { key, parameters, certificate }
+    }
+
+    pub fn keystore(&self) -> Store {
+        text(Some(Secret::new(self.key.serialize_pem())), self.certificate.clone())
+    }
+
+    pub fn truststore(&self) -> Store {
+        text(None, self.certificate.clone())
+    }
+}
+
+pub fn text(key: Option<Secret>, certificates: String) -> Store {
+    Store { kind: StoreKind::Pem, source: StoreSource::Text { key, certificates }, password: None, key_password: None }
+}

@@ -1,0 +1,78 @@
+//! Which changed files may replace the stores in force, and which lifetimes the stores report.
+
+use env::tls::{ReloadTrigger, Secret, Store, TlsSettings, TlsStores};
+use rcgen::date_time_ymd;
+
+use crate::made::{Made, text};
+use crate::support::provider;
+
+fn settings(keystore: Store, truststore: Store) -> TlsSettings {
+    TlsSettings { keystore: Some(keystore), truststore: Some(truststore), ..TlsSettings::default() }
+}
+
+fn valid(name: &str, from_year: i32, to_year: i32) -> rcgen::CertificateParams {
+    let mut parameters = Made::parameters(name);
+    (parameters.not_before, parameters.not_after) = (date_time_ymd(from_year, 1, 1), date_time_ymd(to_year, 1, 1));
+    parameters
+}
+
+fn with_chain(own: &Made, ca: &Made) -> Store {
+    text(Some(Secret::new(own.key.serialize_pem())), format!("{}{}", own.certificate, ca.certificate))
+}
+
+#[test]
+fn a_changed_file_must_not_break_connections() {
+    let root = Made::alone(Made::ca_parameters("root"));
+    let ca = root.signs(Made::ca_parameters("intermediate"));
+    let signed = |parameters| settings(with_chain(&ca.signs(parameters), &ca), root.truststore());
+    let first = signed(valid("node", 2000, 3000));
+    let (server, client) = (provider().server(&first).unwrap(), provider().client(&first).unwrap());
+    for side in [&*server as &dyn TlsStores, &*client] {
+        for (changed, why) in [
+            (signed(valid("node", 2000, 2001)), "has expired"),
+            (signed(valid("node", 2999, 3000)), "is not valid yet"),
+            (signed(valid("other", 2000, 3000)), "ssl.allow.dn.changes"),
+            (settings(ca.signs(valid("node", 2000, 3000)).keystore(), root.truststore()), "without the intermediate"),
+        ] {
+            let error = side.prepare_reload(&changed, ReloadTrigger::FileChange).err().expect(why);
+            assert!(error.contains(why), "{error}");
+        }
+        let before = side.lifetimes();
+        let reload = side.prepare_reload(&signed(valid("node", 2000, 3001)), ReloadTrigger::FileChange).unwrap();
+        assert_eq!(side.lifetimes(), before, "nothing changes until all sides are prepared");
+        reload();
+        assert!(side.lifetimes()[0].expires_ms > before[0].expires_ms);
+    }
+    let other_ca = TlsSettings { truststore: Some(Made::alone(Made::ca_parameters("other")).truststore()), ..first };
+    let error = client.prepare_reload(&other_ca, ReloadTrigger::FileChange).err().unwrap();
+    assert!(error.contains("would not trust each other"), "{error}");
+    assert!(client.prepare_reload(&other_ca, ReloadTrigger::AlterConfigs).is_ok());
+    // A listener for clients may trust other CAs than its own.
+    assert!(server.prepare_reload(&other_ca, ReloadTrigger::FileChange).is_ok());
+}
+
+#[test]
+fn an_expired_certificate_does_not_keep_a_new_truststore_out() {
+    let expired = Made::alone(valid("node", 2000, 2001));
+    let server = provider().server(&settings(expired.keystore(), expired.truststore())).unwrap();
+    let changed = settings(expired.keystore(), Made::alone(Made::ca_parameters("root")).truststore());
+    assert!(server.prepare_reload(&changed, ReloadTrigger::FileChange).is_ok());
+}
+
+#[test]
+fn the_whole_chain_and_the_newest_of_each_ca_are_listed() {
+    let ca = Made::alone(valid("intermediate", 2000, 2030));
+    let roots = [2001, 2050, 2010].map(|year| Made::alone(valid("root", 2000, year)).certificate).concat();
+    let both = settings(with_chain(&ca.signs(valid("node", 2000, 2040)), &ca), text(None, roots));
+    let lifetimes = provider().server(&both).unwrap().lifetimes();
+    let found: Vec<_> = lifetimes.iter().map(|it| (it.store, &*it.subject, it.expires_ms / 1000)).collect();
+    let year = |year| date_time_ymd(year, 1, 1).unix_timestamp();
+    assert_eq!(
+        found,
+        [
+            ("keystore", "CN=intermediate", year(2030)),
+            ("keystore", "CN=node", year(2040)),
+            ("truststore", "CN=root", year(2050))
+        ]
+    );
+}
