@@ -287,7 +287,8 @@ struct Secured {
 }
 
 impl Secured {
-    /// A node that is alone needs no login of its own.
+    /// A node that is alone needs no login of its own. If it has a listener for controllers, brokers may join it, and so it
+    /// uses a login that is configured and cannot fail its start.
     fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         let mut security = BTreeMap::new();
@@ -308,6 +309,9 @@ impl Secured {
                 let login = OwnLogin::of(settings, name, protocol, mechanism_key);
                 login.map_err(|problem| problems.push(problem)).unwrap_or_default()
             }
+            Some((name, protocol)) if !listeners.controllers.is_empty() && name == listeners.inter_broker => {
+                OwnLogin::of(settings, name, protocol, mechanism_key).ok().filter(opens_for_sure).unwrap_or_default()
+            }
             _ => OwnLogin::default(),
         };
         let inter_broker = listeners.listeners.iter().find(|listener| listener.name == listeners.inter_broker);
@@ -320,6 +324,12 @@ impl Secured {
             false => Err(problems),
         }
     }
+}
+
+/// Whether a login needs nothing but what its listener has opened: neither a token provider nor the system's CAs.
+fn opens_for_sure(login: &OwnLogin) -> bool {
+    !matches!(login.sasl, Some(super::OwnCredentials::Token(_)))
+        && login.tls.as_ref().is_none_or(|tls| tls.truststore.is_some())
 }
 
 /// Names the settings of listeners that this node does not have. A mere broker has settings for the controllers'
