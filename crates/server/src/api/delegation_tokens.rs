@@ -76,13 +76,14 @@ pub async fn expire(call: Call) -> RequestResult {
 
 pub async fn describe(call: Call) -> RequestResult {
     let (image, key) = (call.broker.image(), call.broker.settings.token_key.as_ref());
-    call.reply(&description(&call.request()?, &image, &call.peer.asker(), key, |on| call.may(on)))
+    call.reply(&description(&call.request()?, call.version, &image, &call.peer.asker(), key, |on| call.may(on)))
 }
 
 /// Describes the tokens of these owners. Clients see their own tokens and those that they may renew; others need a
 /// right.
 pub fn description(
     request: &DescribeDelegationTokenRequestView<'_>,
+    version: i16,
     image: &Image,
     asker: &Asker,
     key: Option<&Secret>,
@@ -105,7 +106,14 @@ pub fn description(
         let may_see = || may(On::DelegationToken(&token.token_id)) || may(On::User(&token.owner));
         is_asked_for && (is_of(token, &requester) || may_see())
     });
-    let tokens = tokens.map(|token| described(token, controller::token_hmac(key, &token.token_id)));
+    let tokens = tokens.map(|token| {
+        let mut described = described(token, controller::token_hmac(key, &token.token_id));
+        if version < 3 {
+            described.token_requester_principal_type.clear();
+            described.token_requester_principal_name.clear();
+        }
+        described
+    });
     DescribeDelegationTokenResponse { tokens: tokens.collect(), ..Default::default() }
 }
 

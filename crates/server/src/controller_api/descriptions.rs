@@ -22,7 +22,7 @@ pub async fn scram_credentials(call: ControllerCall) -> ControllerAnswer {
 
 pub async fn delegation_tokens(call: ControllerCall) -> ControllerAnswer {
     let (image, key) = (call.node.image(), call.node.controller.token_key());
-    call.reply(&delegation_tokens::description(&call.request()?, &image, &call.asker, key, |on| {
+    call.reply(&delegation_tokens::description(&call.request()?, call.version, &image, &call.asker, key, |on| {
         call.may_unforwarded(on)
     }))
 }
