@@ -10,6 +10,7 @@ use protocol::end_transaction_record::EndTransactionRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 
 use crate::decision::Draft;
+use crate::decoy_secret;
 use crate::features::MIN_ISR;
 use crate::machine::{ELIGIBLE_LEADER_REPLICAS, Machine};
 
@@ -30,6 +31,8 @@ pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
         draft.push(AbortTransactionRecord { reason, ..Default::default() });
     }
     if machine.image.features.level(MetadataVersion::FEATURE).is_some() {
+        // The credentials may be from a controller of Kafka, or of an older release.
+        decoy_secret::add_if_missing(machine, &mut draft);
         return draft;
     }
     let mut first = machine.options.first_records.clone();
@@ -56,6 +59,7 @@ pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
             ..Default::default()
         });
     }
+    decoy_secret::add_if_missing(machine, &mut draft);
     if is_whole {
         draft.push(EndTransactionRecord::default());
     }

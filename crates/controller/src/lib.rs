@@ -14,6 +14,7 @@ mod client_quotas;
 mod configs;
 mod controllers;
 mod decision;
+mod decoy_secret;
 mod delegation_tokens;
 mod disks;
 mod features;

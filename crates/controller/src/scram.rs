@@ -16,6 +16,7 @@ use security::sasl::ScramHash;
 
 use crate::answer::ApiError;
 use crate::decision::{Decision, Draft};
+use crate::decoy_secret;
 use crate::machine::Machine;
 
 /// Kafka's `ScramMechanism.minIterations`, which both mechanisms share.
@@ -55,6 +56,7 @@ pub fn alter(
         return Decision::nothing(alter_refused(request, ErrorCode::PolicyViolation));
     }
     records().for_each(|record| draft.push(record.clone()));
+    decoy_secret::add_if_missing(machine, &mut draft);
     Decision { draft, answer: answer(outcomes), note: None }
 }
 

@@ -15,7 +15,7 @@ use record::{BrokerId, ProducerId, TopicId};
 
 use crate::{
     Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart,
-    RemovedTopics, Resource, ScramCredential, ScramMechanism, own_configs,
+    RemovedTopics, Resource, ScramCredential, ScramCredentials, ScramMechanism, own_configs,
 };
 
 /// Why a record that can be read does not fit the image. Nothing of the record has been applied.
@@ -216,6 +216,10 @@ impl Image {
         let unknown =
             || ReplayError::Contradiction(format!("there is no config resource {resource_type} {resource_name}"));
         let (resource, name) = match Resource::of(resource_type, &resource_name).ok_or_else(unknown)? {
+            Resource::BrokerDefault if name == ScramCredentials::DECOY_SECRET => {
+                self.scram.decoy_secret = value.map(Into::into);
+                return Ok(());
+            }
             Resource::BrokerDefault => match own_configs::of_name_in_log(&name) {
                 Some((id, key)) => {
                     // Kafka's controllers do not know this config, and leave it behind when they delete its topic.

@@ -52,7 +52,7 @@ pub use quotas::{Limit, Limits, QuotaEntity, QuotaEntityPart, Quotas};
 pub use removed::RemovedTopics;
 pub use resource::{Configs, Overrides, Resource};
 pub use rollback::{JournalPositions, LastRun};
-pub use scram::{ScramCredential, ScramCredentials, ScramKey, ScramMechanism};
+pub use scram::{ScramCredential, ScramCredentials, ScramKey, ScramMechanism, ScramShape};
 pub use snapshot::{batches, quota_record};
 pub use topic_name::check_topic_name;
 pub use topics::{

@@ -11,7 +11,7 @@ use protocol::topic_record::TopicRecord;
 use protocol::user_scram_credential_record::UserScramCredentialRecord;
 
 use crate::own_configs::config_record;
-use crate::{Image, MetadataVersion, QuotaEntity, Resource, ScramKey, ScramMechanism};
+use crate::{Image, MetadataVersion, QuotaEntity, Resource, ScramCredentials, ScramKey, ScramMechanism};
 
 /// A batch is full when its values have this size.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -146,6 +146,9 @@ impl Place {
                         return Some(Place::Acl(entry.id));
                     }
                     batch.push((**entry).clone());
+                }
+                if let secret @ Some(_) = image.scram.decoy_secret() {
+                    batch.push(config_record(&Resource::BrokerDefault, None, ScramCredentials::DECOY_SECRET, secret));
                 }
                 Some(Place::Scram(FIRST_CREDENTIAL))
             }

@@ -15,6 +15,7 @@ use record::BrokerId;
 use super::lists::{Operation, changed_list};
 use super::{altered, incrementally_altered, repeated};
 use crate::answer::ApiError;
+use crate::decoy_secret;
 use crate::options::CheckBroker;
 
 /// The broker that got the request.
@@ -117,6 +118,7 @@ impl AskedBroker<'_> {
     fn check_broker(&self, resource: &Resource, configs: &[Asked<'_>]) -> Result<(), ApiError> {
         let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
         for (name, operation, value) in configs {
+            decoy_secret::check_config_name(name)?; // A controller of Kafka would accept it.
             let Some(operation) = Operation::of(*operation) else {
                 return Err(invalid(format!("Unknown operations type {operation}")));
             };

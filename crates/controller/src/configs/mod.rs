@@ -23,6 +23,7 @@ use record::BrokerId;
 use self::lists::{Operation, changed_list};
 use crate::answer::ApiError;
 use crate::decision::{Decision, Draft};
+use crate::decoy_secret;
 use crate::features::MIN_ISR;
 use crate::machine::Machine;
 use crate::topics::check_topic_name;
@@ -236,6 +237,7 @@ impl Altering<'_> {
         value: Option<&str>,
     ) -> Result<(), ApiError> {
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
+        decoy_secret::check_config_name(name)?;
         let keeps_eligible = self.machine.keeps_eligible();
         match (resource, name, value) {
             (Resource::Broker(_), MIN_ISR, _) if keeps_eligible => {
