@@ -122,7 +122,7 @@ fn token<'v>(env: &Env, given: &impl Fn(&str) -> Option<&'v str>) -> Result<Cred
         endpoint.time_max = endpoint.time_max.min(ANSWER_MAX);
         endpoint.attempts_max = endpoint.attempts_max.min(ATTEMPTS_MAX);
     }
-    Ok(OwnToken::start(env, settings).credentials())
+    Ok(OwnToken::start(env, settings.with_proxies(&oauth::Proxies::of(&env::process::variables()))).credentials())
 }
 
 #[cfg(test)]

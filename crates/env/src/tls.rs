@@ -166,6 +166,8 @@ pub enum PublicKey {
         x: Vec<u8>,
         y: Vec<u8>,
     },
+    /// A key for `EdDSA`, in the encoding of RFC 8032.
+    Ed25519(Vec<u8>),
 }
 
 /// Text that is never shown.

@@ -66,17 +66,22 @@ impl Audit for AuditLog {
 
 fn told(event: &Event<'_>) -> Value {
     match *event {
-        Event::Login { listener, mechanism, failure: None } => {
+        Event::Login { listener, mechanism, failure: None, .. } => {
             json!({ "event": "login", "listener": listener, "mechanism": mechanism })
         }
-        Event::Login { listener, mechanism, failure } => {
-            json!({ "event": "login failed", "listener": listener, "mechanism": mechanism, "failure": failure })
+        Event::Login { listener, mechanism, failure, user } => {
+            json!({
+                "event": "login failed", "listener": listener, "mechanism": mechanism, "user": user, "failure": failure
+            })
         }
         Event::Refused { api, operation, resource, name } => {
             let (operation, resource) = (operation.name(), format!("{resource:?}"));
             json!({ "event": "refused", "api": api.name(), "operation": operation, "resource": resource, "name": name })
         }
-        Event::Changed { api, subjects, errors } => {
+        Event::Changed { api, subjects, errors: None } => {
+            json!({ "event": "change", "api": api.name(), "subjects": subjects, "errors": [], "unanswered": true })
+        }
+        Event::Changed { api, subjects, errors: Some(errors) } => {
             let errors: Vec<&str> = errors.iter().map(|error| error.name()).collect();
             json!({ "event": "change", "api": api.name(), "subjects": subjects, "errors": errors })
         }

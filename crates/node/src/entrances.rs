@@ -11,7 +11,7 @@ use security::token::TokenRules;
 use server::login::{Entrance, SaslServer, SaslSettings};
 
 use crate::certificates::Certificates;
-use crate::config::{Config, ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig, TokenConfig};
+use crate::config::{Config, ListenerSecurity, OwnCredentials, OwnLogin, SaslConfig};
 use crate::key_set;
 use crate::start_error::StartError;
 
@@ -36,7 +36,7 @@ impl Entrances {
                 None => None,
             };
             let tokens = match security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
-                Some(tokens) => Some(self::tokens(env, tokens).await.map_err(failed)?),
+                Some(tokens) => Some(key_set::token_rules(env, tokens, &config.proxies).await.map_err(failed)?),
                 None => None,
             };
             by_listener.insert(name.clone(), Opened { security: security.clone(), tls, tokens });
@@ -64,23 +64,10 @@ fn settings(sasl: &SaslConfig, tokens: Option<Arc<TokenRules>>) -> SaslSettings 
         plain_users: sasl.plain_users.clone(),
         tokens,
         token_key: sasl.token_key.clone(),
-        session_max: sasl.session_max,
+        session_max: sasl.session_max.clone(),
         message_bytes_max: sasl.message_bytes_max,
         failure_delay: sasl.failure_delay,
     }
-}
-
-async fn tokens(env: &Env, config: &TokenConfig) -> Result<Arc<TokenRules>, String> {
-    let rules = Arc::new(TokenRules::new(
-        config.audiences.clone(),
-        config.issuer.clone(),
-        config.subject_claim.clone(),
-        config.scope_claim.clone(),
-        config.clock_skew.as_millis() as i64,
-    ));
-    rules.set_keys(key_set::read(env, &config.keys_url, &config.keys_tls).await?);
-    env.spawn.task("key set", Box::pin(key_set::follow(env.clone(), config.clone(), rules.clone())));
-    Ok(rules)
 }
 
 /// The environments with which this node connects to other nodes. They have its certificates and logins.
@@ -92,14 +79,18 @@ pub(crate) struct OwnWays {
 impl OwnWays {
     pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
         let (brokers, controllers) = (&config.login_to_brokers, &config.login_to_controllers);
-        let to_brokers = credentials(env, brokers).await?;
+        let to_brokers = credentials(env, config, brokers).await?;
         // One token is enough for both, if it comes from the same source.
         let is_same = controllers.sasl == brokers.sasl;
-        let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, controllers).await? };
-        Ok(Self {
-            to_brokers: own_way(env, brokers, to_brokers, certificates)?,
-            to_controllers: own_way(env, controllers, to_controllers, certificates)?,
-        })
+        let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, config, controllers).await? };
+        let to_brokers = match own_way(env, brokers, to_brokers, certificates) {
+            Err(error) if config.cluster.is_alone(config.node_id) => {
+                tracing::warn!("{error}; that matters only once another broker joins");
+                env.clone()
+            }
+            opened => opened?,
+        };
+        Ok(Self { to_brokers, to_controllers: own_way(env, controllers, to_controllers, certificates)? })
     }
 }
 
@@ -107,15 +98,18 @@ fn failed(error: String) -> StartError {
     StartError(format!("this node cannot connect to other nodes: {error}"))
 }
 
-async fn credentials(env: &Env, login: &OwnLogin) -> Result<Option<Credentials>, StartError> {
+async fn credentials(env: &Env, config: &Config, login: &OwnLogin) -> Result<Option<Credentials>, StartError> {
     Ok(match &login.sasl {
         Some(OwnCredentials::Password { mechanism, user, password }) => {
             Some(Credentials::Password { mechanism: *mechanism, user: user.clone(), password: password.clone() })
         }
         Some(OwnCredentials::Token(settings)) => {
-            let token = OwnToken::start(env, settings.clone());
-            // A mistake in the configuration keeps the node from starting, as in Kafka.
-            token.get().await.map_err(failed)?;
+            let token = OwnToken::start(env, settings.clone().with_proxies(&config.proxies));
+            // A mistake in the configuration keeps the node from starting, as in Kafka. A node that may stay alone
+            // does not depend on the provider.
+            if !config.cluster.is_alone(config.node_id) {
+                token.get().await.map_err(failed)?;
+            }
             Some(token.credentials())
         }
         None => None,

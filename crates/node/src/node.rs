@@ -288,6 +288,7 @@ impl Node {
             to_controller: to_controller.clone(),
             quorum,
             authorizer: reception.authorizer.clone(),
+            audit: reception.audit.clone(),
             latest_offsets: LatestOffsets {
                 node_id,
                 controller: controller.clone(),

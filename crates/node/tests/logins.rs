@@ -26,8 +26,8 @@ use crate::home::{self, Home};
 use crate::wire::Wire;
 
 const GUARDED_PORT: u16 = 9093;
-const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
-const USERS: &str = "listener.name.clients.plain.sasl.jaas.config=\
+pub const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
+pub const USERS: &str = "listener.name.clients.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"a-secret\";";
 /// `sasl.server.max.receive.size`
 const MESSAGE_BYTES_MAX: i32 = 524_288;
@@ -36,7 +36,7 @@ const FAILURE_DELAY: Duration = Duration::from_millis(100);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Port 9092 is open to everybody.
-fn config(own: &[&str]) -> Config {
+pub fn config(own: &[&str]) -> Config {
     let listeners = format!("listeners=PLAINTEXT://0.0.0.0:9092,CLIENTS://0.0.0.0:{GUARDED_PORT}");
     let common = [
         listeners.as_str(),
@@ -60,16 +60,25 @@ fn load(lines: &[&str]) -> Config {
     Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
-async fn knock(home: &Home, at: &Machine) -> Wire {
+pub async fn knock(home: &Home, at: &Machine) -> Wire {
     let address = SocketAddr::new(at.ip(), GUARDED_PORT);
     Wire::new(home.client.env().net.connect(address).await.expect("it listens"))
 }
 
 async fn begin_login(home: &Home, at: &Machine) -> Wire {
     let mut wire = knock(home, at).await;
-    let handshake = SaslHandshakeRequest { mechanism: "PLAIN".to_owned(), ..Default::default() };
-    assert_eq!(wire.ask(&handshake, 1).await.expect("an answer").error_code, 0);
+    handshake(&mut wire, "PLAIN").await;
     wire
+}
+
+pub async fn handshake(wire: &mut Wire, mechanism: &str) {
+    let handshake = SaslHandshakeRequest { mechanism: mechanism.to_owned(), ..Default::default() };
+    assert_eq!(wire.ask(&handshake, 1).await.expect("an answer").error_code, 0);
+}
+
+pub async fn authenticate(wire: &mut Wire, message: &str) -> SaslAuthenticateResponse {
+    let request = SaslAuthenticateRequest { auth_bytes: message.as_bytes().to_vec().into(), ..Default::default() };
+    wire.ask(&request, 2).await.expect("a response")
 }
 
 /// Alice with this password, as a frame.
@@ -208,12 +217,13 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
             "sasl.enabled.mechanisms=OAUTHBEARER",
             "sasl.oauthbearer.expected.audience=kafka",
             "sasl.oauthbearer.expected.issuer=https://issuer.example",
+            "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=0",
             &url,
         ]);
         let redirection = format!("HTTP/1.0 302 Found\r\nLocation: http://{}:81/keys\r\n\r\n", issuer.ip());
         for (answer, reason) in [
             (redirection.as_str(), "status 302"),
-            ("HTTP/1.0 200 OK\r\n\r\n{\"keys\":[]}", "no RSA or EC key"),
+            ("HTTP/1.0 200 OK\r\n\r\n{\"keys\":[]}", "no RSA, EC or Ed25519 key"),
             ("{\"keys\":[]}", "none of HTTP"),
             ("", "has not come in time"),
         ] {

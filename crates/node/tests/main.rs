@@ -6,6 +6,7 @@ mod wire;
 
 // Tests.
 mod access;
+mod audit;
 mod clocks;
 mod configuration_page;
 mod every_door;
@@ -22,6 +23,8 @@ mod network_keys;
 mod odd_requests;
 mod promises;
 mod quorum_recovery;
+mod sasl_settings;
+mod scram_decoys;
 mod slow_disk;
 mod strays;
 mod turn_over;

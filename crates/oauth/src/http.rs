@@ -1,21 +1,27 @@
-//! One request over HTTP, on a connection of its own. Redirections are not followed: they could lead to any server that this process
-//! can reach.
+//! One request over HTTP, on a connection of its own, through a proxy if one is set. Redirects are followed only within
+//! the configured server: any other could be every server that this process can reach.
+use std::sync::Once;
 use std::time::Duration;
 
-use client::{Address, CallError};
 use env::Env;
 use env::tls::TlsSettings;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, USER_AGENT};
-use hyper::{Method, Request, Uri};
+use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
+
+use crate::connect;
+use crate::proxy::{Proxies, Proxy};
+use crate::url::Url;
 
 /// The longest answer.
 pub const BYTES_MAX: usize = 1024 * 1024;
 /// How long a question may take if nobody says it.
 pub const TIME_MAX: Duration = Duration::from_secs(10);
+pub(crate) const AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
+const REDIRECTS_MAX: usize = 5;
 
 /// What a server is asked for.
 pub struct Question<'q> {
@@ -26,69 +32,114 @@ pub struct Question<'q> {
     pub form: Option<String>,
     /// For `https://`.
     pub tls: &'q TlsSettings,
+    pub proxies: &'q Proxies,
+    /// The timeout of each connection with its request.
     pub time_max: Duration,
 }
 
 pub struct Answer {
     pub status: u16,
     pub body: Vec<u8>,
+    location: Option<String>,
 }
 
 /// An error is the end of a sentence that names the server.
 pub async fn ask(env: &Env, question: Question<'_>) -> Result<Answer, String> {
+    let mut url = Url::parse(question.url)?;
+    for _ in 0..=REDIRECTS_MAX {
+        let answer = by_any_route(env, &question, &url).await?;
+        let (301..=303 | 307 | 308, Some(location)) = (answer.status, &answer.location) else { return Ok(answer) };
+        let target = url.join(location).map_err(|why| format!("it redirects to a URL that cannot be used: {why}"))?;
+        // The other statuses ask for a GET, which gets no token.
+        let keeps_method = question.form.is_none() || answer.status >= 307;
+        if !keeps_method || !url.may_redirect_to(&target) {
+            let (status, target) = (answer.status, shown(&target.to_string()));
+            return Err(format!(
+                "it redirects with the status {status} to {target}; configure that URL if you trust it"
+            ));
+        }
+        url = target;
+    }
+    Err(format!("it redirects more than {REDIRECTS_MAX} times"))
+}
+
+/// A failed proxy is followed by a direct request. A proxy variable is often meant for other programs, and a provider
+/// within the own network must stay reachable beside it.
+async fn by_any_route(env: &Env, question: &Question<'_>, url: &Url) -> Result<Answer, String> {
+    static WARNING: Once = Once::new();
+    let of_proxy = match question.proxies.find(url.is_https, &url.address.host) {
+        None => return in_time(env, question, url, None).await,
+        Some(Err(wrong)) => wrong.clone(),
+        Some(Ok(proxy)) => match in_time(env, question, url, Some(proxy)).await {
+            // Without a tunnel, a proxy reports its own refusals and failures by these statuses.
+            Ok(Answer { status: status @ (403 | 407 | 500..), .. }) if !url.is_https => {
+                format!("the proxy {} responds with the status {status}", proxy.address)
+            }
+            Ok(answer) => return Ok(answer),
+            Err(why) => format!("through the proxy {}: {why}", proxy.address),
+        },
+    };
+    let answer =
+        in_time(env, question, url, None).await.map_err(|why| format!("{of_proxy}; without a proxy: {why}"))?;
+    WARNING.call_once(|| {
+        tracing::warn!(
+            host = url.address.host,
+            reason = of_proxy,
+            "an OAuth provider was reached only without the proxy; add its host to NO_PROXY or -Dhttp.nonProxyHosts"
+        );
+    });
+    Ok(answer)
+}
+
+async fn in_time(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&Proxy>) -> Result<Answer, String> {
     let deadline = env.clock.now() + question.time_max;
     tokio::select! {
         biased;
-        answer = exchange(env, question) => answer,
+        answer = Box::pin(exchange(env, question, url, proxy)) => answer,
         () = env.clock.sleep_until(deadline) => Err("the answer has not come in time".to_owned()),
     }
 }
 
-async fn exchange(env: &Env, question: Question<'_>) -> Result<Answer, String> {
-    let url: Uri = question.url.parse().map_err(|_| "it is no address".to_owned())?;
-    let is_secured = match url.scheme_str() {
-        Some("https") => true,
-        Some("http") => false,
-        _ => return Err("it must begin with https:// or http://".to_owned()),
+async fn exchange(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&Proxy>) -> Result<Answer, String> {
+    let connected = match proxy {
+        Some(proxy) if url.is_https => connect::tunnel(env, proxy, &url.address).await,
+        Some(proxy) => connect::direct(env, &proxy.address).await,
+        None => connect::direct(env, &url.address).await,
     };
-    let authority = url.authority().ok_or("it names no host")?;
-    let (host, port) = (authority.host().trim_matches(['[', ']']), url.port_u16());
-    let port = port.unwrap_or(if is_secured { 443 } else { 80 });
-    // `ask` limits the time of the whole exchange.
-    let reached = client::reach(env, &Address::new(host, port), Duration::MAX).await;
-    let mut connection = reached.map_err(|error| match error {
-        CallError::Connect { reason, .. } => reason,
-        other => other.to_string(),
-    })?;
-    if is_secured {
+    let mut connection = connected.map_err(|error| error.to_string())?;
+    if url.is_https {
         let tls = env.tls.as_ref().ok_or("this program was built without TLS")?;
-        connection = tls.client(question.tls)?.connect(connection, host).await.map_err(|error| error.to_string())?;
+        let handshake = tls.client(question.tls)?.connect(connection, &url.address.host);
+        connection = handshake.await.map_err(|error| error.to_string())?;
     }
 
-    let path = url.path_and_query().map_or("/", |path| path.as_str());
-    let mut request =
-        Request::builder().uri(path).header(HOST, authority.as_str().rsplit('@').next().unwrap_or_default());
+    let mut request = Request::builder().uri(&url.path).header(HOST, &url.authority);
+    if let Some(proxy) = proxy.filter(|_| !url.is_https) {
+        request = request.uri(url.to_string());
+        if let Some(authorization) = &proxy.authorization {
+            request = request.header(PROXY_AUTHORIZATION, authorization.reveal());
+        }
+    }
     // Kubernetes serves its keys only as a JWK set, and web firewalls refuse requests without a user agent.
     request = request.header(ACCEPT, "application/json, application/jwk-set+json");
-    request = request
-        .header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")))
-        .header(CACHE_CONTROL, "no-cache")
-        .header(CONNECTION, "close");
+    request = request.header(USER_AGENT, AGENT).header(CACHE_CONTROL, "no-cache").header(CONNECTION, "close");
     for (name, value) in question.headers {
         request = request.header(*name, value);
     }
     let request = request.method(if question.form.is_some() { Method::POST } else { Method::GET });
-    let request =
-        request.body(Full::new(Bytes::from(question.form.unwrap_or_default()))).map_err(|error| error.to_string())?;
+    let request = request
+        .body(Full::new(Bytes::from(question.form.clone().unwrap_or_default())))
+        .map_err(|error| error.to_string())?;
 
     let stream = TokioIo::new(tokio::io::join(connection.receiver, connection.sender));
     let (mut sender, driver) = http1::handshake(stream).await.map_err(|error| wrong(&error))?;
     let asked = async move {
         let response = sender.send_request(request).await.map_err(|error| wrong(&error))?;
         let status = response.status().as_u16();
+        let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
         let body = body.map_err(|error| format!("its answer cannot be read: {error}"))?.to_bytes().to_vec();
-        Ok(Answer { status, body })
+        Ok(Answer { status, body, location })
     };
     // The driver reads and writes until the answer is complete. What ends it early is told to `asked`.
     let (answer, _) = tokio::join!(asked, driver);

@@ -16,6 +16,7 @@ use crate::settings::{RefreshSettings, TokenSettings, TokenSource};
 
 /// How long Kafka waits after all attempts have failed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Cheap to clone. A task gets new tokens for as long as the process lives.
 #[derive(Clone)]
@@ -83,6 +84,7 @@ impl OwnToken {
 
     async fn follow(self, settings: TokenSettings) {
         let clock = self.env.clock.clone();
+        let mut next_warning = clock.now();
         loop {
             let due_ms = match self.fetch(&settings.source).await {
                 Ok(token) => {
@@ -95,10 +97,10 @@ impl OwnToken {
                     due_ms.max(now_ms + 1000)
                 }
                 Err(failure) => {
-                    tracing::warn!(
-                        reason = failure,
-                        "there is no new token for own logins; the next attempt is in 10 s"
-                    );
+                    if clock.now() >= next_warning {
+                        next_warning = clock.now() + WARNING_INTERVAL;
+                        tracing::warn!(reason = failure, "no new OAuth token can be fetched; it is retried every 10 s");
+                    }
                     self.shared.latest.lock().failure = Some(failure);
                     clock.wall_ms() + PAUSE_AFTER_FAILURE.as_millis() as i64
                 }

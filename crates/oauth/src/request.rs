@@ -43,6 +43,7 @@ async fn ask(env: &Env, endpoint: &Endpoint) -> Result<Secret, Failed> {
         headers: &headers,
         form: Some(form),
         tls: &endpoint.tls,
+        proxies: &endpoint.proxies,
         time_max: endpoint.time_max,
     };
     let answer = http::ask(env, question).await.map_err(|why| Failed { reason: wrong(&why), is_passing: true })?;

@@ -10,6 +10,7 @@ use security::jaas::Login;
 use security::tls::{WrongValue, tls_settings};
 
 use crate::http;
+use crate::proxy::Proxies;
 
 /// How a node or a command gets its own token, and what it sends with the token.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +42,7 @@ impl TokenSource {
 pub struct Endpoint {
     pub url: String,
     pub tls: TlsSettings,
+    pub proxies: Proxies,
     pub grant: Grant,
     pub scope: Option<String>,
     /// `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms` together.
@@ -120,9 +122,7 @@ impl TokenSettings {
             .required(ENDPOINT_URL, "the address that gives tokens, or file:// and the path of a file with one")?;
         let retriever = "sasl.oauthbearer.jwt.retriever.class";
         let class = values.text(retriever).unwrap_or_default();
-        // Java knows file:/PATH as well as file:///PATH.
-        let file = url.strip_prefix("file:").map(|path| PathBuf::from(path.strip_prefix("//").unwrap_or(path)));
-        let source = match (class.strip_prefix(PACKAGE).unwrap_or_default(), file) {
+        let source = match (class.strip_prefix(PACKAGE).unwrap_or_default(), file_of_url(&url)) {
             ("DefaultJwtRetriever" | "FileJwtRetriever", Some(file)) => TokenSource::File(file),
             ("FileJwtRetriever", None) => {
                 return Err((
@@ -152,6 +152,19 @@ impl TokenSettings {
         let extensions = login.extensions().map(|(name, value)| (name.to_owned(), value.clone())).collect();
         Ok(Self { source, refresh, extensions })
     }
+
+    /// Without this call the provider is asked directly.
+    pub fn with_proxies(mut self, proxies: &Proxies) -> Self {
+        if let TokenSource::Provider(endpoint) = &mut self.source {
+            endpoint.proxies = proxies.clone();
+        }
+        self
+    }
+}
+
+/// The path of a URL that names a file. Java knows `file:/PATH` as well as `file:///PATH`.
+pub fn file_of_url(url: &str) -> Option<PathBuf> {
+    url.strip_prefix("file:").map(|path| PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
 }
 
 /// The TLS of connections to a provider, which Kafka takes from the options of the login only.
@@ -205,6 +218,7 @@ impl Values<'_> {
         Ok(Box::new(Endpoint {
             url,
             tls: provider_tls(Some(self.login))?,
+            proxies: Proxies::default(),
             grant,
             scope: self.or_option("sasl.oauthbearer.scope", "scope"),
             time_max: time_max("sasl.login.connect.timeout.ms")? + time_max("sasl.login.read.timeout.ms")?,

@@ -1,15 +1,17 @@
 //! A node and the provider that gives it tokens, in a simulated world. The tests say what the node asks for, when it
 //! asks, and what happens if no token comes.
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use env::Listening;
 use env::sim::{Machine, Settings, World, simulate};
 use env::tls::Secret;
-use oauth::{AssertionSource, Endpoint, Grant, OwnToken, RefreshSettings, TokenSettings, TokenSource};
+use env::{BoxFuture, Connection, Env, Listener, Listening, Net};
+use oauth::{AssertionSource, Endpoint, Grant, OwnToken, Proxies, RefreshSettings, TokenSettings, TokenSource};
+use security::jaas::Login;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -69,6 +71,7 @@ fn settings(provider: &Machine, grant: Grant) -> TokenSettings {
     let endpoint = Endpoint {
         url: format!("http://{}/oauth/token?of=kafka", provider.ip()),
         tls: Default::default(),
+        proxies: Proxies::default(),
         grant,
         scope: Some("kafka brokers".to_owned()),
         time_max: 5 * SECOND,
@@ -181,5 +184,163 @@ fn a_provider_that_is_down_is_asked_again_and_one_that_refuses_is_not() {
         let error =
             OwnToken::start(&node.env(), settings(&silent, by_secret())).get().await.expect_err("nobody is there");
         assert!(error.contains("gives no token"), "{error}");
+    });
+}
+
+/// The settings that these keys make. The provider is the machine of that name.
+fn configured(keys: &[(&str, &str)]) -> TokenSettings {
+    let common = [
+        ("sasl.oauthbearer.token.endpoint.url", "http://provider/token"),
+        ("sasl.oauthbearer.client.credentials.client.id", "broker"),
+        ("sasl.oauthbearer.client.credentials.client.secret", "s3cret"),
+    ];
+    let value = |key: &str| keys.iter().chain(&common).find(|(name, _)| *name == key).map(|(_, value)| (*value).into());
+    let login = Login::parse("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;");
+    TokenSettings::read(&value, &login.expect("it is valid")).expect("they are valid")
+}
+
+const NO_RETRY: (&str, &str) = ("sasl.login.retry.backoff.max.ms", "0");
+
+#[test]
+fn the_request_for_a_token_has_what_the_keys_say() {
+    story(|_, node, provider| async move {
+        let asked = provide(&provider, given);
+        OwnToken::start(&node.env(), configured(&[("sasl.oauthbearer.scope", "kafka")])).get().await.expect("a token");
+        let request = asked.lock().unwrap()[0].clone();
+        assert!(request.starts_with("POST /token ") && request.ends_with("&scope=kafka"), "{request}");
+        assert!(request.contains("Basic YnJva2VyOnMzY3JldA=="), "{request}");
+    });
+}
+
+#[test]
+fn the_keys_of_the_refresh_say_when_a_token_is_replaced() {
+    let (factor, jitter) = ("sasl.login.refresh.window.factor", "sasl.login.refresh.window.jitter");
+    let (period, buffer) = ("sasl.login.refresh.min.period.seconds", "sasl.login.refresh.buffer.seconds");
+    // A token lives for 600 s. The defaults replace it after 300 s.
+    for (keys, earliest_s, latest_s) in [
+        ([(factor, "0.6"), (jitter, "0"), (period, "0"), (buffer, "0")], 358, 361),
+        ([(factor, "0.6"), (jitter, "0"), (period, "400"), (buffer, "0")], 398, 401),
+        ([(factor, "0.9"), (jitter, "0"), (period, "0"), (buffer, "150")], 448, 451),
+    ] {
+        story(move |world, node, provider| async move {
+            let asked = provide(&provider, given);
+            OwnToken::start(&node.env(), configured(&keys));
+            world.sleep(SECOND * earliest_s).await;
+            assert_eq!(asked.lock().unwrap().len(), 1, "{keys:?}");
+            world.sleep(SECOND * (latest_s - earliest_s)).await;
+            assert_eq!(asked.lock().unwrap().len(), 2, "{keys:?}");
+        });
+    }
+    story(move |world, node, provider| async move {
+        let asked = provide(&provider, given);
+        for _ in 0..20 {
+            OwnToken::start(&node.env(), configured(&[(factor, "0.5"), (jitter, "0.25"), (buffer, "0")]));
+            world.sleep(SECOND / 10).await;
+        }
+        world.sleep(SECOND * 375).await;
+        assert!((21..40).contains(&asked.lock().unwrap().len()), "the clients are spread from 300 s to 450 s");
+        world.sleep(SECOND * 80).await;
+        assert_eq!(asked.lock().unwrap().len(), 40);
+    });
+}
+
+#[test]
+fn the_keys_of_timeouts_and_retries_say_when_a_request_fails() {
+    story(|world, node, provider| async move {
+        let asked = provide(&provider, |_, _| answered("503 Service Unavailable", ""));
+        let retries = [("sasl.login.retry.backoff.ms", "1000"), ("sasl.login.retry.backoff.max.ms", "5000")];
+        let began = world.now();
+        OwnToken::start(&node.env(), configured(&retries)).get().await.expect_err("the provider is down");
+        assert_eq!((asked.lock().unwrap().len(), (world.now() - began).as_secs()), (4, 5));
+
+        world.part(&node, &provider);
+        let timeouts = [("sasl.login.connect.timeout.ms", "1000"), ("sasl.login.read.timeout.ms", "2000"), NO_RETRY];
+        let began = world.now();
+        OwnToken::start(&node.env(), configured(&timeouts)).get().await.expect_err("nothing arrives");
+        assert_eq!((world.now() - began).as_secs(), 3);
+    });
+}
+
+#[test]
+fn a_proxy_gets_the_request_and_one_that_fails_is_left_out() {
+    story(|world, node, provider| async move {
+        let direct = provide(&provider, given);
+        let through = provide(&world.machine("proxy"), given);
+        provide(&world.machine("strict"), |_, _| answered("407 Proxy Authentication Required", ""));
+        let token = async |proxy: &str, no_proxy: &str| {
+            let variables = [("HTTP_PROXY".to_owned(), proxy.to_owned()), ("NO_PROXY".to_owned(), no_proxy.to_owned())];
+            OwnToken::start(&node.env(), configured(&[NO_RETRY]).with_proxies(&Proxies::of(&variables))).get().await
+        };
+        token("http://me:p%40ss@proxy:80", "other").await.expect("a token");
+        let request = through.lock().unwrap()[0].clone();
+        assert!(request.starts_with("POST http://provider/token HTTP/1.1\r\n"), "{request}");
+        assert!(request.contains("proxy-authorization: Basic bWU6cEBzcw==\r\n"), "{request}");
+        assert!(direct.lock().unwrap().is_empty());
+
+        for (proxy, no_proxy) in
+            [("proxy:80", "provider"), ("me:pass@strict:80", ""), ("proxy:81", ""), ("socks5://proxy", "")]
+        {
+            token(proxy, no_proxy).await.expect(proxy);
+        }
+        assert_eq!((through.lock().unwrap().len(), direct.lock().unwrap().len()), (1, 4));
+        assert!(!direct.lock().unwrap().concat().contains("proxy-authorization"));
+
+        world.part(&node, &provider);
+        let error = token("me:pass@strict:80", "").await.expect_err("there is no way");
+        assert!(error.contains("the proxy strict:80 responds with the status 407; without a proxy:"), "{error}");
+        assert!(!error.contains("pass"), "{error}");
+    });
+}
+
+#[test]
+fn a_redirect_is_followed_within_the_server_and_named_otherwise() {
+    fn redirect(status: u16, to: &str) -> String {
+        format!("HTTP/1.1 {status} Moved\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n")
+    }
+    story(|world, node, provider| async move {
+        let asked = provide(&provider, |number, now_ms| match number {
+            1 => redirect(308, "/new"),
+            2 => given(number, now_ms),
+            3 => redirect(307, "http://other/token?key=s3cret"),
+            _ => redirect(307, "/again"),
+        });
+        let other = provide(&world.machine("other"), given);
+        let token = async || OwnToken::start(&node.env(), configured(&[NO_RETRY])).get().await;
+        token().await.expect("a token");
+        assert!(asked.lock().unwrap()[1].starts_with("POST /new "));
+        let error = token().await.expect_err("the secret stays with its server");
+        assert!(error.contains("307 to http://other/token; configure") && other.lock().unwrap().is_empty(), "{error}");
+        assert!(token().await.expect_err("it never ends").contains("more than 5 times"));
+    });
+}
+
+/// A network in which every name has these addresses.
+struct Resolving(Arc<dyn Net>, Vec<SocketAddr>);
+
+impl Net for Resolving {
+    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
+        self.0.listen(address, wanted)
+    }
+
+    fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>> {
+        self.0.connect(address)
+    }
+
+    fn resolve(&self, _: &str, _: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
+        Box::pin(std::future::ready(Ok(self.1.clone())))
+    }
+}
+
+#[test]
+fn an_address_that_never_responds_does_not_hold_up_the_next() {
+    story(|world, node, provider| async move {
+        provide(&provider, given);
+        let (silent, refusing) = (world.machine("silent"), world.machine("refusing"));
+        world.part(&node, &silent);
+        let addresses = [&silent, &refusing, &provider].map(|machine| SocketAddr::new(machine.ip(), 80));
+        let env = Env { net: Arc::new(Resolving(node.env().net, addresses.to_vec())), ..node.env() };
+        let began = world.now();
+        OwnToken::start(&env, configured(&[NO_RETRY])).get().await.expect("a token");
+        assert!(world.now() - began < SECOND);
     });
 }

@@ -1,7 +1,6 @@
 //! Checks JSON web tokens (RFC 7519) like Kafka's brokers (`BrokerJwtValidator`): signature, audience, issuer and expiry. A
 //! token without a signature is never accepted.
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use base64::Engine;
@@ -14,15 +13,17 @@ use crate::sasl::Proven;
 
 /// The rules for tokens, from `sasl.oauthbearer.*`.
 pub struct TokenRules {
-    /// The token must name one of these.
+    /// The token must name one of these. If there are none, its audience is not checked.
     pub audiences: Vec<String>,
-    pub issuer: String,
+    /// `None` accepts any issuer.
+    pub issuer: Option<String>,
     /// The claim that names the user.
     pub subject_claim: String,
     pub scope_claim: String,
     pub clock_skew_ms: i64,
+    /// Is called for each token that names a key outside the key set. It must not wait.
+    pub on_unknown_key: Box<dyn Fn() + Send + Sync>,
     keys: ArcSwap<KeySet>,
-    lacks_key: AtomicBool,
 }
 
 /// The keys of an issuer (RFC 7517).
@@ -41,28 +42,29 @@ struct Key {
 pub type IsSigned<'v> = dyn Fn(&str, &PublicKey, &[u8], &[u8]) -> bool + 'v;
 
 /// All algorithms have a public key. With a shared key, everybody who can check tokens could make them.
-const ALGORITHMS: [&str; 9] = ["ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
+const ALGORITHMS: [&str; 10] =
+    ["ES256", "ES384", "ES512", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
 impl TokenRules {
     /// Nobody is let in before [`Self::set_keys`].
     pub fn new(
         audiences: Vec<String>,
-        issuer: String,
+        issuer: Option<String>,
         subject_claim: String,
         scope_claim: String,
         clock_skew_ms: i64,
     ) -> Self {
-        let (keys, lacks_key) = (ArcSwap::default(), AtomicBool::new(false));
-        Self { audiences, issuer, subject_claim, scope_claim, clock_skew_ms, keys, lacks_key }
+        let (keys, on_unknown_key) = (ArcSwap::default(), Box::new(|| ()));
+        Self { audiences, issuer, subject_claim, scope_claim, clock_skew_ms, on_unknown_key, keys }
     }
 
     pub fn set_keys(&self, keys: KeySet) {
         self.keys.store(Arc::new(keys));
     }
 
-    /// Whether a token has named an unknown key since the last call.
-    pub fn take_lack_of_key(&self) -> bool {
-        self.lacks_key.swap(false, Ordering::Relaxed)
+    /// The user that a token names. Nothing is verified, so this is only good for logs.
+    pub fn claimed_user(&self, token: &str) -> Option<String> {
+        Some(object(token.split('.').nth(1)?)?[&self.subject_claim].as_str()?.trim().to_owned())
     }
 
     /// An error says what is wrong, but nothing secret from the token.
@@ -71,11 +73,11 @@ impl TokenRules {
         let (header, claims) = signed.split_once('.').ok_or("it is no JSON web token")?;
         let header = object(header).ok_or("its header cannot be read")?;
         let algorithm = header["alg"].as_str().filter(|algorithm| ALGORITHMS.contains(algorithm));
-        let algorithm = algorithm.ok_or("it is not signed by an algorithm with a public key")?;
+        let algorithm = algorithm.ok_or_else(|| format!("it is not signed by any of {}", ALGORITHMS.join(", ")))?;
         let signature = BASE64.decode(signature).map_err(|_| "its signature cannot be read")?;
         let keys = self.keys.load();
         let Some(key) = keys.find(header["kid"].as_str(), algorithm) else {
-            self.lacks_key.store(true, Ordering::Relaxed);
+            (self.on_unknown_key)();
             return Err("it is signed by a key that is not in the key set".to_owned());
         };
         if !is_signed(algorithm, key, signed.as_bytes(), &signature) {
@@ -97,8 +99,10 @@ impl TokenRules {
         if time_ms("nbf").is_some_and(|begins_ms| begins_ms.saturating_sub(self.clock_skew_ms) > now_ms) {
             return Err("it is not valid yet".to_owned());
         }
-        if claims["iss"].as_str() != Some(&self.issuer) {
-            return Err(format!("its issuer is not {}", self.issuer));
+        if let Some(issuer) = &self.issuer
+            && claims["iss"].as_str() != Some(issuer)
+        {
+            return Err(format!("its issuer is not {issuer}"));
         }
         let is_expected =
             |audience: &Value| audience.as_str().is_some_and(|one| self.audiences.iter().any(|own| own == one));
@@ -106,15 +110,11 @@ impl TokenRules {
             Value::Array(audiences) => audiences.iter().any(is_expected),
             one => is_expected(one),
         };
-        if !is_for_us {
+        if !is_for_us && !self.audiences.is_empty() {
             return Err(format!("it is not for {}", self.audiences.join(" or ")));
         }
-        let is_scope = match &claims[&self.scope_claim] {
-            Value::Null | Value::String(_) => true,
-            Value::Array(scopes) => scopes.iter().all(Value::is_string),
-            _ => false,
-        };
-        if !is_scope {
+        // Kafka ignores a scope of any other type.
+        if claims[&self.scope_claim].as_array().is_some_and(|scopes| !scopes.iter().all(Value::is_string)) {
             return Err(format!("its claim {} is neither a text nor a list of texts", self.scope_claim));
         }
         let subject = claims[&self.subject_claim].as_str().map(str::trim).filter(|subject| !subject.is_empty());
@@ -133,7 +133,7 @@ impl KeySet {
         let set: Value = serde_json::from_slice(text).map_err(|error| format!("it is no JSON: {error}"))?;
         let keys = set["keys"].as_array().ok_or("it has no list `keys`")?;
         let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
-        if keys.is_empty() { Err("it has no RSA or EC key".to_owned()) } else { Ok(Self(keys)) }
+        if keys.is_empty() { Err("it has no RSA, EC or Ed25519 key".to_owned()) } else { Ok(Self(keys)) }
     }
 
     /// The key that a token names. If it names none, only a single key can be meant.
@@ -158,6 +158,7 @@ impl Key {
         let public = match key["kty"].as_str()? {
             "RSA" => PublicKey::Rsa { modulus: unpadded("n")?, exponent: unpadded("e")? },
             "EC" => PublicKey::Ec { curve: text("crv")?, x: number("x")?, y: number("y")? },
+            "OKP" if key["crv"] == "Ed25519" => PublicKey::Ed25519(number("x")?),
             _ => return None,
         };
         Some(Self { id: text("kid"), algorithm: text("alg"), key: public })
@@ -174,7 +175,7 @@ mod tests {
 
     fn rules() -> TokenRules {
         let rules =
-            TokenRules::new(vec!["kafka".into()], "https://issuer".into(), "sub".into(), "scope".into(), 30_000);
+            TokenRules::new(vec!["kafka".into()], Some("https://issuer".into()), "sub".into(), "scope".into(), 30_000);
         let keys = json!({"keys": [{"kty": "RSA", "kid": "one", "n": "AQAB", "e": "AQAB"}, {"kty": "oct", "kid": "two", "k": "AQAB"}]});
         rules.set_keys(KeySet::parse(keys.to_string().as_bytes()).unwrap());
         rules
@@ -226,10 +227,6 @@ mod tests {
         for text in ["", "a.b", "a.b.c", "...", "e30.e30."] {
             assert!(rules.check(text, NOW_MS, &|_, _, _, _| true).is_err(), "{text:?}");
         }
-        assert!(!rules.take_lack_of_key());
-        let foreign = token(&json!({"alg": "RS256", "kid": "new"}), &good(), "signed");
-        assert!(rules.check(&foreign, NOW_MS, &|_, _, _, _| true).is_err());
-        assert!(rules.take_lack_of_key() && !rules.take_lack_of_key(), "the set is worth another look, once");
     }
 
     #[test]
@@ -246,7 +243,7 @@ mod tests {
             ("aud", Value::Null, "is not for kafka"),
             ("sub", json!("  "), "names nobody"),
             ("sub", json!(7), "names nobody"),
-            ("scope", json!(7), "neither a text"),
+            ("scope", json!([7]), "neither a text"),
         ] {
             let mut claims = good();
             claims[name] = value;

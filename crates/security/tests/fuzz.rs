@@ -2,7 +2,7 @@
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
-use security::sasl::{Exchange, Judge, Mechanism, Proven, ScramCredential, ScramHash, Step, TokenCredential};
+use security::sasl::{Decoy, Exchange, Judge, Mechanism, Proven, ScramCredential, ScramHash, Step, TokenCredential};
 use security::token::{KeySet, TokenRules};
 use security::{MappingRules, Principal, jaas};
 
@@ -31,8 +31,12 @@ impl Judge for Everybody {
         bytes.fill(7);
     }
 
-    fn decoy(&self, _: &str) -> [u8; 32] {
-        [0; 32]
+    fn claimed_user(&self, token: &str) -> Option<String> {
+        self.0.claimed_user(token)
+    }
+
+    fn decoy(&self, _: ScramHash, _: &str, _: bool) -> Decoy {
+        Decoy { salt: vec![0; 32], iterations: 4096 }
     }
 }
 
@@ -40,7 +44,7 @@ fn as_it_is(_: &mut [u8]) {}
 
 #[test]
 fn any_bytes_as_a_login() {
-    let rules = TokenRules::new(vec!["a".into()], "b".into(), "sub".into(), "scope".into(), 0);
+    let rules = TokenRules::new(vec!["a".into()], Some("b".into()), "sub".into(), "scope".into(), 0);
     let keys = br#"{"keys":[{"kty":"RSA","kid":"one","n":"AQAB","e":"AQAB"}]}"#;
     rules.set_keys(KeySet::parse(keys).unwrap());
     let (judge, mut answered, mut refused) = (Everybody(rules), 0, 0);

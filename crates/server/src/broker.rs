@@ -14,6 +14,7 @@ use replication::{Partition, Replicas};
 
 use crate::answer_memory::AnswerMemory;
 use crate::api::Peer;
+use crate::audit::Audit;
 use crate::authorizer::Authorizer;
 use crate::auto_creation::{AutoCreation, InternalTopics};
 use crate::doubts::Doubts;
@@ -44,6 +45,7 @@ pub struct Broker {
     pub replicas: Arc<Replicas>,
     /// `None`: everybody may do everything.
     pub authorizer: Option<Arc<Authorizer>>,
+    pub audit: Option<Arc<dyn Audit>>,
     pub groups: GroupCoordinators,
     pub transactions: Transactions,
     pub marker_writer: Arc<MarkerWriter>,

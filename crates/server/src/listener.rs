@@ -11,10 +11,10 @@ use security::sasl::Proven;
 use tokio::sync::Semaphore;
 
 use crate::admission::{ConnectionCounts, ConnectionLimits, ConnectionPlace, Leave, ListenerCounts, PlaceAnswer, Seat};
-use crate::audit::{Audit, Event};
+use crate::audit::{Audit, LoginAudit};
 use crate::connection::{self, Ended, InPlace, Limits, RequestResult, Service, Times};
 use crate::frame::{Frame, FrameError};
-use crate::login::{Entered, Entrance, Session, Turned};
+use crate::login::{Entered, Entrance, Session, TLS, Turned};
 
 /// One listener, and who may come through it.
 pub struct Door {
@@ -111,7 +111,8 @@ pub async fn accept<S: Service>(
         let mut service = Seated { service: service(&connection), seat: place.seat.clone(), session: None };
         let (limits, of_listener, entrance) = (limits.clone(), door.of_listener.clone(), door.entrance.clone());
         let (complaints, clock) = (complaints.clone(), env.clock.clone());
-        let audit = door.audit.clone().map(|audit| Logins { audit, listener: door.name.clone(), address: peer.ip() });
+        let audit =
+            door.audit.clone().map(|audit| LoginAudit { audit, listener: door.name.clone(), address: peer.ip() });
         let request_bytes_max = limits.frame_bytes_max;
         let serve = async move {
             tokio::select! {
@@ -137,7 +138,7 @@ async fn enter_and_serve<S: Service>(
     service: &mut Seated<S>,
     limits: Limits,
     counts: &ListenerCounts,
-    audit: Option<Logins>,
+    audit: Option<LoginAudit>,
 ) -> Ended {
     if entrance.is_open() {
         return connection::serve(connection, service, limits).await;
@@ -147,36 +148,20 @@ async fn enter_and_serve<S: Service>(
         Ok(Entered { connection, proven, session }) => {
             counts.logged_in.add(1);
             let mechanism = session.as_ref().map_or(TLS, Session::mechanism);
-            audit.iter().for_each(|audit| audit.note(&proven.principal, mechanism, None));
+            audit.iter().for_each(|audit| audit.succeeded(&proven.principal, mechanism));
             service.log_in(&proven);
-            service.session = session;
+            service.session = session.map(|session| session.with_audit(audit));
             connection::serve(connection, service, limits).await
         }
         Err(Turned::Left(error)) => {
             counts.turned_away.add(1);
             Ended::Receive(error)
         }
-        Err(Turned::Refused(reason)) => {
+        Err(Turned::Refused(failure)) => {
             counts.turned_away.add(1);
-            let mechanism = if entrance.sasl.is_some() { "SASL" } else { TLS };
-            audit.iter().for_each(|audit| audit.note(&Principal::anonymous(), mechanism, Some(&reason)));
-            Ended::Refused(reason)
+            audit.iter().for_each(|audit| audit.failed(&Principal::anonymous(), &failure));
+            Ended::Refused(failure.to_string())
         }
-    }
-}
-
-const TLS: &str = "TLS";
-
-/// Notes the logins from an address.
-struct Logins {
-    audit: Arc<dyn Audit>,
-    listener: Arc<str>,
-    address: IpAddr,
-}
-
-impl Logins {
-    fn note(&self, who: &Principal, mechanism: &str, failure: Option<&str>) {
-        self.audit.note(who, self.address, &Event::Login { listener: &self.listener, mechanism, failure });
     }
 }
 

@@ -37,6 +37,9 @@ pub fn is_good(algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8
             let point = [&[4], x.as_slice(), y].concat(); // 4: not compressed.
             UnparsedPublicKey::new(parameters, point).verify(message, signature).is_ok()
         }
+        PublicKey::Ed25519(key) => {
+            algorithm == "EdDSA" && UnparsedPublicKey::new(&signature::ED25519, key).verify(message, signature).is_ok()
+        }
     }
 }
 

@@ -78,7 +78,6 @@ pub(super) struct Listeners {
     pub controller_names: Vec<String>,
     /// The listener at which this node reaches the controllers: the first of `controller_names`.
     pub to_controllers: Option<Spoken>,
-    pub notes: Vec<String>,
 }
 
 /// Hosts that stand for this machine in an address.
@@ -151,10 +150,6 @@ impl Listeners {
             Some(name) => Some((name.clone(), protocol_of(settings, &protocols, name)?)),
             None => None,
         };
-        let is_open =
-            |listener: &&Listener| listener.host.is_none() && listener.protocol == SecurityProtocol::Plaintext;
-        let open = listeners.iter().chain(&controllers).filter(is_open);
-        let notes = open.map(bind_note).collect();
         Ok(Listeners {
             listeners,
             advertised,
@@ -163,7 +158,6 @@ impl Listeners {
             controllers_advertised,
             controller_names: controllers_named,
             to_controllers,
-            notes,
         })
     }
 }
@@ -183,14 +177,6 @@ impl Listener {
     fn endpoint(&self) -> Endpoint {
         Endpoint { name: self.name.clone(), host: self.host.clone(), port: self.port }
     }
-}
-
-fn bind_note(listener: &Listener) -> String {
-    let Listener { name, port, .. } = listener;
-    format!(
-        "listener {name} binds all interfaces: whoever reaches port {port} of this machine may do everything; \
-         {name}://127.0.0.1:{port} would bind one"
-    )
 }
 
 /// Whether a listener is named after a protocol that is more than plain text.

@@ -31,8 +31,8 @@ pub struct SaslConfig {
     /// Those whom PLAIN lets in, with their passwords.
     pub plain_users: BTreeMap<String, Secret>,
     pub tokens: Option<TokenConfig>,
-    /// `connections.max.reauth.ms`; `None`: a session does not end by itself.
-    pub session_max: Option<Duration>,
+    /// `connections.max.reauth.ms` of each mechanism whose sessions end by themselves.
+    pub session_max: BTreeMap<Mechanism, Duration>,
     /// `sasl.server.max.receive.size`
     pub message_bytes_max: usize,
     /// `connection.failed.authentication.delay.ms`
@@ -49,8 +49,10 @@ pub struct TokenConfig {
     pub keys_refresh: Duration,
     pub keys_retry: Duration,
     pub keys_retry_max: Duration,
+    /// Empty if any audience is accepted.
     pub audiences: Vec<String>,
-    pub issuer: String,
+    /// `None` if any issuer is accepted.
+    pub issuer: Option<String>,
     pub subject_claim: String,
     pub scope_claim: String,
     pub clock_skew: Duration,
@@ -224,14 +226,15 @@ impl SaslConfig {
                 (Mechanism::Scram(_), _) => {}
             }
         }
-        let session_max =
-            mechanisms.iter().map(|mechanism| values.millis(*mechanism, "connections.max.reauth.ms")).max();
+        let limits = mechanisms.iter().map(|&one| (one, values.millis(one, "connections.max.reauth.ms")));
+        let session_max = limits.filter(|(_, longest)| !longest.is_zero()).collect();
+        let message_bytes_max = values.of("sasl.server.max.receive.size").and_then(|text| text.parse().ok());
         Ok(Self {
             mechanisms,
             plain_users,
             tokens,
-            session_max: session_max.filter(|longest| !longest.is_zero()),
-            message_bytes_max: settings.number("sasl.server.max.receive.size").max(0) as usize,
+            session_max,
+            message_bytes_max: message_bytes_max.unwrap_or(0),
             failure_delay: Duration::from_millis(settings.number("connection.failed.authentication.delay.ms") as u64),
             token_key: settings.secret("delegation.token.secret.key"),
         })
@@ -268,7 +271,15 @@ impl TokenConfig {
         };
         let millis = |key| values.millis(mechanism, key);
         let claim = |key, default: &str| values.of_mechanism(mechanism, key).unwrap_or(default).to_owned();
-        let audiences = required("sasl.oauthbearer.expected.audience", "the audience that the tokens have")?;
+        // As in Kafka, a claim that is expected is checked even if it may be unverified.
+        let expected =
+            |key, claim: &str, waiver: &str| match required(key, &format!("the {claim} that the tokens have")) {
+                Ok(value) => Ok(Some(value)),
+                Err(_) if values.of_mechanism(mechanism, waiver) == Some("true") => Ok(None),
+                Err((key, rule, remedy)) => Err((key, rule, format!("{remedy}, or {waiver}=true if they have none"))),
+            };
+        let audiences =
+            expected("sasl.oauthbearer.expected.audience", "audience", "sasl.oauthbearer.allow.unverified.audience")?;
         let skew =
             values.of_mechanism(mechanism, "sasl.oauthbearer.clock.skew.seconds").and_then(|text| text.parse().ok());
         Ok(Self {
@@ -277,8 +288,12 @@ impl TokenConfig {
             keys_refresh: millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
             keys_retry: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
             keys_retry_max: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
-            audiences: audiences.split(',').map(|audience| audience.trim().to_owned()).collect(),
-            issuer: required("sasl.oauthbearer.expected.issuer", "the issuer that the tokens have")?,
+            audiences: audiences
+                .iter()
+                .flat_map(|list| list.split(','))
+                .map(|audience| audience.trim().to_owned())
+                .collect(),
+            issuer: expected("sasl.oauthbearer.expected.issuer", "issuer", "sasl.oauthbearer.allow.unverified.issuer")?,
             subject_claim: claim("sasl.oauthbearer.sub.claim.name", "sub"),
             scope_claim: claim("sasl.oauthbearer.scope.claim.name", "scope"),
             clock_skew: Duration::from_secs(skew.unwrap_or_default()),

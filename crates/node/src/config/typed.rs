@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use env::tls::Secret;
+use oauth::Proxies;
 
 use super::Sources;
 use super::access::AccessConfig;
 use super::cluster::ClusterConfig;
 use super::listeners::{Endpoint, Listener, Listeners, SecurityProtocol};
+use super::open_listeners;
 use super::problem::Problem;
 use super::profile::Profile;
 use super::rules::{cautions, contradictions};
@@ -45,6 +47,8 @@ pub struct Config {
     pub security: BTreeMap<String, ListenerSecurity>,
     pub login_to_brokers: OwnLogin,
     pub login_to_controllers: OwnLogin,
+    /// The HTTP proxies on the way to OAuth providers.
+    pub proxies: Proxies,
     pub cluster: ClusterConfig,
     /// `None`: everybody may do everything.
     pub access: Option<AccessConfig>,
@@ -170,8 +174,9 @@ pub(super) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
     let Secured { security, login_to_brokers, login_to_controllers } =
         Secured::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
-    let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, mut notes, .. } =
-        listeners;
+    let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
+    let warn = |listener: &Listener| open_listeners::warnings(listener, &security[&listener.name], access.as_ref());
+    let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();
     // Without a listener for controllers and brokers no other broker can join.
     let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
     notes.extend(cautions(&settings, stays_alone));
@@ -206,6 +211,7 @@ pub(super) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         security,
         login_to_brokers,
         login_to_controllers,
+        proxies: Proxies::of(sources.variables),
         cluster,
         access,
         audit_log: set.some_text("ottla.audit.log").map(PathBuf::from),
@@ -316,7 +322,14 @@ impl Secured {
         };
         let inter_broker = listeners.listeners.iter().find(|listener| listener.name == listeners.inter_broker);
         let inter_broker = inter_broker.map(|listener| (listener.name.as_str(), listener.protocol));
-        let login_to_brokers = own(inter_broker, "sasl.mechanism.inter.broker.protocol");
+        let key = "sasl.mechanism.inter.broker.protocol";
+        let login_to_brokers = match inter_broker {
+            // Other brokers can join the only controller. It connects to them with its credentials, if it has some.
+            Some((name, protocol)) if is_alone && !listeners.controllers.is_empty() => {
+                OwnLogin::of(settings, name, protocol, key).unwrap_or_default()
+            }
+            _ => own(inter_broker, key),
+        };
         let to_controllers = listeners.to_controllers.as_ref().map(|(name, protocol)| (name.as_str(), *protocol));
         let login_to_controllers = own(to_controllers, TO_CONTROLLERS);
         match problems.is_empty() {

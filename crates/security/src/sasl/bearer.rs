@@ -1,6 +1,6 @@
 //! OAUTHBEARER (RFC 7628), by the rules of Kafka's `OAuthBearerSaslServer`: a token in one message, and a second message to end a
 //! login that has failed.
-use super::{Judge, Proven};
+use super::{Attempt, Judge, Proven};
 
 /// With this message the client confirms that its token was refused.
 pub(super) const NOTED: &[u8] = &[1];
@@ -15,10 +15,14 @@ pub(super) enum Refused {
     Message,
 }
 
-pub(super) fn check(message: &[u8], judge: &dyn Judge) -> Result<Proven, Refused> {
+pub(super) fn check(message: &[u8], judge: &dyn Judge, attempt: &mut Attempt) -> Result<Proven, Refused> {
     let text = std::str::from_utf8(message).map_err(|_| Refused::Message)?;
     let (authorized, token) = parse(text).ok_or(Refused::Message)?;
-    let proven = judge.bearer_token(token).map_err(|_| Refused::Token)?;
+    let checked = judge.bearer_token(token);
+    let user =
+        checked.as_ref().map_or_else(|_| judge.claimed_user(token), |proven| Some(proven.principal.name.clone()));
+    *attempt = Attempt { user, token_error: checked.as_ref().err().cloned() };
+    let proven = checked.map_err(|_| Refused::Token)?;
     if !authorized.is_empty() && authorized != proven.principal.name {
         return Err(Refused::Message);
     }

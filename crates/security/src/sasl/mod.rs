@@ -64,9 +64,26 @@ pub trait Judge {
     fn bearer_token(&self, token: &str) -> Result<Proven, String>;
     /// Fills `bytes` with ones that nobody can guess.
     fn random(&self, bytes: &mut [u8]);
-    /// Bytes that depend only on the name, and that nobody else can compute. With them, an unknown user gets the same kind of
-    /// challenge as a known one.
-    fn decoy(&self, user: &str) -> [u8; 32];
+    /// The user that a JSON web token names, whether the token is valid or not.
+    fn claimed_user(&self, token: &str) -> Option<String>;
+    /// The challenge for a SCRAM user, or the id of a delegation token, if there is no such credential.
+    fn decoy(&self, hash: ScramHash, user: &str, is_by_token: bool) -> Decoy;
+}
+
+/// The public part of a made-up SCRAM credential, with which an unknown user looks like a known one.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Decoy {
+    pub salt: Vec<u8>,
+    pub iterations: u32,
+}
+
+/// What logs may say about an authentication that does not succeed. The client is told nothing of it.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Attempt {
+    /// The user that the client has named, or the id of its delegation token. It is the client's text, and unverified.
+    pub user: Option<String>,
+    /// Why the client's JSON web token was refused.
+    pub token_error: Option<String>,
 }
 
 /// A delegation token as SCRAM knows it.
@@ -103,6 +120,7 @@ pub enum Step {
 pub struct Exchange {
     mechanism: Mechanism,
     state: State,
+    attempt: Attempt,
 }
 
 enum State {
@@ -115,15 +133,24 @@ enum State {
 
 impl Exchange {
     pub fn new(mechanism: Mechanism) -> Self {
-        Self { mechanism, state: State::First }
+        Self { mechanism, state: State::First, attempt: Attempt::default() }
     }
 
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism
     }
 
+    pub fn attempt(&self) -> &Attempt {
+        &self.attempt
+    }
+
     pub fn answer(&mut self, message: &[u8], judge: &dyn Judge) -> Step {
         let state = std::mem::replace(&mut self.state, State::Over);
+        match (&state, self.mechanism) {
+            (State::First, Mechanism::Plain) => self.attempt.user = plain::user(message),
+            (State::First, Mechanism::Scram(_)) => self.attempt.user = scram::user(message),
+            _ => {}
+        }
         match (state, self.mechanism) {
             (State::First, Mechanism::Plain) => match plain::check(message, judge) {
                 Ok(proven) => Step::Proven { answer: Vec::new(), proven },
@@ -143,14 +170,16 @@ impl Exchange {
             },
             // Instead of the confirmation, a client may also send another token.
             (State::Refused, _) if message == bearer::NOTED => Step::Failed(bearer::INVALID_TOKEN.to_owned()),
-            (State::First | State::Refused, Mechanism::OAuthBearer) => match bearer::check(message, judge) {
-                Ok(proven) => Step::Proven { answer: Vec::new(), proven },
-                Err(bearer::Refused::Token) => {
-                    self.state = State::Refused;
-                    Step::Challenge(bearer::INVALID_TOKEN.into())
+            (State::First | State::Refused, Mechanism::OAuthBearer) => {
+                match bearer::check(message, judge, &mut self.attempt) {
+                    Ok(proven) => Step::Proven { answer: Vec::new(), proven },
+                    Err(bearer::Refused::Token) => {
+                        self.state = State::Refused;
+                        Step::Challenge(bearer::INVALID_TOKEN.into())
+                    }
+                    Err(bearer::Refused::Message) => self.invalid(),
                 }
-                Err(bearer::Refused::Message) => self.invalid(),
-            },
+            }
             (State::Over | State::Refused, _) => self.invalid(),
         }
     }

@@ -4,12 +4,7 @@ use crate::Principal;
 
 /// An error has a text for the client, or none if the message cannot be read.
 pub(super) fn check(message: &[u8], judge: &dyn Judge) -> Result<Proven, Option<&'static str>> {
-    let text = std::str::from_utf8(message).map_err(|_| None)?;
-    let mut parts = text.split('\0');
-    let (Some(authorized), Some(user), Some(password), None) = (parts.next(), parts.next(), parts.next(), parts.next())
-    else {
-        return Err(None);
-    };
+    let [authorized, user, password] = parse(message).ok_or(None)?;
     if user.is_empty() {
         return Err(Some("Authentication failed: username not specified"));
     }
@@ -25,4 +20,15 @@ pub(super) fn check(message: &[u8], judge: &dyn Judge) -> Result<Proven, Option<
         ));
     }
     Ok(Proven { principal: Principal::user(user), is_by_token: false, expires_ms: None })
+}
+
+/// A malformed message names nobody: any of its parts could be the password.
+pub(super) fn user(message: &[u8]) -> Option<String> {
+    parse(message).map(|[_, user, _]| user.to_owned())
+}
+
+fn parse(message: &[u8]) -> Option<[&str; 3]> {
+    let mut parts = std::str::from_utf8(message).ok()?.split('\0');
+    let three = [parts.next()?, parts.next()?, parts.next()?];
+    parts.next().is_none().then_some(three)
 }

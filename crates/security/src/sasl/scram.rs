@@ -7,7 +7,7 @@ use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq;
 
-use super::{Judge, Proven};
+use super::{Decoy, Judge, Proven};
 use crate::Principal;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -139,7 +139,7 @@ impl<'m> First<'m> {
 pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> Option<(Vec<u8>, Challenged)> {
     let First { header, bare, user, nonce, is_by_token } = First::parse(message)?;
     // Made for known users too, so that the time of the answer does not tell them from others.
-    let salt_of_unknown = salt_like_that_of_users(judge.decoy(&user));
+    let Decoy { salt, iterations } = judge.decoy(hash, &user, is_by_token);
     let found = match is_by_token {
         true => judge.delegation_token(hash, &user).map(|token| {
             let expires_ms = Some(token.expires_ms);
@@ -154,7 +154,7 @@ pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> O
         None => {
             let key = vec![0; hash.bytes()];
             let (stored_key, server_key) = (key.clone(), key);
-            (None, ScramCredential { salt: salt_of_unknown, stored_key, server_key, iterations: ITERATIONS_MIN })
+            (None, ScramCredential { salt, stored_key, server_key, iterations })
         }
     };
     let mut own = [0; NONCE_BYTES];
@@ -165,10 +165,9 @@ pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> O
     Some((answer.into_bytes(), Challenged { hash, proven, credential, nonce, binding, exchanged }))
 }
 
-/// Kafka's tools give a user a salt of 26 letters and digits. Another form would tell that there is no such user.
-fn salt_like_that_of_users(random: [u8; 32]) -> Vec<u8> {
-    const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-    random[..26].iter().map(|byte| LETTERS[usize::from(*byte) % LETTERS.len()]).collect()
+/// The user that a client's first message names.
+pub(super) fn user(message: &[u8]) -> Option<String> {
+    First::parse(message).map(|first| first.user)
 }
 
 impl Challenged {

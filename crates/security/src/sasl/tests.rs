@@ -34,8 +34,12 @@ impl Judge for Users {
         bytes.fill(7);
     }
 
-    fn decoy(&self, _user: &str) -> [u8; 32] {
-        [3; 32]
+    fn claimed_user(&self, _token: &str) -> Option<String> {
+        Some("claimed".to_owned())
+    }
+
+    fn decoy(&self, _hash: ScramHash, _user: &str, _is_by_token: bool) -> Decoy {
+        Decoy { salt: b"decoy!".to_vec(), iterations: 8192 }
     }
 }
 
@@ -178,11 +182,23 @@ fn the_nonce_of_an_old_librdkafka_is_accepted() {
 #[test]
 fn an_unknown_user_is_challenged_like_a_known_one() {
     let [challenge, failed] = &texts(SCRAM, &["n,,n=eve,r=abc", "c=biws,r=abc,p=AAAA"])[..] else { panic!("two") };
-    assert!(challenge.contains(",i=4096") && failed == INVALID);
-    // Kafka's tools make salts of such letters.
-    use base64::Engine;
-    let salt = base64::engine::general_purpose::STANDARD.decode(scram::attribute(challenge, "s=").unwrap()).unwrap();
-    assert!(salt.len() == 26 && salt.iter().all(|letter| letter.is_ascii_digit() || letter.is_ascii_lowercase()));
+    assert!(challenge.ends_with(",s=ZGVjb3kh,i=8192") && failed == INVALID, "{challenge}");
+}
+
+#[test]
+fn an_attempt_names_its_user_and_never_a_password() {
+    for (mechanism, message, user, token_error) in [
+        (Mechanism::Plain, "\0eve\0wrong", Some("eve"), None),
+        (Mechanism::Plain, "alice\0a-secret", None, None),
+        (SCRAM, "n,,n=e=2Cve,r=abc", Some("e,ve"), None),
+        (Mechanism::OAuthBearer, "n,,\u{1}auth=Bearer bad\u{1}\u{1}", Some("claimed"), Some("it is not good")),
+    ] {
+        let mut server = Exchange::new(mechanism);
+        server.answer(message.as_bytes(), &Users);
+        server.answer(b"\x01", &Users);
+        let attempt = server.attempt();
+        assert_eq!((attempt.user.as_deref(), attempt.token_error.as_deref()), (user, token_error), "{message:?}");
+    }
 }
 
 #[test]

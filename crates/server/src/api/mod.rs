@@ -13,6 +13,7 @@ use security::Principal;
 use security::sasl::Proven;
 
 use crate::answer_memory::Share;
+use crate::audit::{PendingChange, changes_at_broker};
 use crate::broker::Broker;
 use crate::connection::{Close, Handled, InPlace, RequestResult, Service, Times};
 use crate::controller_api::Asker;
@@ -199,6 +200,8 @@ pub struct Call {
     /// What quotas need; `None` without quotas.
     measured: Option<Measured>,
     in_place: InPlace,
+    /// Set if the request belongs into the audit log.
+    change: Option<Box<PendingChange>>,
 }
 
 /// What quotas need to know of a request, also after its frame is dropped.
@@ -380,6 +383,11 @@ impl Call {
 
     fn count_errors<M: Message>(&self, response: &M, version: i16) {
         self.broker.error_counts.count(place_of(self.api_key.code()), version, response);
+        if let Some(change) = &self.change {
+            let mut codes = Vec::new();
+            response.each_error_code(version, &mut |code| codes.push(code));
+            change.answered(&codes);
+        }
     }
 
     /// A value does not fit into its field. That is a bug, as all that is stored is bounded so that it fits.
@@ -441,7 +449,11 @@ impl Service for Api {
         let (broker, peer) = (self.broker.clone(), self.peer.clone());
         let measured = Measured::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());
         let meter = measured.as_ref().and_then(|measured| measured.meter.clone());
-        let call = Call { broker, peer, api_key, version, correlation_id, frame, body_at, measured, in_place };
+        let change = broker.audit.as_ref().and_then(|audit| {
+            let subjects = changes_at_broker(&broker, &parsed)?;
+            Some(Box::new(PendingChange::new(audit, &peer.principal, peer.address.ip(), api_key, subjects)))
+        });
+        let call = Call { broker, peer, api_key, version, correlation_id, frame, body_at, measured, in_place, change };
         match answered_at {
             Some(at) if at == version => match meter {
                 Some(meter) => Box::pin(Metered { future: (served.begin)(call), meter }),

@@ -15,7 +15,7 @@ use quorum::kraft::Quorum;
 use record::BrokerId;
 use security::Principal;
 
-use crate::audit::{Audit, Event};
+use crate::audit::{Audit, PendingChange, changes_at_controller};
 use crate::authorizer::Authorizer;
 use crate::connection::Close;
 use crate::loggers::Loggers;
@@ -25,7 +25,6 @@ mod access;
 mod acls;
 mod api_versions;
 mod brokers;
-mod changes;
 mod clients;
 mod cluster;
 mod configs;
@@ -202,12 +201,14 @@ impl ControllerNode {
         let Some(served) = served(api_key) else { return closed(format!("a controller does not serve {api_key:?}")) };
         let answered_at = parsed.answered_at(&served.versions);
         let body_at = frame.len() - body.len();
-        let audit = self.audit.clone().filter(|_| !asker.is_here());
-        let change = audit.and_then(|audit| Some((audit, changes::subjects(api_key, version, body)?, asker.clone())));
+        let change = self.audit.as_ref().filter(|_| !asker.is_here()).and_then(|audit| {
+            let subjects = changes_at_controller(api_key, version, body)?;
+            Some(PendingChange::new(audit, &asker.principal, asker.address, api_key, subjects))
+        });
         let call = ControllerCall { node: self.clone(), asker, api_key, version, correlation_id, frame, body_at };
         match answered_at {
             Some(at) if at == version => match change {
-                Some(change) => Box::pin(audited((served.begin)(call), api_key, change)),
+                Some(change) => Box::pin(audited((served.begin)(call), change)),
                 None => (served.begin)(call),
             },
             Some(_) => Box::pin(std::future::ready(api_versions::unsupported_version(&call))),
@@ -217,19 +218,12 @@ impl ControllerNode {
 }
 
 /// Writes a change that somebody has asked for into the audit log, with its outcome.
-async fn audited(
-    answered: BoxFuture<ControllerAnswer>,
-    api: ApiKey,
-    (audit, subjects, asker): (Arc<dyn Audit>, Vec<String>, Asker),
-) -> ControllerAnswer {
+async fn audited(answered: BoxFuture<ControllerAnswer>, change: PendingChange) -> ControllerAnswer {
     let answered = answered.await?;
-    let mut errors: Vec<ErrorCode> = answered.errors.iter().filter_map(|code| ErrorCode::from_code(*code)).collect();
-    errors.retain(|error| error.is_error());
-    errors.sort_by_key(|error| error.code());
-    errors.dedup();
+    change.answered(&answered.errors);
     // The broker will ask the next controller, which has an audit log as well.
-    if !answered.is_of_no_controller() {
-        audit.note(&asker.principal, asker.address, &Event::Changed { api, subjects: &subjects, errors: &errors });
+    if answered.is_of_no_controller() {
+        change.withdraw();
     }
     Ok(answered)
 }

@@ -10,9 +10,11 @@ use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 use protocol::sasl_handshake_response::SaslHandshakeResponse;
 use protocol::{ApiKey, ErrorCode, Message, RequestFrame, View};
 use security::Principal;
-use security::sasl::{Exchange, Mechanism, Proven, Step};
+use security::sasl::{Attempt, Exchange, Mechanism, Proven, Step};
 
+use super::Failure;
 use super::sasl::SaslServer;
+use crate::audit::truncated;
 use crate::reply::Reply;
 
 pub(crate) struct Dialogue {
@@ -20,6 +22,7 @@ pub(crate) struct Dialogue {
     mechanism: Option<Mechanism>,
     /// Whose connection it is already: another login makes it nobody else's.
     principal: Option<Principal>,
+    attempt: Attempt,
 }
 
 enum State {
@@ -62,18 +65,39 @@ impl Next {
 
 impl Dialogue {
     pub fn first() -> Self {
-        Self { state: State::Begins { is_greeted: false }, mechanism: None, principal: None }
+        Self {
+            state: State::Begins { is_greeted: false },
+            mechanism: None,
+            principal: None,
+            attempt: Attempt::default(),
+        }
     }
 
     /// The dialogue of a client that has logged in by this mechanism, and does so again.
     pub fn again(mechanism: Mechanism, principal: Principal) -> Self {
         let state = State::Begins { is_greeted: true };
-        Self { state, mechanism: Some(mechanism), principal: Some(principal) }
+        Self { state, mechanism: Some(mechanism), principal: Some(principal), attempt: Attempt::default() }
     }
 
     /// The mechanism of a login that is complete.
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism.expect("a login has a mechanism")
+    }
+
+    /// Whether the client has named a user or shown a token.
+    pub fn has_attempt(&self) -> bool {
+        self.attempt != Attempt::default()
+    }
+
+    /// Describes an authentication that has ended for this reason. A refused token is the real reason, whatever the
+    /// client did afterwards.
+    pub fn failure(&self, reason: String) -> Failure {
+        let Attempt { user, token_error } = &self.attempt;
+        Failure {
+            mechanism: self.mechanism.map_or("SASL", Mechanism::name),
+            user: user.as_deref().map(truncated),
+            reason: token_error.as_ref().map_or(reason, |error| format!("a token is refused: {error}")),
+        }
     }
 
     pub fn greeted(&mut self, has_failed: bool) {
@@ -128,7 +152,7 @@ impl Dialogue {
         let Some(mechanism) = served.iter().copied().find(|mechanism| mechanism.name() == asked) else {
             let error_code = ErrorCode::UnsupportedSaslMechanism.code();
             let answer = reply(&request, &SaslHandshakeResponse { error_code, ..response });
-            return Next::Refused { answer, reason: format!("the mechanism {asked:?} is not served") };
+            return Next::Refused { answer, reason: format!("the mechanism {:?} is not served", truncated(asked)) };
         };
         self.state = match self.mechanism.replace(mechanism) {
             Some(before) if before != mechanism => State::Changed,
@@ -157,6 +181,7 @@ impl Dialogue {
             )),
             (step, _) => step,
         };
+        self.attempt.clone_from(exchange.attempt());
         match step {
             Step::Challenge(bytes) => {
                 self.state = State::Exchanges { exchange, is_bare: request.is_none() };
@@ -165,7 +190,7 @@ impl Dialogue {
                     .map_or_else(unwritten, Next::Answer)
             }
             Step::Proven { answer: bytes, proven } => {
-                let (lifetime_ms, ends) = sasl.lifetime(&proven);
+                let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
                 let response = SaslAuthenticateResponse {
                     auth_bytes: bytes.into(),
                     // Version 0 has no such field.

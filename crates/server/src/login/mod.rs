@@ -1,10 +1,12 @@
 //! What a listener wants before it hears the first request: an encrypted connection, a login, or both. A client that
 //! does not get through holds its connection for a short time only, and is told what Kafka tells (`SslTransportLayer`,
 //! `SaslServerAuthenticator`).
+mod decoy;
 mod dialogue;
 mod sasl;
 mod session;
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,8 +41,30 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 pub(crate) enum Turned {
     /// The peer left, or the network failed.
     Left(FrameError),
-    /// The reason, for the log.
-    Refused(String),
+    Refused(Failure),
+}
+
+/// The mechanism of a client that proves who it is by its certificate.
+pub(crate) const TLS: &str = "TLS";
+
+/// A failed authentication, for the log and the audit log.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    /// The SASL mechanism, `SASL` if the client has not chosen one that is enabled, or `TLS`.
+    pub mechanism: &'static str,
+    /// The user that the client has tried. It is the client's text.
+    pub user: Option<String>,
+    pub reason: String,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.user {
+            // The name is quoted and escaped, so that it cannot pass for more of the log.
+            Some(user) => write!(f, "{} (user {user:?}, mechanism {})", self.reason, self.mechanism),
+            None => f.write_str(&self.reason),
+        }
+    }
 }
 
 /// A connection whose peer has a name.
@@ -69,21 +93,25 @@ impl Entrance {
         limits: &Limits,
     ) -> Result<Entered, Turned> {
         let clock = &*limits.clock;
+        let refused = |reason| Turned::Refused(Failure { mechanism: TLS, user: None, reason });
         let (connection, subject) = match &self.tls {
             Some(tls) => {
-                let shaken = within(clock, "finished the TLS handshake", tls.accept(connection)).await?;
-                let shaken = shaken.map_err(|error| Turned::Refused(format!("the TLS handshake failed: {error}")))?;
+                let shaken =
+                    within(clock, "finished the TLS handshake", tls.accept(connection)).await.map_err(refused)?;
+                let shaken = shaken.map_err(|error| refused(format!("the TLS handshake failed: {error}")))?;
                 (shaken.connection, shaken.subject)
             }
             None => (connection, None),
         };
         if let Some(sasl) = &self.sasl {
-            return within(clock, "logged in", log_in(sasl, connection, service, limits)).await?;
+            let mut dialogue = Dialogue::first();
+            let outcome = within(clock, "logged in", log_in(sasl, &mut dialogue, connection, service, limits)).await;
+            return outcome.unwrap_or_else(|reason| Err(Turned::Refused(dialogue.failure(reason))));
         }
         let principal = match subject {
             Some(subject) => {
                 let name = (self.name_of)(&subject);
-                let unnamed = || Turned::Refused(format!("no rule of ssl.principal.mapping.rules names {subject}"));
+                let unnamed = || refused(format!("no rule of ssl.principal.mapping.rules names {subject}"));
                 Principal::user(name.ok_or_else(unnamed)?)
             }
             None => Principal::anonymous(),
@@ -94,19 +122,20 @@ impl Entrance {
 }
 
 /// `done` says what the peer has done when `work` is over.
-async fn within<T>(clock: &dyn Clock, done: &str, work: impl Future<Output = T>) -> Result<T, Turned> {
+async fn within<T>(clock: &dyn Clock, done: &str, work: impl Future<Output = T>) -> Result<T, String> {
     let deadline = clock.now() + HANDSHAKE_MAX;
     tokio::select! {
         biased;
         outcome = work => Ok(outcome),
         () = clock.sleep_until(deadline) => {
-            Err(Turned::Refused(format!("the client had not {done} after {} s", HANDSHAKE_MAX.as_secs())))
+            Err(format!("the client had not {done} after {} s", HANDSHAKE_MAX.as_secs()))
         }
     }
 }
 
 async fn log_in(
     sasl: &Arc<SaslServer>,
+    dialogue: &mut Dialogue,
     connection: Connection,
     service: &dyn Service,
     limits: &Limits,
@@ -114,17 +143,22 @@ async fn log_in(
     let Connection { receiver, mut sender, peer, local, renew_at } = connection;
     let (memory, clock) = (limits.memory.clone(), limits.clock.clone());
     let mut reader = FrameReader::new(receiver, memory, clock, sasl.settings.message_bytes_max);
-    let mut dialogue = Dialogue::first();
+    let refused = |dialogue: &Dialogue, reason: &str| Turned::Refused(dialogue.failure(reason.to_owned()));
+    // A client that leaves after it has named a user or shown a token has made an attempt, too.
+    let left = |dialogue: &Dialogue, error| match dialogue.has_attempt() {
+        true => refused(dialogue, "the connection ended during the authentication"),
+        false => Turned::Left(error),
+    };
     loop {
-        let frame = reader.next().await.map_err(Turned::Left)?;
+        let frame = reader.next().await.map_err(|error| left(dialogue, error))?;
         let mut outgoing = Outgoing::default();
         let next = match dialogue.take(&frame.bytes, sasl) {
             Next::Versions => {
                 let answered = service.begin(frame, InPlace::default()).await;
                 let reply = match answered {
                     Ok(Handled::Reply(reply) | Handled::Throttled { reply: Some(reply), .. }) => reply,
-                    Ok(_) => return Err(Turned::Refused("the client's request has no answer".to_owned())),
-                    Err(Close(reason)) => return Err(Turned::Refused(reason)),
+                    Ok(_) => return Err(refused(dialogue, "the client's request has no answer")),
+                    Err(Close(reason)) => return Err(refused(dialogue, &reason)),
                 };
                 // After an error, such as a version that is not served, the client may ask once more.
                 dialogue.greeted(reply.begins_with_error());
@@ -147,12 +181,12 @@ async fn log_in(
                 Some(Err(reason))
             }
         };
-        outgoing.send(&mut *sender).await.map_err(|error| Turned::Left(FrameError::Io(error)))?;
-        match next {
-            None => {}
-            Some(Err(reason)) => return Err(Turned::Refused(reason)),
-            Some(Ok((proven, ends))) => {
-                let ahead = || Turned::Refused("the client sent requests before it had logged in".to_owned());
+        match (next, outgoing.send(&mut *sender).await) {
+            (Some(Err(reason)), _) => return Err(refused(dialogue, &reason)),
+            (_, Err(error)) => return Err(left(dialogue, FrameError::Io(error))),
+            (None, Ok(_)) => {}
+            (Some(Ok((proven, ends))), Ok(_)) => {
+                let ahead = || refused(dialogue, "the client sent requests before it had logged in");
                 let connection =
                     Connection { receiver: reader.into_receiver().ok_or_else(ahead)?, sender, peer, local, renew_at };
                 let session = Session::new(sasl.clone(), dialogue.mechanism(), proven.principal.clone(), ends);

@@ -10,16 +10,18 @@ use env::tls::Secret;
 use env::{Clock, Env, Instant};
 use metadata::{Image, ScramMechanism};
 use security::Principal;
-use security::sasl::{Judge, Mechanism, Proven, ScramCredential, ScramHash, TokenCredential};
+use security::sasl::{Decoy, Judge, Mechanism, Proven, ScramCredential, ScramHash, TokenCredential};
 use security::token::TokenRules;
 use subtle::ConstantTimeEq;
+
+use super::decoy::decoy;
 
 pub struct SaslServer {
     pub env: Env,
     pub settings: SaslSettings,
     /// The newest image of the metadata.
     pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
-    /// A secret with which unknown users look like known ones.
+    /// Stands in for the cluster's decoy secret while there is none.
     decoy_key: [u8; 32],
 }
 
@@ -32,16 +34,13 @@ pub struct SaslSettings {
     pub tokens: Option<Arc<TokenRules>>,
     /// `delegation.token.secret.key`
     pub token_key: Option<Secret>,
-    /// `connections.max.reauth.ms`; `None`: a session does not end by itself.
-    pub session_max: Option<Duration>,
+    /// `connections.max.reauth.ms` of each mechanism whose sessions end by themselves.
+    pub session_max: BTreeMap<Mechanism, Duration>,
     /// `sasl.server.max.receive.size`
     pub message_bytes_max: usize,
     /// `connection.failed.authentication.delay.ms`
     pub failure_delay: Duration,
 }
-
-/// The least number that Kafka takes, and the one that it makes tokens with.
-const TOKEN_ITERATIONS: u32 = 4096;
 
 impl SaslServer {
     pub fn new(env: Env, settings: SaslSettings, image: Box<dyn Fn() -> Arc<Image> + Send + Sync>) -> Self {
@@ -57,10 +56,10 @@ impl SaslServer {
 
     /// The lifetime that the client is told, and when the session ends
     /// (`SaslServerAuthenticator.calcCompletionTimesAndReturnSessionLifetimeMs`).
-    pub(super) fn lifetime(&self, proven: &Proven) -> (i64, Instant) {
+    pub(super) fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> (i64, Instant) {
         let clock: &dyn Clock = &*self.env.clock;
         let credential_ms = proven.expires_ms.map(|expires_ms| (expires_ms - clock.wall_ms()).max(0));
-        let session_ms = self.settings.session_max.map(|longest| longest.as_millis() as i64);
+        let session_ms = self.settings.session_max.get(&mechanism).map(|longest| longest.as_millis() as i64);
         match credential_ms.into_iter().chain(session_ms).min() {
             Some(lifetime_ms) => (lifetime_ms, clock.now() + Duration::from_millis(lifetime_ms as u64)),
             None => (0, Instant::NEVER),
@@ -80,11 +79,7 @@ impl Judge for Checks<'_> {
     }
 
     fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential> {
-        let mechanism = match hash {
-            ScramHash::Sha256 => ScramMechanism::Sha256,
-            ScramHash::Sha512 => ScramMechanism::Sha512,
-        };
-        let known = self.image.scram.find(&(user.to_owned(), mechanism))?;
+        let known = self.image.scram.find(&(user.to_owned(), scram_mechanism(hash)))?;
         Some(ScramCredential {
             salt: known.salt.to_vec(),
             stored_key: known.stored_key.to_vec(),
@@ -102,7 +97,8 @@ impl Judge for Checks<'_> {
             return None;
         }
         let password = BASE64.encode(controller::token_hmac(key, id));
-        let credential = ScramCredential::of_password(hash, &password, self.decoy(id).to_vec(), TOKEN_ITERATIONS);
+        let Decoy { salt, iterations } = self.decoy(hash, id, true);
+        let credential = ScramCredential::of_password(hash, &password, salt, iterations);
         Some(TokenCredential { owner: token.owner.parse::<Principal>().ok()?, credential, expires_ms })
     }
 
@@ -113,19 +109,25 @@ impl Judge for Checks<'_> {
         let is_signed = |algorithm: &str, key: &_, message: &[u8], signature: &[u8]| {
             tls.is_signed(algorithm, key, message, signature)
         };
-        let checked = rules.check(token, env.clock.wall_ms(), &is_signed);
-        if let Err(reason) = &checked {
-            tracing::info!(reason, "a token is refused");
-        }
-        checked
+        rules.check(token, env.clock.wall_ms(), &is_signed)
+    }
+
+    fn claimed_user(&self, token: &str) -> Option<String> {
+        self.server.settings.tokens.as_ref()?.claimed_user(token)
     }
 
     fn random(&self, bytes: &mut [u8]) {
         self.server.env.rng.fill(bytes);
     }
 
-    fn decoy(&self, user: &str) -> [u8; 32] {
-        let bytes = ScramHash::Sha256.hmac(&self.server.decoy_key, user.as_bytes());
-        bytes.try_into().expect("this hash has 32 bytes")
+    fn decoy(&self, hash: ScramHash, user: &str, is_by_token: bool) -> Decoy {
+        decoy(&self.image.scram, &self.server.decoy_key, scram_mechanism(hash), user, is_by_token)
+    }
+}
+
+fn scram_mechanism(hash: ScramHash) -> ScramMechanism {
+    match hash {
+        ScramHash::Sha256 => ScramMechanism::Sha256,
+        ScramHash::Sha512 => ScramMechanism::Sha512,
     }
 }

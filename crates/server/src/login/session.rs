@@ -10,6 +10,7 @@ use security::sasl::Mechanism;
 
 use super::dialogue::{Dialogue, Next};
 use super::sasl::SaslServer;
+use crate::audit::LoginAudit;
 use crate::connection::{Close, Handled, RequestResult};
 
 pub(crate) struct Session {
@@ -17,6 +18,7 @@ pub(crate) struct Session {
     mechanism: Mechanism,
     principal: Principal,
     state: Mutex<State>,
+    audit: Option<LoginAudit>,
 }
 
 struct State {
@@ -33,7 +35,12 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 impl Session {
     pub fn new(sasl: Arc<SaslServer>, mechanism: Mechanism, principal: Principal, ends: Instant) -> Self {
         let began = sasl.env.clock.now();
-        Self { sasl, mechanism, principal, state: Mutex::new(State { ends, began, dialogue: None }) }
+        Self { sasl, mechanism, principal, state: Mutex::new(State { ends, began, dialogue: None }), audit: None }
+    }
+
+    /// Lets the session note its reauthentications.
+    pub fn with_audit(self, audit: Option<LoginAudit>) -> Self {
+        Self { audit, ..self }
     }
 
     pub fn mechanism(&self) -> &'static str {
@@ -55,10 +62,17 @@ impl Session {
                 return None;
             }
         }
-        let next = state.dialogue.as_mut().expect("it was just begun").take(frame, &self.sasl);
+        let dialogue = state.dialogue.as_mut().expect("it was just begun");
+        let mut next = dialogue.take(frame, &self.sasl);
+        if let Next::Refused { reason, .. } = &mut next {
+            let failure = dialogue.failure(std::mem::take(reason));
+            self.audit.iter().for_each(|audit| audit.failed(&self.principal, &failure));
+            *reason = failure.to_string();
+        }
         Some(match next {
             Next::Answer(answer) => ready(Ok(Handled::Reply(answer))),
             Next::Proven { answer, ends, .. } => {
+                self.audit.iter().for_each(|audit| audit.succeeded(&self.principal, self.mechanism()));
                 state.ends = ends;
                 state.dialogue = None;
                 ready(Ok(Handled::Reply(answer)))

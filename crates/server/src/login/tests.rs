@@ -34,7 +34,7 @@ fn rig(session_max: Option<Duration>) -> Rig {
         plain_users: BTreeMap::from([user("alice"), user("bob")]),
         tokens: None,
         token_key: None,
-        session_max,
+        session_max: session_max.map(|longest| (Mechanism::Plain, longest)).into_iter().collect(),
         message_bytes_max: 1000,
         failure_delay: Duration::from_millis(100),
     };

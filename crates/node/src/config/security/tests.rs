@@ -50,7 +50,37 @@ fn plain_lets_in_whom_its_login_names() {
     let sasl = config.security["CLIENTS"].sasl.as_ref().unwrap();
     assert_eq!(sasl.mechanisms, [Mechanism::Plain]);
     assert_eq!(sasl.plain_users.keys().collect::<Vec<_>>(), ["alice", "broker"]);
-    assert_eq!((sasl.session_max, sasl.message_bytes_max), (None, 524_288));
+    assert_eq!((sasl.session_max.len(), sasl.message_bytes_max), (0, 524_288));
+}
+
+#[test]
+fn a_listener_that_strangers_can_reach_without_authentication_is_warned_of() {
+    let keys = "ssl.keystore.type=PEM\nssl.keystore.location=/k\nsasl.enabled.mechanisms=SCRAM-SHA-512\n";
+    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+    for (listener, more, words) in [
+        ("PLAINTEXT://0.0.0.0", "", Some("binds all interfaces")),
+        ("PLAINTEXT://[::]", "", Some("may do everything")),
+        ("PLAINTEXT://192.168.1.7", "", Some("binds 192.168.1.7")),
+        ("PLAINTEXT://kafka-1", "", Some("binds kafka-1")),
+        ("PLAINTEXT://", acls, Some("what the ACLs allow")),
+        ("PLAINTEXT://", &format!("{acls}allow.everyone.if.no.acl.found=true"), Some("that has no ACL")),
+        ("PLAINTEXT://", &format!("{acls}super.users=User:ANONYMOUS"), Some("may do everything")),
+        ("SSL://", "", Some("ssl.client.auth=required")),
+        ("SSL://10.0.0.1", "ssl.client.auth=requested", Some("ssl.client.auth=required")),
+        ("SSL://", "ssl.client.auth=required", None),
+        ("SASL_PLAINTEXT://", "", None),
+        ("PLAINTEXT://localhost", "", None),
+        ("PLAINTEXT://127.3.2.1", "", None),
+        ("PLAINTEXT://[::1]", "", None),
+    ] {
+        let notes = load(&format!("listeners={listener}:9092\n{keys}{more}")).unwrap().notes;
+        let warning = notes.iter().find(|note| note.contains("without authentication"));
+        assert_eq!(
+            warning.map(|note| note.contains(words.unwrap_or(""))),
+            words.map(|_| true),
+            "{listener}: {notes:?}"
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,176 @@
+//! Chooses the HTTP proxy for a provider: by Java's properties in `KAFKA_OPTS`, as Kafka does, and else by curl's
+//! variables, as librdkafka does. Opens no connection.
+use std::net::IpAddr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use client::Address;
+use env::tls::Secret;
+use percent_encoding::percent_decode_str;
+
+/// The proxies of a process. The default has none.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Proxies {
+    http: Option<Rule>,
+    https: Option<Rule>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Rule {
+    /// A setting that cannot be used is an error only for the requests that it applies to.
+    proxy: Result<Proxy, String>,
+    /// The hosts that are reached directly: names with a star at either end, addresses, and CIDR ranges.
+    exceptions: Vec<String>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Proxy {
+    pub address: Address,
+    /// The value of the header `Proxy-Authorization`.
+    pub authorization: Option<Secret>,
+}
+
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.0/8", "::1"];
+/// The port that curl takes if a variable names none.
+const CURL_PORT: u16 = 1080;
+
+impl Proxies {
+    /// `variables` are the environment variables of the process.
+    pub fn of(variables: &[(String, String)]) -> Self {
+        let variable = |wanted: &str| {
+            let found = variables.iter().find(|(name, _)| name == wanted);
+            found.map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
+        };
+        let options = variable("KAFKA_OPTS").unwrap_or_default();
+        let rule = |scheme, port| Rule::of_java(options, scheme, port).or_else(|| Rule::of_curl(&variable, scheme));
+        Self { http: rule("http", 80), https: rule("https", 443) }
+    }
+
+    /// Returns `None` if the host is reached directly.
+    pub(crate) fn find(&self, is_https: bool, host: &str) -> Option<Result<&Proxy, &String>> {
+        let rule = if is_https { self.https.as_ref() } else { self.http.as_ref() }?;
+        let host = host.to_lowercase();
+        (!rule.exceptions.iter().any(|pattern| is_match(pattern, &host))).then_some(rule.proxy.as_ref())
+    }
+}
+
+impl Rule {
+    fn of_java(options: &str, scheme: &str, default_port: u16) -> Option<Self> {
+        let property = |name: &str| {
+            let prefix = format!("-D{name}=");
+            let last = options.split_whitespace().rev().find_map(|word| unquoted(word).strip_prefix(&prefix));
+            last.map(unquoted)
+        };
+        let host = property(&format!("{scheme}.proxyHost")).filter(|host| !host.is_empty())?;
+        let proxy = match property(&format!("{scheme}.proxyPort")).map_or(Ok(default_port), str::parse) {
+            Ok(port) => Ok(Proxy { address: Address::new(host.trim_matches(['[', ']']), port), authorization: None }),
+            Err(_) => Err(format!("-D{scheme}.proxyPort in KAFKA_OPTS must be the number of a port")),
+        };
+        // Java has one list for both schemes, and sends requests for loopback to a proxy only if the list is empty.
+        let exceptions = match property("http.nonProxyHosts") {
+            Some("") => Vec::new(),
+            listed => listed.unwrap_or_default().split('|').chain(LOOPBACK).map(str::to_lowercase).collect(),
+        };
+        Some(Self { proxy, exceptions })
+    }
+
+    fn of_curl<'v>(variable: &impl Fn(&str) -> Option<&'v str>, scheme: &str) -> Option<Self> {
+        let in_any_case = |name: &str| variable(name).or_else(|| variable(&name.to_uppercase()));
+        let name = format!("{scheme}_proxy");
+        let wrong = || format!("{} must have the form http://[USER:PASSWORD@]HOST:PORT", name.to_uppercase());
+        let proxy = Proxy::parse(in_any_case(&name)?).ok_or_else(wrong);
+        let listed = in_any_case("no_proxy").unwrap_or_default().split([',', ' ']).filter(|entry| !entry.is_empty());
+        // A name stands for its subdomains too.
+        let names = listed.map(|entry| entry.trim_start_matches("*.").trim_start_matches('.').to_lowercase());
+        let exceptions = names.flat_map(|name| [format!("*.{name}"), name]).chain(LOOPBACK.map(str::to_owned));
+        Some(Self { proxy, exceptions: exceptions.collect() })
+    }
+}
+
+impl Proxy {
+    fn parse(url: &str) -> Option<Self> {
+        let authority = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
+        if authority.contains('/') {
+            return None;
+        }
+        let (user, address) = authority.rsplit_once('@').map_or((None, authority), |(user, rest)| (Some(user), rest));
+        let address = address.parse::<Address>().or_else(|_| format!("{address}:{CURL_PORT}").parse()).ok()?;
+        let authorization = user.map(|user| {
+            let decoded: Vec<u8> = percent_decode_str(user).collect();
+            Secret::new(format!("Basic {}", BASE64.encode(decoded)))
+        });
+        Some(Self { address, authorization })
+    }
+}
+
+fn unquoted(text: &str) -> &str {
+    text.trim_matches(['"', '\''])
+}
+
+fn is_match(pattern: &str, host: &str) -> bool {
+    match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+        (Some(end), _) => host.ends_with(end),
+        (None, Some(start)) => host.starts_with(start),
+        (None, None) => pattern.trim_matches(['[', ']']) == host || is_in_range(pattern, host) == Some(true),
+    }
+}
+
+/// Returns `None` unless `range` is a CIDR range and `host` an address of the same family.
+fn is_in_range(range: &str, host: &str) -> Option<bool> {
+    let (network, prefix_bits) = range.split_once('/')?;
+    let (difference, bits) = match (network.parse::<IpAddr>().ok()?, host.parse::<IpAddr>().ok()?) {
+        (IpAddr::V4(network), IpAddr::V4(host)) => (u128::from(network.to_bits() ^ host.to_bits()), 32_u32),
+        (IpAddr::V6(network), IpAddr::V6(host)) => (network.to_bits() ^ host.to_bits(), 128),
+        _ => return None,
+    };
+    Some(difference.checked_shr(bits.checked_sub(prefix_bits.parse().ok()?)?).unwrap_or(0) == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn route(variables: &[(&str, &str)], is_https: bool, host: &str) -> String {
+        let variables: Vec<_> = variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        match Proxies::of(&variables).find(is_https, host) {
+            None => "direct".to_owned(),
+            Some(proxy) => proxy.map_or_else(String::clone, |proxy| proxy.address.to_string()),
+        }
+    }
+
+    #[test]
+    fn variables_choose_the_proxy_as_in_curl() {
+        let variables = [
+            ("HTTPS_PROXY", "http://upper:1"),
+            ("https_proxy", "http://lower:2/"),
+            ("HTTP_PROXY", "plain"),
+            ("NO_PROXY", "corp.example, .svc,10.0.0.0/8,fd00::/8"),
+        ];
+        assert_eq!(route(&variables, false, "issuer.example"), "plain:1080");
+        for host in ["issuer.example", "notcorp.example", "11.0.0.1", "127.example"] {
+            assert_eq!(route(&variables, true, host), "lower:2", "{host}");
+        }
+        for host in
+            ["corp.example", "ID.Corp.example", "id.svc", "10.1.2.3", "fd00::1", "localhost", "127.3.2.1", "::1"]
+        {
+            assert_eq!(route(&variables, true, host), "direct", "{host}");
+        }
+        assert_eq!(route(&[("HTTPS_PROXY", "proxy:1"), ("no_proxy", "*")], true, "issuer"), "direct");
+        assert_eq!(route(&[("HTTP_PROXY", "proxy:1")], true, "issuer"), "direct");
+        let wrong = route(&[("HTTPS_PROXY", "socks5://me:s3cret@proxy:1")], true, "issuer");
+        assert!(wrong.starts_with("HTTPS_PROXY must have the form") && !wrong.contains("s3cret"), "{wrong}");
+    }
+
+    #[test]
+    fn properties_of_java_come_before_variables() {
+        let options = "-Xmx1g -Dhttps.proxyHost=java -Dhttps.proxyPort=3128 -Dhttp.nonProxyHosts=\"*.corp|10.*\"";
+        let variables = [("KAFKA_OPTS", options), ("HTTPS_PROXY", "curl:1"), ("HTTP_PROXY", "curl:2")];
+        assert_eq!(route(&variables, true, "issuer"), "java:3128");
+        assert_eq!(route(&variables, false, "issuer"), "curl:2");
+        for host in ["id.corp", "10.1.2.3", "localhost"] {
+            assert_eq!(route(&variables, true, host), "direct", "{host}");
+        }
+        let everything = [("KAFKA_OPTS", "-Dhttp.proxyHost=java -Dhttp.nonProxyHosts=")];
+        assert_eq!(route(&everything, false, "localhost"), "java:80");
+    }
+}
