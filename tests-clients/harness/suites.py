@@ -835,6 +835,7 @@ SUITES += [
     Operations("logs", "the limit on repeated log lines; starts and stops that log nothing misleading"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
+    Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
