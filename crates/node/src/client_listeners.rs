@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use crate::broker_configs::NodeConfigs;
 use crate::cluster_metadata::Audience;
 use crate::config::dynamic::fixed_security_configs;
+use crate::config::open_listeners;
 use crate::config::{Config, Listener};
 use crate::entrances::Entrances;
 use crate::listener_checks::check_against_configuration;
@@ -177,7 +178,11 @@ impl ClientListeners {
                     BTreeMap::from([(name.clone(), config.added_security(dynamic, listener).map_err(failed)?)]);
                 let config = Box::new(Config { security, ..config.clone() });
                 let opened = Entrances::open(&self.env, &config, &self.configs.certificates).await;
-                Some(opened.inspect_err(|_| self.configs.certificates.forget(name))?)
+                let opened = opened.inspect_err(|_| self.configs.certificates.forget(name))?;
+                for warning in open_listeners::warnings(listener, &config.security[name], config.access.as_ref()) {
+                    tracing::warn!("{warning}");
+                }
+                Some(opened)
             }
         };
         let image = self.broker.image();

@@ -1,6 +1,6 @@
 //! The keys that sign tokens, read from where their issuer publishes them: a URL of HTTP, or a file. They are read
 //! again at intervals, and when a token names an unknown key (`VerificationKeyResolver`, `RefreshingHttpsJwks`).
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::Env;
@@ -18,7 +18,7 @@ const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(10);
 /// The least time between two reads after the start, whatever the configuration says.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Reads the keys, and keeps them up to date for as long as the process lives.
+/// Reads the keys, and keeps them up to date for as long as a listener has the rules.
 pub(crate) async fn token_rules(env: &Env, config: &TokenConfig, proxies: &Proxies) -> Result<Arc<TokenRules>, String> {
     let mut rules = TokenRules::new(
         config.audiences.clone(),
@@ -33,7 +33,7 @@ pub(crate) async fn token_rules(env: &Env, config: &TokenConfig, proxies: &Proxi
     let source = Source { env: env.clone(), config: config.clone(), proxies: proxies.clone() };
     rules.set_keys(source.read_at_start().await?);
     let rules = Arc::new(rules);
-    env.spawn.task("key set", Box::pin(source.follow(rules.clone(), unknown_key)));
+    env.spawn.task("key set", Box::pin(source.follow(Arc::downgrade(&rules), unknown_key)));
     Ok(rules)
 }
 
@@ -59,7 +59,7 @@ impl Source {
         }
     }
 
-    async fn follow(self, rules: Arc<TokenRules>, unknown_key: Arc<Notify>) {
+    async fn follow(self, rules: Weak<TokenRules>, unknown_key: Arc<Notify>) {
         let (clock, config, warnings) = (&self.env.clock, &self.config, LogLimit::default());
         let (mut interval, mut backoff) = (config.keys_refresh, config.keys_retry);
         let mut unknown_key_counts_at = clock.now();
@@ -74,6 +74,7 @@ impl Source {
                 () = clock.sleep_until(clock.now() + interval.max(INTERVAL_MIN)) => None,
                 now = key_is_missing => Some(now),
             };
+            let Some(rules) = rules.upgrade() else { return };
             if let Some(now) = missed_at {
                 unknown_key_counts_at = now + UNKNOWN_KEY_INTERVAL;
             }

@@ -5,7 +5,7 @@ mod access;
 mod cluster;
 mod given;
 mod listeners;
-mod open_listeners;
+pub(crate) mod open_listeners;
 mod page;
 mod per_ip;
 mod problem;

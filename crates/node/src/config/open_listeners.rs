@@ -9,7 +9,7 @@ use super::access::AccessConfig;
 use super::listeners::Listener;
 use super::security::ListenerSecurity;
 
-pub(super) fn warnings(listener: &Listener, security: &ListenerSecurity, access: Option<&AccessConfig>) -> Vec<String> {
+pub(crate) fn warnings(listener: &Listener, security: &ListenerSecurity, access: Option<&AccessConfig>) -> Vec<String> {
     let name = &listener.name;
     let mut warnings = Vec::from_iter(without_authentication(listener, security, access));
     if let Some(tokens) = security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
