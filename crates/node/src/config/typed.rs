@@ -294,7 +294,7 @@ struct Secured {
 
 impl Secured {
     /// A node that is alone needs no login of its own. If it has a listener for controllers, brokers may join it, and so it
-    /// uses a login that is configured and cannot fail its start.
+    /// uses a login that is configured. No fault of that login stops its start.
     fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         let mut security = BTreeMap::new();
@@ -316,20 +316,13 @@ impl Secured {
                 login.map_err(|problem| problems.push(problem)).unwrap_or_default()
             }
             Some((name, protocol)) if !listeners.controllers.is_empty() && name == listeners.inter_broker => {
-                OwnLogin::of(settings, name, protocol, mechanism_key).ok().filter(opens_for_sure).unwrap_or_default()
+                OwnLogin::of(settings, name, protocol, mechanism_key).unwrap_or_default()
             }
             _ => OwnLogin::default(),
         };
         let inter_broker = listeners.listeners.iter().find(|listener| listener.name == listeners.inter_broker);
         let inter_broker = inter_broker.map(|listener| (listener.name.as_str(), listener.protocol));
-        let key = "sasl.mechanism.inter.broker.protocol";
-        let login_to_brokers = match inter_broker {
-            // Other brokers can join the only controller. It connects to them with its credentials, if it has some.
-            Some((name, protocol)) if is_alone && !listeners.controllers.is_empty() => {
-                OwnLogin::of(settings, name, protocol, key).unwrap_or_default()
-            }
-            _ => own(inter_broker, key),
-        };
+        let login_to_brokers = own(inter_broker, "sasl.mechanism.inter.broker.protocol");
         let to_controllers = listeners.to_controllers.as_ref().map(|(name, protocol)| (name.as_str(), *protocol));
         let login_to_controllers = own(to_controllers, TO_CONTROLLERS);
         match problems.is_empty() {
@@ -337,12 +330,6 @@ impl Secured {
             false => Err(problems),
         }
     }
-}
-
-/// Whether a login needs nothing but what its listener has opened: neither a token provider nor the system's CAs.
-fn opens_for_sure(login: &OwnLogin) -> bool {
-    !matches!(login.sasl, Some(super::OwnCredentials::Token(_)))
-        && login.tls.as_ref().is_none_or(|tls| tls.truststore.is_some())
 }
 
 /// Names the settings of listeners that this node does not have. A mere broker has settings for the controllers'
