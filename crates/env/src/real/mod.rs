@@ -3,6 +3,7 @@ mod calls;
 mod clock;
 mod disk;
 mod net;
+mod resolver;
 mod rng;
 mod spawn;
 

@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use rustix::io::Errno;
@@ -13,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 
 use super::calls;
+use super::resolver::Resolver;
 use crate::BoxFuture;
 use crate::disk::File;
 use crate::net::{Connection, Listening};
@@ -20,14 +22,15 @@ use crate::net::{Connection, Listening};
 /// Most bytes that one call of [`crate::net::Send::poll_send_file`] moves if it has to copy.
 const COPY_BYTES: usize = 64 * 1024;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Net {
+    resolver: Arc<Resolver>,
     tokio: Handle,
 }
 
 impl Net {
     pub fn new(tokio: Handle) -> Self {
-        Self { tokio }
+        Self { resolver: Arc::new(Resolver::new(tokio.clone())), tokio }
     }
 }
 
@@ -60,8 +63,7 @@ impl crate::Net for Net {
     }
 
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        let host = host.to_owned();
-        Box::pin(async move { Ok(tokio::net::lookup_host((host.as_str(), port)).await?.collect()) })
+        Box::pin(self.resolver.clone().resolve(host.to_owned(), port))
     }
 }
 
