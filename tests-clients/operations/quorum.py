@@ -60,6 +60,7 @@ def a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_work
     cluster.start(2)
     wait_for_log(cluster[2], "`ottla quorum rejoin --config FILE`")
     expect(cluster[2].wait_for_exit() != 0, "node 2 goes on")
+    expect("which is truncated" not in cluster[2].log(), "node 2 announces a truncation that it then refuses")
     succeed(cluster.run_ottla("quorum", "rejoin", "--config", cluster[2].config))
     cluster.start(2)
     cluster.wait_until_healthy()

@@ -2,6 +2,7 @@
 //! Keeps the last metadata, and asks again only when told to: the caller is the first to notice that the metadata is wrong.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::Env;
 use parking_lot::Mutex;
@@ -14,6 +15,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use crate::address::Address;
 use crate::connection::Connection;
 use crate::error::CallError;
+use crate::race::first_success;
 use crate::socket::ConnectionOptions;
 
 /// Cheap to clone; all clones share connections and metadata.
@@ -99,6 +101,9 @@ const METADATA_VERSIONS: std::ops::RangeInclusive<i16> = 1..=12;
 /// Up to version 3 the request names one key, later several.
 const FIND_COORDINATOR_VERSIONS: std::ops::RangeInclusive<i16> = 0..=3;
 
+/// How long one broker is tried alone when any will do.
+const NEXT_BROKER_AFTER: Duration = Duration::from_secs(1);
+
 impl Client {
     /// Connects to nobody yet.
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Client {
@@ -149,14 +154,12 @@ impl Client {
     pub async fn any(&self) -> Result<Connection, CallError> {
         let known = self.cluster();
         let brokers = known.brokers.values().map(|broker| &broker.address);
-        let mut last = None;
+        let mut attempts = Vec::new();
         for address in brokers.chain(&self.shared.bootstrap) {
-            match self.connection(address, Purpose::General).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => last = Some(error),
-            }
+            attempts.push(Box::pin(self.connection(address, Purpose::General)));
         }
-        Err(last.expect("the bootstrap list is not empty"))
+        let outcome = first_success(&*self.shared.env.clock, NEXT_BROKER_AFTER, attempts).await;
+        outcome.map_err(|mut errors| errors.pop().expect("the bootstrap list is not empty"))
     }
 
     /// A connection to the broker of this id, as the last metadata has it.
@@ -175,9 +178,9 @@ impl Client {
     /// Adds a hint if an advertised address cannot be reached, which often happens with containers.
     fn advertised(&self, error: CallError) -> CallError {
         match error {
-            CallError::Connect { address, reason, is_refused } if !self.shared.bootstrap.contains(&address) => {
+            CallError::Connect { address, reason, kind } if !self.shared.bootstrap.contains(&address) => {
                 let hint = "the cluster says that a broker is there; see its advertised.listeners";
-                CallError::Connect { reason: format!("{reason}; {hint}"), address, is_refused }
+                CallError::Connect { reason: format!("{reason}; {hint}"), address, kind }
             }
             other => other,
         }

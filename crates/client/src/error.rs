@@ -12,8 +12,8 @@ use crate::address::Address;
 pub enum CallError {
     /// The connection ended before the answer came. Whether the request was carried out is unknown.
     Closed { peer: String, reason: String },
-    /// No connection to any address of this host. With `is_refused`, the host exists but nobody listens.
-    Connect { address: Address, reason: String, is_refused: bool },
+    /// No connection to any address of this host.
+    Connect { address: Address, reason: String, kind: ConnectFailure },
     /// The answer cannot be read.
     Decode { api_key: ApiKey, version: i16, error: DecodeError },
     /// The request has content that this version cannot express.
@@ -24,6 +24,19 @@ pub enum CallError {
     Timeout { api_key: ApiKey, peer: String, after: Duration },
     /// There is no version that both sides know. `theirs` is `None` if the broker lacks the API.
     Unsupported { api_key: ApiKey, ours: RangeInclusive<i16>, theirs: Option<RangeInclusive<i16>> },
+}
+
+/// At which step a connection has failed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ConnectFailure {
+    Authentication,
+    /// TLS has failed, or the peer speaks another security protocol.
+    Handshake,
+    Lookup,
+    Network,
+    /// The host exists, but nobody listens at any of its addresses.
+    Refused,
+    Timeout,
 }
 
 impl CallError {

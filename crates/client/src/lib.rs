@@ -7,8 +7,11 @@ mod cluster;
 mod connection;
 mod error;
 pub mod known_voters;
+mod links;
 mod negotiate;
+mod race;
 mod reach;
+pub mod remedy;
 mod secured;
 mod socket;
 mod stream;
@@ -16,11 +19,14 @@ mod stream;
 pub use address::{Address, BadAddress};
 pub use cluster::{Broker, Client, Cluster, Partition, Purpose, Topic, Topics};
 pub use connection::{Connection, Pending, Response};
-pub use error::CallError;
+pub use error::{CallError, ConnectFailure};
+pub use links::{Attempt, LASTING_AFTER, Links, SetupTimeout};
 pub use negotiate::Versions;
 pub use reach::reach;
 pub use secured::{Credentials, Login, TokenOf};
 pub use socket::ConnectionOptions;
 
+#[cfg(test)]
+mod link_tests;
 #[cfg(test)]
 mod tests;

@@ -1,42 +1,97 @@
-//! Finds a way to a host that may have several addresses.
+//! Connects to a host that may have several addresses, of which some may be dead.
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use env::{BoxFuture, Env};
+use env::{Connection, Env};
 
 use crate::address::Address;
-use crate::error::CallError;
+use crate::error::{CallError, ConnectFailure};
+use crate::race::first_success;
 
-/// Connects to the first address of the host that accepts. `timeout` is for each address.
-pub async fn reach(env: &Env, address: &Address, timeout: Duration) -> Result<env::net::Connection, CallError> {
-    let failed = |error: &io::Error, is_refused| CallError::Connect {
-        address: address.clone(),
-        reason: error.to_string(),
-        is_refused,
-    };
-    let resolved = within(env, timeout, env.net.resolve(&address.host, address.port)).await;
-    let mut last = io::Error::other("the name has no address");
-    let mut is_refused = false;
-    for (place, socket) in resolved.map_err(|error| failed(&error, false))?.into_iter().enumerate() {
-        match within(env, timeout, env.net.connect(socket)).await {
-            Ok(connection) => return Ok(connection),
-            Err(error) => {
-                is_refused = (place == 0 || is_refused) && error.kind() == io::ErrorKind::ConnectionRefused;
-                last = error;
-            }
-        }
-    }
-    Err(failed(&last, is_refused))
+/// How long one address of a host is tried alone.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(500);
+/// How often a second attempt is started beside one that hangs. The kernel repeats its SYN ever less often, and the host may
+/// have a new address by now.
+const RESTART_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Connects to the first address of the host that accepts. `timeout` limits the lookup, and then the setup of the connection,
+/// which includes TLS and SASL if `env` has them.
+pub async fn reach(env: &Env, address: &Address, timeout: Duration) -> Result<Connection, CallError> {
+    reach_within(env, address, timeout, timeout).await
 }
 
-/// The outcome of `work`, or an error after `time`.
-async fn within<T>(env: &Env, time: Duration, work: BoxFuture<io::Result<T>>) -> io::Result<T> {
-    let deadline = env.clock.now() + time;
-    tokio::select! {
-        biased;
-        done = work => done,
-        () = env.clock.sleep_until(deadline) => {
-            Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} ms", time.as_millis())))
+pub(crate) async fn reach_within(
+    env: &Env,
+    address: &Address,
+    lookup_timeout: Duration,
+    setup_timeout: Duration,
+) -> Result<Connection, CallError> {
+    let after = |time| env.clock.sleep_until(env.clock.now() + time);
+    let timed_out = |kind, what: &str, time: Duration| {
+        Err(CallError::Connect {
+            address: address.clone(),
+            reason: format!("{what} within {} ms", time.as_millis()),
+            kind,
+        })
+    };
+    let sockets = tokio::select! { biased;
+        sockets = look_up(env, address) => sockets?,
+        () = after(lookup_timeout) => {
+            return timed_out(ConnectFailure::Lookup, "no response of the name server", lookup_timeout);
         }
+    };
+    let restarts = async {
+        after(RESTART_INTERVAL).await;
+        loop {
+            tokio::select! { biased;
+                outcome = async { connect(env, address, look_up(env, address).await?).await } => return outcome,
+                () = after(RESTART_INTERVAL) => {}
+            }
+        }
+    };
+    tokio::select! { biased;
+        outcome = Box::pin(connect(env, address, sockets)) => outcome,
+        () = after(setup_timeout) => timed_out(ConnectFailure::Timeout, "no answer", setup_timeout),
+        outcome = Box::pin(restarts) => outcome,
+    }
+}
+
+async fn look_up(env: &Env, address: &Address) -> Result<Vec<SocketAddr>, CallError> {
+    let reason = match env.net.resolve(&address.host, address.port).await {
+        Ok(sockets) if sockets.is_empty() => "the name has no address".to_owned(),
+        Ok(sockets) => return Ok(sockets),
+        Err(error) => error.to_string(),
+    };
+    Err(CallError::Connect { address: address.clone(), reason, kind: ConnectFailure::Lookup })
+}
+
+async fn connect(env: &Env, address: &Address, sockets: Vec<SocketAddr>) -> Result<Connection, CallError> {
+    let attempts: Vec<_> = sockets.into_iter().map(|socket| env.net.connect(socket)).collect();
+    first_success(&*env.clock, NEXT_ADDRESS_AFTER, attempts).await.map_err(|errors| {
+        // An address at which somebody has responded says the most.
+        let error = errors.iter().max_by_key(|error| has_responded(error)).expect("the host has an address");
+        let kind = match kind_of(error) {
+            ConnectFailure::Refused if errors.iter().any(|other| other.kind() != error.kind()) => {
+                ConnectFailure::Network
+            }
+            kind => kind,
+        };
+        CallError::Connect { address: address.clone(), reason: error.to_string(), kind }
+    })
+}
+
+fn has_responded(error: &io::Error) -> bool {
+    matches!(kind_of(error), ConnectFailure::Authentication | ConnectFailure::Handshake)
+}
+
+fn kind_of(error: &io::Error) -> ConnectFailure {
+    use io::ErrorKind::*;
+    match error.kind() {
+        ConnectionRefused => ConnectFailure::Refused,
+        // The kernel gives the same kind of error if a firewall of this machine forbids the connection.
+        PermissionDenied if error.raw_os_error().is_none() => ConnectFailure::Authentication,
+        BrokenPipe | ConnectionAborted | ConnectionReset | InvalidData | UnexpectedEof => ConnectFailure::Handshake,
+        _ => ConnectFailure::Network,
     }
 }

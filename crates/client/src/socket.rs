@@ -12,14 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use crate::address::Address;
 use crate::error::CallError;
 use crate::negotiate::{Greeting, Versions, greeting};
-use crate::reach::reach;
+use crate::reach::reach_within;
 use crate::stream::{self, Shared};
 
 /// How a connection behaves.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConnectionOptions {
     pub client_id: String,
-    /// Longest wait for a connection to each address of the host.
+    /// Longest time for the setup of a connection. The lookup of the host before it may take as long as a request.
     pub connect_timeout: Duration,
     /// Requests that may wait for an answer at a time; further ones wait to be sent.
     pub in_flight_max: usize,
@@ -73,7 +73,8 @@ const GREETING_VERSION: i16 = 4;
 impl Socket {
     /// Connects to the first address of the host that answers, and asks which versions are served.
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Socket, CallError> {
-        let connection = reach(env, address, options.connect_timeout).await?;
+        let lookup_timeout = options.request_timeout.max(options.connect_timeout);
+        let connection = reach_within(env, address, lookup_timeout, options.connect_timeout).await?;
         let (shared, frames) = Shared::new(options.in_flight_max);
         let env::net::Connection { receiver, sender, renew_at, .. } = connection;
         env.spawn.task("client-write", Box::pin(stream::write(shared.clone(), sender, frames)));

@@ -228,6 +228,18 @@ async fn a_client_finds_brokers_and_shares_connections() {
     assert!(error.to_string().starts_with(&format!("cannot connect to {dead}: ")), "{error}");
 }
 
+#[test]
+fn a_frozen_first_broker_does_not_hold_up_the_others() {
+    env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
+        let env = world.machine("all").env();
+        let bootstrap = [FakeBroker::start(&env, |_, _| Reaction::Silence), FakeBroker::start(&env, well_behaved)];
+        let client = Client::new(env, bootstrap.map(|broker| broker.address).to_vec(), ConnectionOptions::default());
+        let began = world.now();
+        client.metadata(Topics::None).await.unwrap();
+        assert!(world.now() - began < Duration::from_secs(2));
+    });
+}
+
 #[tokio::test]
 async fn a_broker_that_is_not_where_the_cluster_says_is_explained() {
     fn misadvertised(request: RequestFrame<'_>, _: u16) -> Reaction {

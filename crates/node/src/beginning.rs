@@ -64,7 +64,7 @@ impl Beginning {
         let metadata = ClusterMetadata::open(env, &ways, config, place, endpoints.clone(), options).await?;
         let renewing = configs.clone();
         metadata.audience.join(Box::new(move |update: &Update| renewing.renew_certificates(update)));
-        let pages = match status::begin(env, config, &metadata.quorum).await {
+        let pages = match status::begin(env, config, &metadata).await {
             Ok(pages) => pages,
             Err(error) => {
                 metadata.controller.close().await;
@@ -118,5 +118,6 @@ fn way_to_controller(
         let role = quorum.role();
         Some((role.leader_id?, role.leader_endpoints.of(&listener).cloned()))
     });
-    ToController::new(env.clone(), BrokerId(config.node_id), here, find_active, config.cluster.request_timeout)
+    let (links, node_id) = (metadata.links.clone(), BrokerId(config.node_id));
+    ToController::new(env.clone(), links, node_id, here, find_active, config.cluster.request_timeout)
 }

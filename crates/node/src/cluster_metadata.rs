@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Address;
+use client::{Address, Links, SetupTimeout};
 use controller::{Handle, Options};
 use env::Env;
 use metadata::{Delta, Image, Update};
 use parking_lot::Mutex;
-use quorum::kraft::{Alone, Founder, Members, OpenError, Quorum, Reason, ReplicaKey, Settings, Timing, Waiting};
+use quorum::kraft::{
+    Alone, Founder, Members, OpenError, Quorum, Reason, ReplicaKey, Settings, Sockets, Timing, Waiting,
+};
 use record::BrokerId;
 use server::doubts::Doubts;
 
@@ -26,12 +28,14 @@ pub(crate) struct ClusterMetadata {
     pub audience: Arc<Audience>,
     pub removed_topics: Arc<RemovedTopicsFile>,
     pub doubts: Arc<Doubts>,
+    pub links: Links,
 }
 
 /// The name of the controllers' listener if the configuration has none. No other node connects to it then.
 const UNNAMED_LISTENER: &str = "CONTROLLER";
-/// How often a node that waits for its cluster says so.
-const REMIND_EVERY: Duration = Duration::from_secs(10);
+/// When a node that waits for its cluster first says so, and when that becomes a warning.
+const WAIT_INFO_AFTER: Duration = Duration::from_secs(1);
+const WAIT_WARNING_AFTER: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// The longest time for which a node that is alone listens for former peers.
 const LISTEN_MAX: Duration = Duration::from_secs(10);
@@ -50,14 +54,17 @@ impl ClusterMetadata {
         options: Options,
     ) -> Result<ClusterMetadata, StartError> {
         let settings = settings(config, directory, endpoints);
-        let (quorum, events) =
-            Quorum::open(&ways.to_controllers, &directory.log(), settings).await.map_err(|error| refused(&error))?;
+        let links = Links::new(setup_timeout(config));
+        let network = Arc::new(Sockets::new(&ways.to_controllers, settings.node_id, &settings.listener, links.clone()));
+        let opened = Quorum::open_with(&ways.to_controllers, &directory.log(), settings, network).await;
+        let (quorum, events) = opened.map_err(|error| refused(&error))?;
         let audience = Arc::new(Audience::default());
         let removed_topics = Arc::new(RemovedTopicsFile::open(&env.disk, &directory.log()));
         let (log, events) = metadata_log::open(env, &quorum, events, &audience, &removed_topics);
         let doubts = Arc::new(Doubts::default());
         let lifelines = (!config.cluster.is_alone(config.node_id)).then(|| {
-            Lifelines::new(&ways.to_brokers, BrokerId(config.node_id), &config.inter_broker_listener, doubts.clone())
+            let (node_id, listener) = (BrokerId(config.node_id), &config.inter_broker_listener);
+            Lifelines::new(&ways.to_brokers, links_to_brokers(config, &links), node_id, listener, doubts.clone())
         });
         let (told, follows) = (audience.clone(), lifelines.clone());
         let on_update = move |update: &Update| {
@@ -73,12 +80,13 @@ impl ClusterMetadata {
         if !config.controller_listeners.is_empty() || !config.cluster.is_controller {
             env.spawn.task("quorum notices", Box::pin(log_notices(env.clone(), quorum.clone(), controller.clone())));
         }
-        Ok(ClusterMetadata { quorum, controller, audience, removed_topics, doubts })
+        Ok(ClusterMetadata { quorum, controller, audience, removed_topics, doubts, links })
     }
 
     /// Waits until the cluster has an id, for however long: the other nodes may be started hours later.
     pub async fn cluster_id(&self, env: &Env) -> Result<String, StartError> {
-        let mut remind_at = env.clock.now() + REMIND_EVERY / 10;
+        let (mut info_at, mut warn_at) =
+            (Some(env.clock.now() + WAIT_INFO_AFTER), env.clock.now() + WAIT_WARNING_AFTER);
         let mut ended = std::pin::pin!(self.controller.ended());
         loop {
             if let Some(id) = self.quorum.cluster_id() {
@@ -86,8 +94,14 @@ impl ClusterMetadata {
             }
             let now = env.clock.now();
             // A notice of the quorum is logged by a task of its own.
-            if now >= remind_at && self.quorum.notice().is_none() {
-                remind_at = now + REMIND_EVERY;
+            if now >= warn_at && self.quorum.notice().is_none() {
+                warn_at = now + NOTICE_REPEAT_EVERY;
+                tracing::warn!(
+                    "this node still waits for its cluster: {}. A new cluster needs all nodes of \
+                     controller.quorum.voters running, each with a node.id of its own and with the same list",
+                    Missing(self.quorum.waiting())
+                );
+            } else if info_at.take_if(|at| now >= *at).is_some() && self.quorum.notice().is_none() {
                 tracing::info!(waiting = %Missing(self.quorum.waiting()), "this node waits for its cluster");
             }
             tokio::select! { biased;
@@ -96,6 +110,21 @@ impl ClusterMetadata {
             }
         }
     }
+}
+
+/// A timeout of zero would allow no connection at all, so it stands for the default.
+fn setup_timeout(config: &Config) -> SetupTimeout {
+    let ms = |name| Some(config.settings.ms(name)).filter(|timeout| !timeout.is_zero());
+    let default = SetupTimeout::default();
+    SetupTimeout {
+        initial: ms("socket.connection.setup.timeout.ms").unwrap_or(default.initial),
+        max: ms("socket.connection.setup.timeout.max.ms").unwrap_or(default.max),
+    }
+}
+
+/// A node that is only a controller need not be able to reach brokers, as in Kafka, so its failures to do so are not reported.
+pub(crate) fn links_to_brokers(config: &Config, links: &Links) -> Links {
+    if config.cluster.is_broker { links.clone() } else { links.unreported() }
 }
 
 /// Why a start fails whose metadata log has ended.

@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use server::log_limit::LogLimit;
 
 /// A shorter loss of contact is not reported, since the election of another controller may take this long.
-pub(crate) const ELECTION_MAX: Duration = Duration::from_secs(5);
+pub(crate) const ELECTION_MAX: Duration = client::LASTING_AFTER;
 
 #[derive(Default)]
 pub(crate) struct ControllerContact {
@@ -56,13 +56,7 @@ const NO_ACTIVE_CONTROLLER: &str =
 
 /// The cause and the remedy when a request got no response.
 pub(crate) fn cause_of_failure(error: &CallError, knows_active: bool) -> String {
-    match (knows_active, error.is_retriable()) {
-        (false, _) => NO_ACTIVE_CONTROLLER.to_owned(),
-        (true, true) => format!(
-            "{error}; check that the controllers run, and the network and the security settings of their listener"
-        ),
-        (true, false) => format!("{error}; upgrade the controllers to a release that this broker can work with"),
-    }
+    if knows_active { client::remedy::of_failure(error) } else { NO_ACTIVE_CONTROLLER.to_owned() }
 }
 
 /// The cause and the remedy when the controller has responded with an error.

@@ -213,7 +213,7 @@ pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Opt
     }
 }
 
-pub(crate) fn replication(config: &Config) -> ReplicationSettings {
+pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationSettings {
     let set = &config.replication;
     ReplicationSettings {
         inter_broker_listener: config.inter_broker_listener.clone(),
@@ -225,6 +225,7 @@ pub(crate) fn replication(config: &Config) -> ReplicationSettings {
             response_bytes_max: set.fetch_response_bytes_max,
             wait_max: set.fetch_wait_max,
             request_timeout: set.request_timeout,
+            links,
         },
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use client::{Address, CallError};
+use client::{Address, CallError, ConnectFailure, Links};
 use controller::Handle;
 use env::Env;
 use metadata::Image;
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 pub(crate) struct Lifelines {
     env: Env,
+    links: Links,
     /// This node itself, to which no connection is kept.
     node_id: BrokerId,
     /// `inter.broker.listener.name`
@@ -33,15 +34,16 @@ struct Held {
     _holds: oneshot::Sender<()>,
 }
 
-const CONNECT_MAX: Duration = Duration::from_secs(5);
+/// A firewall may drop a silent connection without a word, so each one is replaced after this time.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
 /// The first pause after a connection that failed or soon ended. A process that dies may still accept one.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Lifelines {
-    pub fn new(env: &Env, node_id: BrokerId, listener: &str, doubts: Arc<Doubts>) -> Arc<Self> {
+    pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<Doubts>) -> Arc<Self> {
         let (listener, controller, held) = (listener.to_owned(), OnceLock::new(), Mutex::default());
-        Arc::new(Self { env: env.clone(), node_id, listener, controller, doubts, held })
+        Arc::new(Self { env: env.clone(), links, node_id, listener, controller, doubts, held })
     }
 
     /// Sets the controller that hears of processes that are gone.
@@ -85,16 +87,22 @@ impl Lifelines {
         let mut pause = PAUSE_MIN;
         loop {
             let began = self.env.clock.now();
-            match client::reach(&self.env, address, CONNECT_MAX).await {
+            let attempt = self.links.attempt(&self.env, Some(broker.0), address, "liveness");
+            match attempt.reach(&self.env, address).await {
                 Ok(mut connection) => {
+                    attempt.succeeded();
                     was_reached = true;
                     self.doubts.end(broker);
                     let mut nothing = [0; 64];
-                    while connection.receiver.read(&mut nothing).await.is_ok_and(|bytes| bytes > 0) {}
-                    self.doubts.begin(broker, epoch);
+                    let ended =
+                        async { while connection.receiver.read(&mut nothing).await.is_ok_and(|bytes| bytes > 0) {} };
+                    tokio::select! { biased;
+                        () = ended => self.doubts.begin(broker, epoch),
+                        () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
+                    }
                 }
                 // The report is repeated until a leader of the quorum can act on it.
-                Err(CallError::Connect { is_refused: true, .. }) if was_reached => {
+                Err(CallError::Connect { kind: ConnectFailure::Refused, .. }) if was_reached => {
                     if let Some(controller) = self.controller.get() {
                         controller.suspect(broker, epoch).await;
                     }

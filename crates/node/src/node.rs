@@ -151,12 +151,12 @@ impl Node {
         let Parts { cluster_id, directories, begun, memory } = parts;
         let Beginning { configs, to_brokers: to_others, reception, metadata, to_controller, pages, clock_sync, .. } =
             begun;
-        let ClusterMetadata { quorum, controller, audience, removed_topics, doubts } = metadata;
+        let ClusterMetadata { quorum, controller, audience, removed_topics, doubts, links } = metadata;
         #[cfg_attr(not(feature = "mutants"), allow(unused_mut))]
         let mut replicas = Replicas::new(
             to_others.clone(),
             node_id,
-            engine::replication(config),
+            engine::replication(config, links.clone()),
             directories.logs.clone(),
             engine::broker_configs(config),
         );
@@ -168,6 +168,7 @@ impl Node {
         let share_states = ShareStates::new(env.clone(), replicas.clone(), engine::share_state_config(config));
         let to_brokers = Arc::new(ToBrokers::new(
             to_others,
+            links,
             node_id,
             controller.clone(),
             config.inter_broker_listener.clone(),

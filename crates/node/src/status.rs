@@ -3,13 +3,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use admin::{Health, Status, Writing};
-use env::{Env, Listening};
+use client::Links;
+use env::{Clock, Env, Listening};
 use metadata::Image;
 use quorum::kraft::Quorum;
 use record::BrokerId;
 use storage::LogDir;
 
-use crate::cluster_metadata::Missing;
+use crate::cluster_metadata::{ClusterMetadata, Missing};
 use crate::config::Config;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::{Metrics, Source};
@@ -23,7 +24,9 @@ pub(crate) struct Pages {
 
 /// The status of a node that starts, and afterwards that of the running node.
 struct StartingStatus {
+    clock: Arc<dyn Clock>,
     quorum: Quorum,
+    links: Links,
     lifecycle: OnceLock<Arc<Lifecycle>>,
     started: OnceLock<Arc<dyn Status>>,
 }
@@ -47,8 +50,10 @@ impl Pages {
 
 impl Status for StartingStatus {
     fn health(&self) -> Health {
+        // A failing peer does not make this node unready: one node that is down must not take the others out of service.
+        let of_links = self.links.problem(self.clock.now());
         if let Some(started) = self.started.get() {
-            return with_quorum_notice(started.health(), &self.quorum);
+            return with_notice(with_notice(started.health(), self.quorum.notice()), of_links);
         }
         let waits = match self.quorum.cluster_id() {
             _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
@@ -58,7 +63,7 @@ impl Status for StartingStatus {
             },
             None => format!("the node waits for its cluster: {}", Missing(self.quorum.waiting())),
         };
-        Health { live: true, not_ready: Some(waits), notice: None, out_of_sync: None }
+        with_notice(Health { live: true, not_ready: Some(waits), notice: None, out_of_sync: None }, of_links)
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<Writing, String> {
@@ -69,9 +74,9 @@ impl Status for StartingStatus {
     }
 }
 
-/// Adds why the node has no active controller. A response that is not ready shows no notice, so it goes with the reason.
-fn with_quorum_notice(mut health: Health, quorum: &Quorum) -> Health {
-    if let Some(notice) = quorum.notice() {
+/// Adds a notice. A response that is not ready shows none, so there it goes with the reason.
+fn with_notice(mut health: Health, notice: Option<String>) -> Health {
+    if let Some(notice) = notice {
         let text = if health.not_ready.is_some() { &mut health.not_ready } else { &mut health.notice };
         *text = Some(text.take().map_or(notice.clone(), |before| format!("{before}; {notice}")));
     }
@@ -79,9 +84,14 @@ fn with_quorum_notice(mut health: Health, quorum: &Quorum) -> Health {
 }
 
 /// Binds the HTTP listener, if one is configured, and serves it from now on.
-pub(crate) async fn begin(env: &Env, config: &Config, quorum: &Quorum) -> Result<Pages, StartError> {
-    let status =
-        Arc::new(StartingStatus { quorum: quorum.clone(), lifecycle: OnceLock::new(), started: OnceLock::new() });
+pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata) -> Result<Pages, StartError> {
+    let status = Arc::new(StartingStatus {
+        clock: env.clock.clone(),
+        quorum: metadata.quorum.clone(),
+        links: metadata.links.clone(),
+        lifecycle: OnceLock::new(),
+        started: OnceLock::new(),
+    });
     let Some(wanted) = &config.http else { return Ok(Pages { address: None, status }) };
     let failed = |error: std::io::Error| {
         let place = format!("{}:{}", wanted.host, wanted.port);

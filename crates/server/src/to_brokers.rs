@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Address, CallError, Connection, ConnectionOptions};
+use client::{Address, Attempt, CallError, Connection, ConnectionOptions, Links};
 use controller::Handle;
 use env::Env;
 use protocol::Request;
@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 
 pub struct ToBrokers {
     env: Env,
+    links: Links,
     node_id: BrokerId,
     controller: Handle,
     inter_broker_listener: String,
@@ -38,18 +39,27 @@ pub enum Purpose {
     Verification,
 }
 
-/// A broker that does not take a connection for this long is taken to be away.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// How often a request that waits for its connection checks whether the broker is still there.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl ToBrokers {
     pub fn new(
         env: Env,
+        links: Links,
         node_id: BrokerId,
         controller: Handle,
         inter_broker_listener: String,
         timeout: Duration,
     ) -> Self {
-        Self { env, node_id, controller, inter_broker_listener, timeout, connections: parking_lot::Mutex::default() }
+        Self {
+            env,
+            links,
+            node_id,
+            controller,
+            inter_broker_listener,
+            timeout,
+            connections: parking_lot::Mutex::default(),
+        }
     }
 
     /// Asks at the highest of `versions` that the broker knows.
@@ -60,34 +70,55 @@ impl ToBrokers {
         request: &R,
         versions: RangeInclusive<i16>,
     ) -> Result<R::Response, CallError> {
-        let slot = self.connections.lock().entry((broker, purpose)).or_default().clone();
-        let connection = self.connect(broker, purpose, &slot).await?;
-        connection.call_within(request, versions, self.timeout).await
-    }
-
-    async fn connect(&self, broker: BrokerId, purpose: Purpose, slot: &Slot) -> Result<Connection, CallError> {
-        let mut slot = slot.lock().await;
-        let image = self.controller.image();
-        let endpoint = image.brokers.find(broker).and_then(|found| found.endpoint(&self.inter_broker_listener));
-        let Some(endpoint) = endpoint else {
-            let reason = "the cluster knows no address of this broker".to_owned();
-            return Err(CallError::Closed { peer: format!("broker {broker}"), reason });
+        let closed = |reason: &str| CallError::Closed { peer: format!("broker {broker}"), reason: reason.to_owned() };
+        let Some(registered) = self.controller.image().brokers.find(broker).cloned() else {
+            return Err(closed("it is not registered"));
+        };
+        let Some(endpoint) = registered.endpoint(&self.inter_broker_listener) else {
+            self.links.lacks_listener(&self.env, broker.0, purpose.name());
+            return Err(closed("the cluster knows no address of this broker"));
         };
         let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+        let attempt = self.links.attempt(&self.env, Some(broker.0), &address, purpose.name());
+        let connection = tokio::select! { biased;
+            connection = self.connect(broker, purpose, &address, &attempt) => connection?,
+            () = self.until_gone(&registered) => return Err(closed("it was fenced or has restarted")),
+        };
+        let outcome = connection.call_within(request, versions, self.timeout).await;
+        attempt.ended(&outcome);
+        outcome
+    }
+
+    /// Ends when the broker is fenced or registers again. Others lead its partitions by then, and the caller must not
+    /// wait for the setup timeout before it turns to them.
+    async fn until_gone(&self, before: &metadata::Broker) {
+        let is_same = |now: &Arc<metadata::Broker>| now.epoch == before.epoch && (before.fenced || !now.fenced);
+        while self.controller.image().brokers.find(before.id).is_some_and(is_same) {
+            self.env.clock.sleep_until(self.env.clock.now() + CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn connect(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        address: &Address,
+        attempt: &Attempt,
+    ) -> Result<Connection, CallError> {
+        let slot = self.connections.lock().entry((broker, purpose)).or_default().clone();
+        let mut slot = slot.lock().await;
         // If the broker has moved, another one may be at its old address.
-        if let Some((_, connection)) =
-            slot.as_ref().filter(|(at, connection)| *at == address && !connection.is_closed())
+        if let Some((_, connection)) = slot.as_ref().filter(|(at, connection)| at == address && !connection.is_closed())
         {
             return Ok(connection.clone());
         }
         let options = ConnectionOptions {
             client_id: format!("broker-{}-{}", self.node_id, purpose.name()),
             request_timeout: self.timeout,
-            connect_timeout: CONNECT_MAX,
             ..ConnectionOptions::default()
         };
-        let connection = Connection::open(&self.env, &address, &options).await?;
-        *slot = Some((address, connection.clone()));
+        let connection = attempt.connect(&self.env, address, options).await?;
+        *slot = Some((address.clone(), connection.clone()));
         Ok(connection)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Address, CallError, Connection, ConnectionOptions};
+use client::{Address, Attempt, CallError, Connection, ConnectionOptions, Links, Versions};
 use env::Env;
 use protocol::default_principal_data::DefaultPrincipalData;
 use protocol::envelope_request::EnvelopeRequest;
@@ -22,6 +22,7 @@ pub type FindActive = dyn Fn() -> Option<(BrokerId, Option<Address>)> + Send + S
 
 pub struct ToController {
     env: Env,
+    links: Links,
     node_id: BrokerId,
     /// The controller of this node, if it has one.
     here: Option<Arc<ControllerNode>>,
@@ -30,6 +31,8 @@ pub struct ToController {
     timeout: Duration,
     /// One connection for each purpose: a heartbeat must not wait behind a change that takes long.
     connections: [Mutex<Option<(BrokerId, Address, Connection)>>; PURPOSES],
+    /// What the controller at the other end of the newest connection serves.
+    versions: parking_lot::Mutex<Option<Arc<Versions>>>,
 }
 
 /// What a connection is for.
@@ -55,12 +58,22 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 impl ToController {
     pub fn new(
         env: Env,
+        links: Links,
         node_id: BrokerId,
         here: Option<Arc<ControllerNode>>,
         find_active: Box<FindActive>,
         timeout: Duration,
     ) -> Self {
-        Self { env, node_id, here, find_active, timeout, connections: Default::default() }
+        Self {
+            env,
+            links,
+            node_id,
+            here,
+            find_active,
+            timeout,
+            connections: Default::default(),
+            versions: Default::default(),
+        }
     }
 
     /// Sends a request of this node's own. An error of the whole answer is in the answer; a `CallError` says that there
@@ -84,6 +97,12 @@ impl ToController {
         (self.find_active)().is_some()
     }
 
+    /// The versions that the active controller serves. `None` if that is this node, or if none has been reached yet.
+    pub fn controller_versions(&self) -> Option<Arc<Versions>> {
+        let versions = self.versions.lock().clone();
+        versions.filter(|_| (self.find_active)().is_none_or(|(id, _)| id != self.node_id))
+    }
+
     async fn call_at<R: Request>(
         &self,
         purpose: Purpose,
@@ -98,8 +117,16 @@ impl ToController {
             Some(here) if id == self.node_id => self.call_here(here, request, *versions.end()).await,
             _ => {
                 let call = async {
-                    let connection = self.connect(purpose, id, address.ok_or_else(unknown)?, timeout).await?;
-                    connection.call_within(request, versions, timeout).await
+                    let address = address.ok_or_else(unknown)?;
+                    let attempt = self.links.attempt(&self.env, Some(id.0), &address, purpose.name());
+                    let connection = self.connect(purpose, id, address, timeout, &attempt).await?;
+                    let outcome = connection.call_within(request, versions, timeout).await;
+                    match &outcome {
+                        // The broker's lifecycle sends such a heartbeat again with fewer fields.
+                        Err(CallError::Encode { .. }) if purpose == Purpose::Heartbeat => {}
+                        outcome => attempt.ended(outcome),
+                    }
+                    outcome
                 };
                 tokio::select! { biased;
                     answer = call => answer,
@@ -224,14 +251,14 @@ impl ToController {
             },
             ..Default::default()
         };
-        let connection = self.connect(Purpose::Forwarding, id, address, self.timeout).await.ok()?;
-        let response = match connection.call_within(&request, 0..=0, self.timeout).await {
-            Ok(response) => response,
-            Err(error) => {
-                tracing::debug!(controller = id.0, %error, "the controller has not answered a request that was passed on");
-                return None;
-            }
+        let attempt = self.links.attempt(&self.env, Some(id.0), &address, Purpose::Forwarding.name());
+        let connection = tokio::select! { biased;
+            connection = self.connect(Purpose::Forwarding, id, address, self.timeout, &attempt) => connection.ok()?,
+            () = self.until_another_leads(id) => return None,
         };
+        let outcome = connection.call_within(&request, 0..=0, self.timeout).await;
+        attempt.ended(&outcome);
+        let response = outcome.ok()?;
         match (ErrorCode::from_code(response.error_code), response.response_data) {
             (Some(ErrorCode::None), Some(data)) => {
                 let length = (data.len() as u32).to_be_bytes();
@@ -249,6 +276,7 @@ impl ToController {
         id: BrokerId,
         address: Address,
         timeout: Duration,
+        attempt: &Attempt,
     ) -> Result<Connection, CallError> {
         let mut slot = self.connections[purpose as usize].lock().await;
         if let Some((to, at, connection)) = &*slot
@@ -262,7 +290,8 @@ impl ToController {
             request_timeout: timeout,
             ..ConnectionOptions::default()
         };
-        let connection = Connection::open(&self.env, &address, &options).await?;
+        let connection = attempt.connect(&self.env, &address, options).await?;
+        *self.versions.lock() = Some(Arc::new(connection.versions()));
         *slot = Some((id, address, connection.clone()));
         Ok(connection)
     }

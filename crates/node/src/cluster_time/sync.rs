@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Address, Connection, ConnectionOptions};
+use client::{Address, Connection, ConnectionOptions, Links};
 use env::{Clock, ClusterTime, Env, Instant};
 use metadata::{Image, Update};
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::clock::{ClusterClock, offset_of};
 use super::notice;
 use super::rule::Response;
-use crate::cluster_metadata::{ClusterMetadata, controller_listener};
+use crate::cluster_metadata::{ClusterMetadata, controller_listener, links_to_brokers};
 use crate::config::Config;
 use crate::entrances::OwnWays;
 
@@ -27,6 +27,8 @@ pub(crate) struct ClockSync {
     quorum: Quorum,
     to_controllers: Env,
     to_brokers: Env,
+    controller_links: Links,
+    broker_links: Links,
     controller_listener: String,
     broker_listener: String,
     state: Mutex<State>,
@@ -83,6 +85,8 @@ impl ClockSync {
             quorum: metadata.quorum.clone(),
             to_controllers: ways.to_controllers.clone(),
             to_brokers: ways.to_brokers.clone(),
+            controller_links: metadata.links.clone(),
+            broker_links: links_to_brokers(config, &metadata.links),
             controller_listener: controller_listener(&config.cluster),
             broker_listener: config.inter_broker_listener.clone(),
             state: Mutex::default(),
@@ -191,16 +195,16 @@ impl ClockSync {
     }
 
     async fn poll(self: Arc<Self>, id: BrokerId, task: u64, endpoint: Endpoint) {
-        let (env, address) = match &endpoint {
-            Endpoint::Broker { address, .. } => (&self.to_brokers, address),
-            Endpoint::Controller(address) => (&self.to_controllers, address),
+        let (env, links, address) = match &endpoint {
+            Endpoint::Broker { address, .. } => (&self.to_brokers, &self.broker_links, address),
+            Endpoint::Controller(address) => (&self.to_controllers, &self.controller_links, address),
             Endpoint::None => return,
         };
         let (mut connection, mut backoff) = (None, BACKOFF_MIN);
         loop {
             let mut poll_now = std::pin::pin!(self.poll_now.notified());
             poll_now.as_mut().enable();
-            let response = self.read_clock(env, id, address, &mut connection).await.unwrap_or_else(|reason| {
+            let response = self.read_clock(env, links, id, address, &mut connection).await.unwrap_or_else(|reason| {
                 tracing::debug!(node = id.0, reason, "the clock of another node could not be read");
                 Response::Missing
             });
@@ -220,26 +224,32 @@ impl ClockSync {
     async fn read_clock(
         &self,
         env: &Env,
+        links: &Links,
         id: BrokerId,
         address: &Address,
         kept: &mut Option<Connection>,
     ) -> Result<Response, String> {
+        let attempt = links.attempt(env, Some(id.0), address, "clock");
         let connection = match kept.take() {
             Some(connection) => connection,
             None => {
                 let client_id = format!("node-{}-clock", self.node_id);
                 let options = ConnectionOptions { client_id, request_timeout: TIMEOUT, ..ConnectionOptions::default() };
-                Connection::open(env, address, &options).await.map_err(|error| error.to_string())?
+                attempt.connect(env, address, options).await.map_err(|error| error.to_string())?
             }
         };
         let (request, versions) = (ClockReport::request(), ClockReport::VERSION..=ClockReport::VERSION);
         let sent_at = self.clock.now();
-        let response = connection.call_within(&request, versions, TIMEOUT).await.map_err(|error| error.to_string())?;
+        let response = connection.call_within(&request, versions, TIMEOUT).await;
+        let response = response.inspect_err(|error| attempt.failed(error)).map_err(|error| error.to_string())?;
         let round_trip = self.clock.now() - sent_at;
         let report = ClockReport::of(&response);
         if let Some(other) = report.filter(|report| report.node_id != id) {
-            return Err(format!("node {} responds at its address", other.node_id));
+            let cause = format!("node {} responds at its address", other.node_id);
+            attempt.failed_because(format!("{cause}; give each node an address of its own in advertised.listeners"));
+            return Err(cause);
         }
+        attempt.succeeded();
         *kept = Some(connection);
         let Some(report) = report else { return Ok(Response::Unsupported) };
         if round_trip > ROUND_TRIP_MAX {

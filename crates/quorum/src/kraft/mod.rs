@@ -13,7 +13,8 @@ mod wire;
 pub use machine::{Alone, Founder, RECOVERY_EPOCH_GAP, Reason, Timing, Unanswered, Waiting};
 pub use message::{QuorumAnswer, QuorumRequest};
 pub use quorum::{
-    Answered, Event, Events, Members, Network, Proposal, ProposeError, Quorum, Role, Settings, SnapshotPieces, Unknown,
+    Answered, Event, Events, Members, Network, Proposal, ProposeError, Quorum, Role, Settings, SnapshotPieces, Sockets,
+    Unknown,
 };
 pub use replica::{Endpoints, ReplicaKey};
 pub use store::{Beginning, Inspected, InspectedBatch, OpenError, Pieces, Prepared, Said, inspect, is_quorum};

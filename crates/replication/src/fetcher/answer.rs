@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::{CallError, Connection, Response};
+use client::{Attempt, CallError, Connection, Response};
 use protocol::ErrorCode;
 use protocol::fetch_request::FetchRequest;
 use protocol::fetch_response::PartitionDataView;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use record::{LeaderEpoch, Offset, Timestamp, TopicId};
+use record::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::session::Session;
 use super::{Fetcher, Key};
@@ -23,6 +23,7 @@ impl Fetcher {
     pub(super) async fn take(
         &self,
         connection: &Connection,
+        attempt: &Attempt,
         session: &mut Session,
         wanted: &BTreeMap<Key, Position>,
         response: &Response<FetchRequest>,
@@ -35,13 +36,14 @@ impl Fetcher {
                 return Ok(()); // The next request follows at once, and names everything.
             }
             error => {
-                tracing::debug!(leader = self.leader.0, ?error, "the leader has refused a fetch");
+                attempt.refused(error.unwrap_or(ErrorCode::UnknownServerError));
                 session.forget();
                 self.delay_all();
                 return Ok(());
             }
         }
         let (mut diverging, mut out_of_range) = (Vec::new(), Vec::new());
+        let (mut refusal, mut is_served) = (None, false);
         for topic in answer.responses {
             for data in topic.partitions {
                 let key = (TopicId(topic.topic_id.0), data.partition_index);
@@ -62,9 +64,15 @@ impl Fetcher {
                     error => {
                         tracing::debug!(partition = %partition.name(), ?error, "the leader cannot be followed now");
                         self.delay(key, asked.leader_epoch);
+                        refusal = Some(error.unwrap_or(ErrorCode::UnknownServerError));
                     }
                 }
+                is_served |= data.error_code == 0;
             }
+        }
+        match refusal {
+            Some(error) if !is_served => attempt.refused(error),
+            _ => attempt.succeeded(),
         }
         for (key, partition, asked, (epoch, end)) in diverging {
             if let Err(error) = partition.truncate_to_leader(&asked, epoch, end).await {
@@ -160,18 +168,24 @@ impl Fetcher {
         timestamp: i64,
     ) -> Result<Option<Offset>, CallError> {
         let name = partition.name();
-        let wanted = ListOffsetsPartition {
-            partition_index: name.partition,
-            current_leader_epoch: asked.leader_epoch.0,
-            timestamp,
-            ..Default::default()
-        };
-        let topic = ListOffsetsTopic { name: name.topic.to_string(), partitions: vec![wanted], ..Default::default() };
-        let request = ListOffsetsRequest { replica_id: self.common.node.0, topics: vec![topic], ..Default::default() };
+        let request = offset_request(self.common.node, &name.topic, name.partition, asked.leader_epoch, timestamp);
         let version = self.common.cluster.load().metadata_version.list_offsets_version();
         let timeout = self.common.settings.request_timeout;
         let response = connection.call_within(&request, version..=version, timeout).await?;
         let found = response.topics.first().and_then(|topic| topic.partitions.first());
         Ok(found.filter(|found| found.error_code == 0 && found.offset >= 0).map(|found| Offset(found.offset)))
     }
+}
+
+pub(super) fn offset_request(
+    node: BrokerId,
+    topic: &str,
+    partition_index: i32,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> ListOffsetsRequest {
+    let wanted =
+        ListOffsetsPartition { partition_index, current_leader_epoch: epoch.0, timestamp, ..Default::default() };
+    let topic = ListOffsetsTopic { name: topic.to_owned(), partitions: vec![wanted], ..Default::default() };
+    ListOffsetsRequest { replica_id: node.0, topics: vec![topic], ..Default::default() }
 }

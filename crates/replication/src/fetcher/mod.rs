@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use client::Links;
 use env::{Env, Instant};
 use metadata::MetadataVersion;
 use parking_lot::Mutex;
@@ -33,6 +34,8 @@ pub struct FetchSettings {
     pub wait_max: Duration,
     /// `replica.socket.timeout.ms`
     pub request_timeout: Duration,
+    /// The node's links, which hear of the outcome of each fetch.
+    pub links: Links,
 }
 
 impl Default for FetchSettings {
@@ -44,6 +47,7 @@ impl Default for FetchSettings {
             response_bytes_max: 10 << 20,
             wait_max: Duration::from_millis(500),
             request_timeout: Duration::from_secs(30),
+            links: Links::default(),
         }
     }
 }

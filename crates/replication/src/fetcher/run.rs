@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::{Address, Connection, ConnectionOptions};
+use client::{Address, Attempt, Connection, ConnectionOptions};
 use env::Instant;
 use protocol::fetch_request::{FetchRequest, ReplicaState};
-use record::Offset;
+use record::{BrokerId, Offset};
 
 use super::session::Session;
-use super::{Fetcher, Key};
+use super::{FetchSettings, Fetcher, Key};
 use crate::Partition;
 use crate::partition::Position;
 use crate::watch::{Registration, Until, Waiting};
+
+const PURPOSE: &str = "replica-fetcher";
 
 pub(super) async fn run(fetcher: Arc<Fetcher>) {
     let mut session = Session::default();
@@ -47,10 +49,11 @@ pub(super) async fn run(fetcher: Arc<Fetcher>) {
                 }
             },
         };
-        match fetcher.fetch(&open, &mut session, &wanted).await {
+        let attempt = fetcher.attempt(&address);
+        match fetcher.fetch(&open, &attempt, &mut session, &wanted).await {
             Ok(()) => connection = Some((address, open)),
             Err(error) => {
-                tracing::debug!(leader = fetcher.leader.0, %error, "a fetch from the leader has failed");
+                attempt.failed(&error);
                 session.forget();
                 fetcher.delay_all();
             }
@@ -106,19 +109,35 @@ impl Fetcher {
         Some(Address { host: endpoint.host, port: endpoint.port })
     }
 
+    fn attempt(&self, address: &Address) -> Attempt {
+        self.common.settings.links.attempt(&self.common.env, Some(self.leader.0), address, PURPOSE)
+    }
+
     async fn connect(&self) -> Option<(Address, Connection)> {
-        let (common, address) = (&self.common, self.address()?);
+        let common = &self.common;
+        let Some(address) = self.address() else {
+            if common.cluster.load().brokers.is_active(self.leader) {
+                common.settings.links.lacks_listener(&common.env, self.leader.0, PURPOSE);
+            }
+            return None;
+        };
         let options = ConnectionOptions {
             client_id: format!("broker-{}-fetcher-0", common.node),
             request_timeout: common.settings.request_timeout,
             ..ConnectionOptions::default()
         };
-        match Connection::open(&common.env, &address, &options).await {
-            Ok(connection) => Some((address, connection)),
-            Err(error) => {
-                tracing::debug!(leader = self.leader.0, %error, "the leader cannot be reached");
-                None
-            }
+        let attempt = self.attempt(&address);
+        let connection = tokio::select! { biased;
+            connection = attempt.connect(&common.env, &address, options) => connection.ok()?,
+            () = self.until_not_needed(&address) => return None,
+        };
+        Some((address, connection))
+    }
+
+    /// Ends when the leader has moved to another address, or leads nothing that this node follows.
+    async fn until_not_needed(&self, address: &Address) {
+        while self.address().as_ref() == Some(address) && !self.followed.lock().is_empty() {
+            self.changed.notified().await;
         }
     }
 
@@ -126,29 +145,66 @@ impl Fetcher {
     async fn fetch(
         &self,
         connection: &Connection,
+        attempt: &Attempt,
         session: &mut Session,
         wanted: &BTreeMap<Key, Position>,
     ) -> Result<(), client::CallError> {
         let (common, settings) = (&self.common, &self.common.settings);
         let cluster = common.cluster.load_full();
         let version = cluster.metadata_version.fetch_version();
-        let broker_epoch = cluster.brokers.epoch_of(common.node);
-        let mut request = FetchRequest {
-            max_wait_ms: settings.wait_max.as_millis() as i32,
-            min_bytes: settings.bytes_min,
-            max_bytes: settings.response_bytes_max,
-            ..Default::default()
-        };
-        match version {
-            15.. => {
-                let replica_id = common.node.0;
-                request.replica_state = ReplicaState { replica_id, replica_epoch: broker_epoch, ..Default::default() };
-            }
-            _ => request.replica_id = common.node.0,
-        }
+        let mut request = empty_request(settings, common.node, cluster.brokers.epoch_of(common.node), version);
         session.ask(wanted, settings.partition_bytes_max, &mut request);
         let version = connection.version_of(protocol::ApiKey::Fetch, version..=version)?;
         let response = connection.send(&request, version, settings.request_timeout).await?.response().await?;
-        self.take(connection, session, wanted, &response).await
+        self.take(connection, attempt, session, wanted, &response).await
+    }
+}
+
+/// A follower's fetch without its partitions.
+fn empty_request(settings: &FetchSettings, node: BrokerId, broker_epoch: i64, version: i16) -> FetchRequest {
+    let mut request = FetchRequest {
+        max_wait_ms: settings.wait_max.as_millis() as i32,
+        min_bytes: settings.bytes_min,
+        max_bytes: settings.response_bytes_max,
+        ..Default::default()
+    };
+    match version {
+        15.. => {
+            request.replica_state =
+                ReplicaState { replica_id: node.0, replica_epoch: broker_epoch, ..Default::default() };
+        }
+        _ => request.replica_id = node.0,
+    }
+    request
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::MetadataVersion;
+    use protocol::Message;
+    use record::{LeaderEpoch, TopicId};
+
+    use super::super::answer::offset_request;
+    use super::*;
+
+    /// The versions of these two requests follow `metadata.version`, and not what the leader offers.
+    #[test]
+    fn the_requests_of_a_follower_can_be_encoded_at_every_metadata_version() {
+        let (leader_epoch, last_epoch) = (LeaderEpoch(3), Some(LeaderEpoch(2)));
+        let position = Position { leader_epoch, from: Offset(9), last_epoch, log_start: Offset(4) };
+        for level in MetadataVersion::OLDEST.level()..=MetadataVersion::NEWEST.level() {
+            let metadata_version = MetadataVersion::of_level(level).unwrap();
+            let (mut session, version) = (Session::default(), metadata_version.fetch_version());
+            // The second request of the session forgets the partition of the first.
+            for partition in [0, 1] {
+                let mut request = empty_request(&FetchSettings::default(), BrokerId(1), 7, version);
+                session.ask(&BTreeMap::from([((TopicId([1; 16]), partition), position)]), 100, &mut request);
+                session.answered(5);
+                assert_eq!(request.encode(version, &mut Vec::new()), Ok(()), "Fetch at level {level}");
+            }
+            let request = offset_request(BrokerId(1), "letters", 0, leader_epoch, -2);
+            let encoded = request.encode(metadata_version.list_offsets_version(), &mut Vec::new());
+            assert_eq!(encoded, Ok(()), "ListOffsets at level {level}");
+        }
     }
 }

@@ -1,12 +1,14 @@
 //! ApiVersions: the APIs that this broker serves. It is answered at every version, even an unknown one (KIP-511).
 use std::ops::RangeInclusive;
 
+use client::Versions;
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 
 use super::{Call, RequestResult, SERVED, Served, served};
 use crate::broker::Broker;
+use crate::controller_api::FORWARDABLE;
 use crate::{clock_report, features};
 
 /// Kafka advertises Produce from 0, though it refuses 0 to 2: older librdkafka takes a higher minimum for a broker that
@@ -53,9 +55,13 @@ pub fn unsupported_version(call: &Call) -> RequestResult {
 }
 
 fn all(broker: &Broker, version: i16) -> ApiVersionsResponse {
-    let image = broker.image();
+    let (image, of_controller) = (broker.image(), broker.to_controller.controller_versions());
+    let api_keys = SERVED.iter().filter(|served| served.is_advertised).filter_map(|served| match &of_controller {
+        Some(of_controller) if FORWARDABLE.contains(&served.key) => shared_with(of_controller, served),
+        _ => Some(advertised(served)),
+    });
     ApiVersionsResponse {
-        api_keys: SERVED.iter().filter(|served| served.is_advertised).map(advertised).collect(),
+        api_keys: api_keys.collect(),
         supported_features: features::supported(version),
         // As in Kafka, the epoch of the finalized features is the last offset of the metadata.
         finalized_features_epoch: image.position.offset.0 - 1,
@@ -68,6 +74,14 @@ fn advertised(served: &Served) -> ApiVersion {
     let versions: &RangeInclusive<i16> = &served.versions;
     let min_version = if served.key == ApiKey::Produce { PRODUCE_ADVERTISED_MIN } else { *versions.start() };
     ApiVersion { api_key: served.key.code(), min_version, max_version: *versions.end(), ..Default::default() }
+}
+
+/// A request is forwarded in the version in which it came, so only versions that the controller serves too are advertised
+/// (`ApiVersionsResponse.intersectForwardableApis`). `None` if there are none.
+fn shared_with(of_controller: &Versions, served: &Served) -> Option<ApiVersion> {
+    let (ours, theirs) = (advertised(served), of_controller.of(served.key)?);
+    let (min_version, max_version) = (ours.min_version.max(*theirs.start()), ours.max_version.min(*theirs.end()));
+    (min_version <= max_version).then_some(ApiVersion { min_version, max_version, ..ours })
 }
 
 /// Refuses a client that wanted another node: it must bootstrap again (KIP-1242).

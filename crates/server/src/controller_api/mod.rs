@@ -36,6 +36,7 @@ mod raft;
 mod topics;
 
 pub use connection::ControllerConnection;
+pub(crate) use envelope::FORWARDABLE;
 
 /// A node that can be the active controller.
 pub struct ControllerNode {

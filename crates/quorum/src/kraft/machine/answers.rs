@@ -129,9 +129,6 @@ impl Machine {
             let committed = self.committed;
             self.surprise_by(peer, |at| Surprise::LeaderLacksCommitted { at, committed });
         }
-        if error == ErrorCode::InconsistentClusterId && !self.is_founding() {
-            self.surprise_by(peer, |at| Surprise::OtherCluster { at });
-        }
         Then::BackOff
     }
 

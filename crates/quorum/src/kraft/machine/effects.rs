@@ -136,9 +136,6 @@ pub enum Surprise {
     NotLeading {
         epoch: LeaderEpoch,
     },
-    OtherCluster {
-        at: Address,
-    },
     /// This node's configuration lists other voters than the log. The log counts.
     OtherVoters {
         listed: Vec<Founder>,
@@ -230,7 +227,6 @@ impl fmt::Display for Surprise {
                     "another node says that this node leads the metadata quorum in epoch {epoch}, but it does not"
                 )
             }
-            Surprise::OtherCluster { at } => write!(f, "the controller at {at} belongs to another cluster"),
             Surprise::OtherVoters { listed, voters } => {
                 let ids: Vec<BrokerId> = listed.iter().map(|founder| founder.id).collect();
                 let added = listed.iter().filter(|founder| !voters.contains(&founder.id));

@@ -292,6 +292,9 @@ impl Core {
                 | Surprise::Recovered
                 | Surprise::SecondCluster { .. }),
             ) => self.fail_later(surprise.to_string()),
+            // The truncation that this announces is refused above.
+            Effect::Surprised(Surprise::TruncatedAfterAbsence { from, .. })
+                if from < self.store.log().high_watermark_learned() => {}
             Effect::Surprised(surprise) => state.told.surprised(&surprise, self.env.clock.now()),
             Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("they were given their bytes"),
         }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Address;
+use client::{Address, Links};
 use env::{Env, Next, Worker};
 use protocol::{MetadataRecord, Uuid};
 use record::{BatchView, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
@@ -125,7 +125,7 @@ const CLOSE_WITHIN: Duration = Duration::from_millis(500);
 impl Quorum {
     /// Opens `directory`, or makes it, reads votes, snapshots and log, and begins to take part. Nothing else is touched.
     pub async fn open(env: &Env, directory: &Path, settings: Settings) -> Result<(Quorum, Events), OpenError> {
-        let network = Sockets::new(env, settings.node_id, &settings.listener);
+        let network = Sockets::new(env, settings.node_id, &settings.listener, Links::default());
         Self::open_with(env, directory, settings, Arc::new(network)).await
     }
 

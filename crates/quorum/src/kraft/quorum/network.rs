@@ -1,15 +1,16 @@
 //! The way to other replicas: Kafka's protocol over connections of `client`. A trait, so that tests can put something else in
 //! its place.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Address, CallError, Connection, ConnectionOptions};
+use client::{Address, Attempt, CallError, ConnectFailure, Connection, ConnectionOptions, Links};
 use env::{BoxFuture, Env};
 use parking_lot::Mutex;
 use protocol::api_versions_request::ApiVersionsRequest;
-use protocol::{ApiKey, Request as WireRequest};
+use protocol::{ApiKey, ErrorCode, Request as WireRequest};
 use record::BrokerId;
 
 use crate::kraft::machine::Unanswered;
@@ -42,31 +43,36 @@ const IDLE_MAX: usize = 2;
 /// The versions of Fetch that Kafka's controllers use among themselves.
 const FETCH: RangeInclusive<i16> = 12..=18;
 
+/// How long a request waits for a new connection. An election must not wait for a dead address, so the setup then goes on
+/// in the background, and a later request gets the connection.
+const SETUP_WAIT_MAX: Duration = Duration::from_secs(1);
+
 /// Connections, used again and again; one request at a time on each.
 pub struct Sockets {
-    shared: std::sync::Arc<Shared>,
+    shared: Arc<Shared>,
 }
 
 struct Shared {
     env: Env,
+    links: Links,
     options: ConnectionOptions,
     /// The name of the listener whose addresses answers carry.
     listener: String,
     idle: Mutex<BTreeMap<Address, Vec<Connection>>>,
+    /// The addresses to which a setup goes on in the background. There is at most one for each.
+    slow_setups: Mutex<BTreeSet<Address>>,
 }
 
 impl Sockets {
-    pub fn new(env: &Env, node_id: BrokerId, listener: &str) -> Self {
+    pub fn new(env: &Env, node_id: BrokerId, listener: &str, links: Links) -> Self {
         let options = ConnectionOptions {
             client_id: format!("raft-client-{node_id}"),
-            connect_timeout: Duration::from_secs(1),
             in_flight_max: 1,
             response_bytes_max: RESPONSE_BYTES_MAX,
             ..ConnectionOptions::default()
         };
-        let idle = Mutex::default();
-        let shared = Shared { env: env.clone(), options, listener: listener.to_owned(), idle };
-        Self { shared: std::sync::Arc::new(shared) }
+        let (listener, idle, slow_setups) = (listener.to_owned(), Mutex::default(), Mutex::default());
+        Self { shared: Arc::new(Shared { env: env.clone(), links, options, listener, idle, slow_setups }) }
     }
 }
 
@@ -79,52 +85,126 @@ impl Network for Sockets {
     ) -> BoxFuture<Result<Answered, Unanswered>> {
         let shared = self.shared.clone();
         Box::pin(async move {
-            let (connection, is_used) = shared.connection(&address, within).await?;
-            let outcome = shared.ask(&connection, &request, within).await;
-            // The peer may have closed an idle connection a moment ago, so a new one is tried.
-            let outcome = match outcome {
-                Err(CallError::Closed { .. }) if is_used => {
-                    let connection = shared.open(&address, within).await?;
-                    let outcome = shared.ask(&connection, &request, within).await;
-                    shared.keep(address, connection);
-                    outcome
-                }
-                outcome => {
-                    shared.keep(address, connection);
-                    outcome
+            let purpose = purpose_of(&request);
+            let attempt = shared.links.attempt(&shared.env, None, &address, purpose);
+            let mut idle = shared.take_idle(&address);
+            let (connection, outcome) = loop {
+                let (connection, was_idle) = match idle.take() {
+                    Some(connection) => (connection, true),
+                    None => (shared.open(&address, purpose, within).await?, false),
+                };
+                match shared.ask(&connection, &request, within).await {
+                    // The peer may have closed an idle connection a moment ago, so a new one is tried.
+                    Err(CallError::Closed { .. }) if was_idle => {}
+                    outcome => break (connection, outcome),
                 }
             };
-            outcome.map_err(|error| {
-                tracing::debug!(%error, "a request to another voter was not answered");
-                unanswered(&error)
-            })
+            if let Err(CallError::Timeout { .. }) = outcome {
+                // A firewall that has dropped this connection has probably dropped the idle ones too.
+                shared.idle.lock().remove(&address);
+            }
+            note_outcome(&attempt, &connection, &request, &outcome, within).await;
+            shared.keep(address, connection);
+            outcome.map_err(|error| unanswered(&error))
         })
+    }
+}
+
+/// Requests that need different permissions, or fail for different reasons, are different links.
+fn purpose_of(request: &QuorumRequest) -> &'static str {
+    match request.ask {
+        RequestBody::Identify => "discovery",
+        RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. } => {
+            "voter-changes"
+        }
+        _ => "quorum",
+    }
+}
+
+async fn note_outcome(
+    attempt: &Attempt,
+    connection: &Connection,
+    request: &QuorumRequest,
+    outcome: &Result<Answered, CallError>,
+    within: Duration,
+) {
+    match outcome.as_ref().map(|answered| &answered.answer) {
+        Ok(QuorumAnswer::Refused(ErrorCode::InconsistentClusterId)) => {
+            attempt.failed_because(cause_of_other_cluster(connection, request, within).await);
+        }
+        Ok(QuorumAnswer::Refused(error)) => attempt.refused(*error),
+        Ok(QuorumAnswer::VoterChanged { error, message }) => match (error, message) {
+            (ErrorCode::None | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound, _) => attempt.succeeded(),
+            (ErrorCode::ClusterAuthorizationFailed, _) | (_, None) => attempt.refused(*error),
+            (_, Some(message)) => attempt.failed_because(format!(
+                "it responds with {error} ({message}); check that it reaches this node at its advertised address"
+            )),
+        },
+        Ok(_) => attempt.succeeded(),
+        // A voter of Kafka 3.9 knows no pre-vote, and is asked for a real vote next.
+        Err(CallError::Encode { .. }) if matches!(request.ask, RequestBody::Vote { is_pre_vote: true, .. }) => {}
+        Err(error) => attempt.failed(error),
+    }
+}
+
+/// A controller with an empty disk refuses requests with the same error as one of another cluster, so it is asked which
+/// of the two it is.
+async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest, within: Duration) -> String {
+    const REMEDY: &str = "correct the list of controllers, or log.dirs on the node that has the wrong directory";
+    let ours = request.cluster_id.as_deref().unwrap_or_default();
+    let described = connection.call_within(&asking::identify().0, 1..=2, within).await;
+    match described.ok().filter(|described| described.error_code == 0).map(|described| described.cluster_id) {
+        Some(theirs) if theirs.is_empty() || theirs == ours => {
+            "it has no metadata yet; its log says what it waits for".to_owned()
+        }
+        Some(theirs) => format!("it belongs to cluster {theirs}, and this node to cluster {ours}; {REMEDY}"),
+        None => format!("it does not know cluster {ours}; unless its disk is new, {REMEDY}"),
     }
 }
 
 fn unanswered(error: &CallError) -> Unanswered {
     match error {
-        CallError::Connect { is_refused: true, .. } => Unanswered::Refused,
+        CallError::Connect { kind: ConnectFailure::Refused, .. } => Unanswered::Refused,
         CallError::Encode { .. } | CallError::Unsupported { .. } => Unanswered::Unsupported,
         _ => Unanswered::Failed,
     }
 }
 
 impl Shared {
-    async fn connection(&self, address: &Address, within: Duration) -> Result<(Connection, bool), Unanswered> {
-        let known = self.idle.lock().get_mut(address).and_then(Vec::pop).filter(|known| !known.is_closed());
-        match known {
-            Some(connection) => Ok((connection, true)),
-            None => Ok((self.open(address, within).await?, false)),
-        }
+    fn take_idle(&self, address: &Address) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        let known = idle.get_mut(address)?;
+        known.retain(|connection| !connection.is_closed());
+        known.pop()
     }
 
-    async fn open(&self, address: &Address, within: Duration) -> Result<Connection, Unanswered> {
-        let options = ConnectionOptions { request_timeout: within, ..self.options.clone() };
-        Connection::open(&self.env, address, &options).await.map_err(|error| {
-            tracing::debug!(%error, "another voter cannot be reached");
-            unanswered(&error)
-        })
+    async fn open(
+        self: &Arc<Self>,
+        address: &Address,
+        purpose: &'static str,
+        within: Duration,
+    ) -> Result<Connection, Unanswered> {
+        let (shared, to) = (self.clone(), address.clone());
+        let mut setup = Box::pin(async move {
+            let options = ConnectionOptions { request_timeout: within, ..shared.options.clone() };
+            shared.links.attempt(&shared.env, None, &to, purpose).connect(&shared.env, &to, options).await
+        });
+        tokio::select! { biased;
+            outcome = &mut setup => return outcome.map_err(|error| unanswered(&error)),
+            () = self.env.clock.sleep_until(self.env.clock.now() + SETUP_WAIT_MAX) => {}
+        }
+        if self.slow_setups.lock().insert(address.clone()) {
+            let (shared, address) = (self.clone(), address.clone());
+            let finish = async move {
+                let outcome = setup.await;
+                shared.slow_setups.lock().remove(&address);
+                if let Ok(connection) = outcome {
+                    shared.keep(address, connection);
+                }
+            };
+            self.env.spawn.task("quorum-connect", Box::pin(finish));
+        }
+        Err(Unanswered::Failed)
     }
 
     fn keep(&self, address: Address, connection: Connection) {
@@ -170,7 +250,9 @@ impl Shared {
                 return Ok(Answered { answer, bytes });
             }
             RequestBody::AddVoter { voter, waits_for_commit } => {
-                let wire = asking::add_voter(request, voter, *waits_for_commit, within.as_millis() as i32);
+                // Before Kafka 4.2 a leader always waits for the commit, and the request cannot ask for anything else.
+                let must_wait = connection.version_of(ApiKey::AddRaftVoter, ApiKey::AddRaftVoter.versions())? == 0;
+                let wire = asking::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
                 asking::voter_added(call(connection, &wire, within).await?)
             }
             RequestBody::RemoveVoter { voter } => {

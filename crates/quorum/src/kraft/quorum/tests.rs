@@ -138,14 +138,15 @@ fn nobody(_: &QuorumRequest) -> Result<Answered, Unanswered> {
 }
 
 #[test]
-fn a_peer_of_another_cluster_is_told_once() {
+fn a_peer_that_cannot_serve_this_node_is_told_once() {
     let heard = heard(|world| async move {
-        let refuses = |_: &QuorumRequest| Ok(answered(QuorumAnswer::Refused(ErrorCode::InconsistentClusterId)));
+        let refuses = |_: &QuorumRequest| Ok(answered(QuorumAnswer::Refused(ErrorCode::UnknownServerError)));
         let (_quorum, _events, asked) = open(&world.machine("n1"), known(), refuses).await;
         world.sleep(Duration::from_secs(30)).await;
         assert!(asked.lock().unwrap().len() > 10, "it goes on asking");
     });
-    assert_eq!(heard, ["the controller at n2:9093 belongs to another cluster"]);
+    let [line] = &heard[..] else { panic!("{heard:?}") };
+    assert!(line.starts_with("the active controller at n2:9093 refuses this node's fetches"), "{line}");
 }
 
 /// A leader whose log begins with a batch that has lost a bit.

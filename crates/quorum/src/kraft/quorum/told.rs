@@ -43,7 +43,6 @@ impl Told {
         match surprise {
             // These surprises come from somebody's configuration, and end with it.
             Surprise::InvalidRequest { .. }
-            | Surprise::OtherCluster { .. }
             | Surprise::OtherVoters { .. }
             | Surprise::VoterHasOtherDisk { .. }
             | Surprise::UnreachableVoter { .. } => self.warn(&trouble, now),
