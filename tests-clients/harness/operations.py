@@ -45,6 +45,24 @@ class RawOperations(Operations):
         cache.with_jars("clients")
 
 
+class Guides(Operations):
+    """Needs namespaces, and Kafka's tools for the commands that the guides name."""
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        cache.with_jars("tools")
+        runtime("hostname", "hostname")
+        runtime("ip", "iproute2")
+        runtime("nsenter", "util-linux")
+        as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
+        probe = [runtime("unshare", "util-linux"), *as_root, "--net", "--uts", "--mount", "true"]
+        if subprocess.run(probe, capture_output=True, check=False).returncode != 0:
+            raise NotHere("this user may not create namespaces: allow user namespaces, or run the tests as root")
+
+    def command(self, run):
+        return ["env", f"KAFKA_TOOLS={run.cache.jars('tools')}", *super().command(run)]
+
+
 class Upgrade(Operations):
     """Upgrades from `release`. Its binary is built from the repository's history once, unless the variable OTTLA_OLD names one."""
 

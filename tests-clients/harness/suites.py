@@ -12,7 +12,7 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Operations, RawOperations, Upgrade
+from .operations import Guides, Operations, RawOperations, Upgrade
 from .results import FAILED, NOT_APPLICABLE, Check
 from .suite import OurProgram, Suite
 
@@ -841,6 +841,8 @@ SUITES += [
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
     Operations("keys_without_effect", "replication throttles and other keys without effect are validated, described and warned about"),
+    Operations("peers", "wrong ports, certificates, passwords and ACLs between nodes; slow DNS, dropped connections, older versions"),
+    Guides("guides", "docs/cluster.md and docs/security.md word for word, on hosts in namespaces of their own"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
 ]
