@@ -121,6 +121,8 @@ fn purpose_of(request: &QuorumRequest) -> &'static str {
     }
 }
 
+const NO_METADATA: &str = "it has no metadata yet; its log says what it waits for";
+
 async fn note_outcome(
     attempt: &Attempt,
     connection: &Connection,
@@ -132,6 +134,7 @@ async fn note_outcome(
         Ok(QuorumAnswer::Refused(ErrorCode::InconsistentClusterId)) => {
             attempt.failed_because(cause_of_other_cluster(connection, request, within).await);
         }
+        Ok(QuorumAnswer::Refused(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
         Ok(QuorumAnswer::Refused(error)) => attempt.refused(*error),
         Ok(QuorumAnswer::VoterChanged { error, message }) => match (error, message) {
             (ErrorCode::None | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound, _) => attempt.succeeded(),
@@ -147,16 +150,14 @@ async fn note_outcome(
     }
 }
 
-/// A controller with an empty disk refuses requests with the same error as one of another cluster, so it is asked which
-/// of the two it is.
+/// A controller with an empty disk may refuse requests with the same error as one of another cluster, so it is asked
+/// which of the two it is.
 async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest, within: Duration) -> String {
     const REMEDY: &str = "correct the list of controllers, or log.dirs on the node that has the wrong directory";
     let ours = request.cluster_id.as_deref().unwrap_or_default();
     let described = connection.call_within(&asking::identify().0, 1..=2, within).await;
     match described.ok().filter(|described| described.error_code == 0).map(|described| described.cluster_id) {
-        Some(theirs) if theirs.is_empty() || theirs == ours => {
-            "it has no metadata yet; its log says what it waits for".to_owned()
-        }
+        Some(theirs) if theirs.is_empty() || theirs == ours => NO_METADATA.to_owned(),
         Some(theirs) => format!("it belongs to cluster {theirs}, and this node to cluster {ours}; {REMEDY}"),
         None => format!("it does not know cluster {ours}; unless its disk is new, {REMEDY}"),
     }
