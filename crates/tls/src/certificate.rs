@@ -1,20 +1,12 @@
-//! Reads a certificate (X.509): its subject, its other names, its time, its key, and whether it may sign others. `trust` decides
-//! whether it is good.
+//! What Ottla needs to know of an X.509 certificate, which `x509-parser` parses. `trust` decides whether it is good.
+//! `x509-cert` would not do: it sorts the attributes of a name and refuses some kinds of text, which changes principals.
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::x509::X509Version;
 
-use crate::der::{self, Malformed, Reader, SEQUENCE};
-
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
-const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
-/// `keyCertSign`, in the first byte of the usages.
-const SIGNS_CERTIFICATES: u8 = 0x04;
-const SUBJECT_ALTERNATIVE_NAME: &[u8] = &[0x55, 0x1d, 0x11];
-const DNS_NAME: u8 = 0x82;
-/// The first version with extensions, as certificates count: from 0.
-const VERSION_3: u32 = 2;
+use crate::der::{Malformed, Reader, SEQUENCE};
 
 #[derive(Debug)]
 pub struct Certificate<'a> {
@@ -26,8 +18,7 @@ pub struct Certificate<'a> {
     /// Milliseconds since 1970.
     pub begins_ms: i64,
     pub expires_ms: i64,
-    /// The other names of the subject, each with its kind, sorted.
-    pub alternative_names: Vec<&'a [u8]>,
+    pub alternative_names: Vec<GeneralName<'a>>,
     /// It is of version 1 or 2, which have no extensions.
     pub is_old: bool,
     /// It may sign other certificates, as far as it says itself.
@@ -37,50 +28,35 @@ pub struct Certificate<'a> {
     /// By which algorithm: an object identifier with its parameters.
     pub algorithm: &'a [u8],
     pub signature: &'a [u8],
+    pub x509: X509Certificate<'a>,
 }
 
 impl<'a> Certificate<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Malformed> {
-        let mut outer = Reader::new(bytes).inside(SEQUENCE)?;
-        let signed = outer.value(SEQUENCE)?;
-        let algorithm = outer.content(SEQUENCE)?;
-        let signature = outer.bits()?;
-        let mut inner = Reader::new(signed.content);
-        let version = match inner.optional(der::context(0))? {
-            Some(version) => Reader::new(version).number()?,
-            None => 0,
-        };
-        inner.content(der::INTEGER)?;
-        if inner.content(SEQUENCE)? != algorithm {
+        let (_, x509) = x509_parser::parse_x509_certificate(bytes).map_err(|_| Malformed)?;
+        let is_old = x509.version.0 < X509Version::V3.0;
+        if x509.signature != x509.signature_algorithm || is_old && !x509.extensions().is_empty() {
             return Err(Malformed);
         }
-        let issuer = inner.value(SEQUENCE)?.whole;
-        let mut validity = inner.inside(SEQUENCE)?;
-        let (begins_ms, expires_ms) = (time_ms(validity.any()?)?, time_ms(validity.any()?)?);
-        let subject = inner.value(SEQUENCE)?.whole;
-        let public_key = inner.value(SEQUENCE)?.whole;
-        inner.optional(0x81)?; // Identifiers that nobody uses.
-        inner.optional(0x82)?;
-        let is_old = version < VERSION_3;
-        let Extensions { mut alternative_names, is_authority } = match inner.optional(der::context(3))? {
-            Some(_) if is_old => return Err(Malformed),
-            Some(extensions) => Extensions::parse(Reader::new(extensions))?,
-            // Version 1 has no extension that marks a CA. Old root CAs are self-signed; a leaf is not.
-            None => Extensions { alternative_names: Vec::new(), is_authority: is_old && subject == issuer },
-        };
-        alternative_names.sort_unstable();
+        let (issuer, subject) = (x509.issuer.as_raw(), x509.subject.as_raw());
+        let may_sign = x509.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+        let names = x509.subject_alternative_name().map_err(|_| Malformed)?;
+        // A signature is verified over the very bytes of the certificate.
+        let mut parts = Reader::new(bytes).inside(SEQUENCE)?;
         Ok(Self {
             issuer,
             subject,
-            public_key,
-            begins_ms,
-            expires_ms,
-            alternative_names,
+            public_key: x509.subject_pki.raw,
+            begins_ms: x509.validity.not_before.timestamp() * 1000,
+            expires_ms: x509.validity.not_after.timestamp() * 1000,
+            alternative_names: names.map(|names| names.value.general_names.clone()).unwrap_or_default(),
             is_old,
-            is_authority,
-            signed: signed.whole,
-            algorithm,
-            signature,
+            // Version 1 has no extension that marks a CA. Old root CAs are self-signed; a leaf is not.
+            is_authority: if is_old { subject == issuer } else { x509.is_ca() && may_sign },
+            signed: parts.value(SEQUENCE)?.whole,
+            algorithm: parts.content(SEQUENCE)?,
+            signature: parts.bits()?,
+            x509,
         })
     }
 
@@ -91,84 +67,30 @@ impl<'a> Certificate<'a> {
             _ => Ok(()),
         }
     }
-
-    pub fn names_hosts(&self) -> bool {
-        self.alternative_names.iter().any(|name| name.first() == Some(&DNS_NAME))
-    }
-}
-
-struct Extensions<'a> {
-    alternative_names: Vec<&'a [u8]>,
-    is_authority: bool,
-}
-
-impl<'a> Extensions<'a> {
-    fn parse(mut extensions: Reader<'a>) -> Result<Self, Malformed> {
-        let mut alternative_names = Vec::new();
-        let (mut is_authority, mut may_sign) = (false, true);
-        let mut extensions = extensions.inside(SEQUENCE)?;
-        while !extensions.is_empty() {
-            let mut extension = extensions.inside(SEQUENCE)?;
-            let kind = extension.content(der::OBJECT_IDENTIFIER)?;
-            extension.optional(der::BOOLEAN)?;
-            let mut content = Reader::new(extension.content(der::OCTET_STRING)?);
-            match kind {
-                BASIC_CONSTRAINTS => {
-                    is_authority =
-                        content.inside(SEQUENCE)?.optional(der::BOOLEAN)?.is_some_and(|is_one| is_one != [0]);
-                }
-                KEY_USAGE => {
-                    let usages = content.content(der::BIT_STRING)?; // The first byte says how many bits are unused.
-                    may_sign = usages.get(1).is_some_and(|usages| usages & SIGNS_CERTIFICATES != 0);
-                }
-                SUBJECT_ALTERNATIVE_NAME => {
-                    let mut listed = content.inside(SEQUENCE)?;
-                    while !listed.is_empty() {
-                        alternative_names.push(listed.any()?.whole);
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(Self { alternative_names, is_authority: is_authority && may_sign })
-    }
-}
-
-/// `YYMMDDhhmmssZ` or `YYYYMMDDhhmmssZ` (RFC 5280, 4.1.2.5).
-fn time_ms(value: der::Value<'_>) -> Result<i64, Malformed> {
-    let digits = value.content.strip_suffix(b"Z").ok_or(Malformed)?;
-    if !digits.iter().all(u8::is_ascii_digit) {
-        return Err(Malformed);
-    }
-    let number = |digits: &[u8]| digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
-    let (year, rest) = match (value.tag, digits.len()) {
-        (UTC_TIME, 12) => match number(&digits[..2]) {
-            year @ 0..50 => (2000 + year, &digits[2..]),
-            year => (1900 + year, &digits[2..]),
-        },
-        (GENERALIZED_TIME, 14) => (number(&digits[..4]), &digits[4..]),
-        _ => return Err(Malformed),
-    };
-    let part = |at: usize| number(&rest[at * 2..at * 2 + 2]);
-    let (month, day) = (part(0), part(1));
-    // Years begin in March here, so that the leap day is their last.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + (month * 153 + 2) / 5 + day - 1 - 719_468;
-    Ok((((days * 24 + part(2)) * 60 + part(3)) * 60 + part(4)) * 1000)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{hostname, name, pem, support};
 
+    /// A peer sends its certificate before it is authenticated.
     #[test]
-    fn both_forms_of_a_time_are_read() {
-        let time = |tag, content: &str| time_ms(der::Value { tag, content: content.as_bytes(), whole: &[] });
-        assert_eq!(time(UTC_TIME, "700101000000Z"), Ok(0));
-        assert_eq!(time(UTC_TIME, "261224004659Z"), Ok(1_798_073_219_000));
-        assert_eq!(time(GENERALIZED_TIME, "20000229235959Z"), Ok(951_868_799_000));
-        assert_eq!(time(GENERALIZED_TIME, "99991231235959Z"), Ok(253_402_300_799_000));
-        assert_eq!(time(UTC_TIME, "7001010000Z"), Err(Malformed));
-        assert_eq!(time(UTC_TIME, "70010100000xZ"), Err(Malformed));
+    fn a_truncated_certificate_is_refused_and_no_changed_byte_causes_a_panic() {
+        for file in ["server.pem", "version-1.pem", "names/07.pem"] {
+            let text = std::fs::read_to_string(support::path(file)).unwrap();
+            let whole = pem::blocks(&text).unwrap().pop().unwrap().content.unwrap();
+            assert!(Certificate::parse(&whole).is_ok());
+            for at in 0..whole.len() {
+                assert!(Certificate::parse(&whole[..at]).is_err(), "{file} up to {at}");
+                for byte in [0, 0x1f, 0x80, 0xff, whole[at] ^ 1, whole[at] ^ 0x20] {
+                    let mut changed = whole.clone();
+                    changed[at] = byte;
+                    if let Ok(parsed) = Certificate::parse(&changed) {
+                        drop((name::of(parsed.subject), hostname::all(&parsed)));
+                    }
+                }
+            }
+        }
     }
 }

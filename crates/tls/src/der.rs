@@ -1,17 +1,21 @@
-//! The notation in which certificates, keys and keystores are written (X.690, DER): a value is a tag, a length and a content.
-//! Knows no meaning of any of them.
+//! A cursor over ASN.1 values (X.690) in BER, of which DER is a part. `asn1-rs` parses each value; the cursor also keeps its
+//! exact bytes, which names and signatures need. Knows no meaning of any value.
+use x509_parser::asn1_rs::{Any, FromBer};
 
 /// The bytes do not have the expected form.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Malformed;
 
-pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
 pub const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
 pub const OBJECT_IDENTIFIER: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
+/// The bit of a tag that says that the value has other values in it.
+const CONSTRUCTED: u8 = 0x20;
+/// How deep the parts of a string may be nested. Writers use one level.
+const PARTS_DEPTH_MAX: usize = 4;
 
 /// The tag `[number]` of a value that has other values in it.
 pub const fn context(number: u8) -> u8 {
@@ -43,21 +47,10 @@ impl<'a> Reader<'a> {
     }
 
     pub fn any(&mut self) -> Result<Value<'a>, Malformed> {
-        let (&tag, rest) = self.rest.split_first().ok_or(Malformed)?;
-        let (&first, rest) = rest.split_first().ok_or(Malformed)?;
-        let (len, rest) = match first {
-            0..=0x7f => (usize::from(first), rest),
-            // No file that is read needs more than four bytes for a length.
-            0x81..=0x84 => {
-                let (len, rest) = rest.split_at_checked(usize::from(first & 0x7f)).ok_or(Malformed)?;
-                (len.iter().fold(0, |len, byte| len << 8 | usize::from(*byte)), rest)
-            }
-            _ => return Err(Malformed),
-        };
-        let (content, rest) = rest.split_at_checked(len).ok_or(Malformed)?;
+        let (rest, any) = Any::from_ber(self.rest).map_err(|_| Malformed)?;
         let whole = &self.rest[..self.rest.len() - rest.len()];
         self.rest = rest;
-        Ok(Value { tag, content, whole })
+        Ok(Value { tag: whole[0], content: any.data, whole })
     }
 
     /// The next value, which must have this tag.
@@ -92,19 +85,27 @@ impl<'a> Reader<'a> {
 
     /// The next value, which must be a number from 0 on that fits into 32 bits.
     pub fn number(&mut self) -> Result<u32, Malformed> {
-        let bytes = self.content(INTEGER)?;
-        match bytes {
-            [] => Err(Malformed),
-            [first, ..] if *first >= 0x80 => Err(Malformed),
-            [0, rest @ ..] | rest if rest.len() <= 4 => {
-                Ok(rest.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)))
-            }
-            _ => Err(Malformed),
+        u32::from_ber(self.value(INTEGER)?.whole).map(|(_, number)| number).map_err(|_| Malformed)
+    }
+
+    /// The next value, which must be a string of bytes with this tag. BER may divide it into parts.
+    pub fn bytes(&mut self, tag: u8) -> Result<Vec<u8>, Malformed> {
+        self.joined(tag, PARTS_DEPTH_MAX)
+    }
+
+    fn joined(&mut self, tag: u8, depth_max: usize) -> Result<Vec<u8>, Malformed> {
+        if let Some(bytes) = self.optional(tag)? {
+            return Ok(bytes.to_vec());
         }
+        let (mut parts, mut bytes) = (self.inside(tag | CONSTRUCTED)?, Vec::new());
+        while !parts.is_empty() {
+            bytes.extend(parts.joined(OCTET_STRING, depth_max.checked_sub(1).ok_or(Malformed)?)?);
+        }
+        Ok(bytes)
     }
 }
 
-/// An object identifier in the form `1.2.840`.
+/// An object identifier in the form `1.2.840`. That of `asn1-rs` is wrong for those from `2.40` on.
 pub fn dotted(identifier: &[u8]) -> String {
     let mut numbers = Vec::new();
     let mut number = 0_u64;
@@ -135,6 +136,18 @@ mod tests {
         assert!(reader.is_empty() && reader.any().is_err());
         for cut in [&[0x30][..], &[0x30, 2, 0], &[4, 0x84, 255, 255, 255, 255, 0], &[4, 0x80, 0, 0], &[4, 0x82, 1]] {
             assert_eq!(Reader::new(cut).any().map(|value| value.tag), Err(Malformed));
+        }
+    }
+
+    #[test]
+    fn ber_has_indefinite_lengths_and_strings_in_parts() {
+        let mut reader =
+            Reader::new(&[0x30, 0x80, 0x24, 0x80, 4, 1, 7, 0x24, 3, 4, 1, 8, 0, 0, 2, 1, 5, 0, 0, 2, 1, 6]);
+        let mut inner = reader.inside(SEQUENCE).unwrap();
+        assert_eq!((inner.bytes(OCTET_STRING), inner.number(), reader.number()), (Ok(vec![7, 8]), Ok(5), Ok(6)));
+        for depth in [PARTS_DEPTH_MAX + 2, 100_000] {
+            let nested = [[0x24, 0x80].repeat(depth), [0, 0].repeat(depth)].concat();
+            assert_eq!(Reader::new(&nested).bytes(OCTET_STRING), Err(Malformed));
         }
     }
 

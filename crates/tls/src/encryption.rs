@@ -1,5 +1,6 @@
 //! Decrypts data with a password, by the schemes of PKCS#5 (RFC 8018) and PKCS#12 (RFC 7292, appendix B). Keystores that are
-//! ten years old need the old schemes too. Encrypts nothing.
+//! ten years old need the old schemes too. Encrypts nothing. The ciphers and hashes are those of libraries; the crates `pkcs5`
+//! and `pkcs8` are not used, since they lack the schemes of PKCS#12 and would add second implementations of AES and SHA-2.
 use std::num::NonZeroU32;
 
 use aws_lc_rs::cipher::{AES_128, AES_192, AES_256, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
@@ -25,6 +26,9 @@ impl From<Malformed> for Error {
 
 /// Most rounds of a key derivation. Nobody needs more, and a file must not delay a start by minutes.
 const ROUNDS_MAX: u32 = 10_000_000;
+
+/// The empty password as Bouncy Castle encodes it: without the two zero bytes that end every other. Java's notation is the same.
+pub const NO_BYTES: &str = "\0";
 
 const PBES2: &str = "1.2.840.113549.1.5.13";
 const PBKDF2: &str = "1.2.840.113549.1.5.12";
@@ -173,8 +177,10 @@ fn derive(
     len: usize,
 ) -> Vec<u8> {
     let block_bytes = hash.block_len(); // v
-    let mut password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    password.extend([0, 0]);
+    let password: Vec<u8> = match password {
+        NO_BYTES => Vec::new(),
+        _ => password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect(),
+    };
     let filled = |part: &[u8]| -> Vec<u8> {
         part.iter().copied().cycle().take(part.len().next_multiple_of(block_bytes)).collect()
     };

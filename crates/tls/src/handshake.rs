@@ -10,8 +10,8 @@ use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{CommonState, Error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::record::invalid;
-use crate::{explain, record};
+use crate::explain::{self, Role};
+use crate::record::{self, invalid};
 
 /// Most alerts that are sent after a failed handshake.
 const LAST_RECORDS_MAX: usize = 8;
@@ -72,11 +72,12 @@ fn step<Side>(status: UnbufferedStatus<'_, '_, Side>, sent: &mut Vec<u8>) -> (us
 }
 
 /// Shakes hands. Returns the bytes received behind the last record of the handshake.
-pub async fn shake(session: &mut impl Session, connection: &mut Connection) -> io::Result<BytesMut> {
+pub async fn shake(session: &mut impl Session, connection: &mut Connection, role: Role<'_>) -> io::Result<BytesMut> {
     let mut received = BytesMut::new();
     let mut sent = Vec::new();
     // The size of the whole records at the front of `received` that the session has been shown.
     let mut shown = 0;
+    let mut has_received = false;
     loop {
         let (taken, step) = session.step(&mut received[..shown], &mut sent);
         received.advance(taken);
@@ -89,30 +90,39 @@ pub async fn shake(session: &mut impl Session, connection: &mut Connection) -> i
                 sent.clear();
             }
             Ok(Step::Receive) if !session.state().is_handshaking() => return Ok(received),
-            Ok(Step::Receive) => shown += next_record(&mut received, shown, connection).await?,
+            Ok(Step::Receive) => {
+                let Some(len) = next_record(&mut received, shown, connection).await? else {
+                    let reason = explain::closed(role, has_received || !received.is_empty());
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
+                };
+                shown += len;
+                has_received = true;
+            }
             Err(error) => {
                 say_why(session, sent, connection).await;
-                return Err(invalid(explain::error(&error)));
+                return Err(invalid(explain::error(&error, role)));
             }
         }
     }
 }
 
-/// Waits for the record that follows the first `shown` bytes, and returns its length.
-async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Connection) -> io::Result<usize> {
+/// Waits for the record that follows the first `shown` bytes, and returns its length, or `None` if the peer has closed
+/// the connection.
+async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Connection) -> io::Result<Option<usize>> {
     loop {
         if received.first().is_some_and(|first| !record::KINDS.contains(first)) {
             // No alert is sent: a client without TLS would take it for the length of a frame, and wait or make room for that.
             return Err(invalid("the peer does not speak TLS: compare security.protocol of both sides"));
         }
         if let Some(len) = record::len(&received[shown..])? {
-            return Ok(len);
+            return Ok(Some(len));
         }
-        if connection.receiver.read_buf(received).await? == 0 {
-            let reason =
-                "the peer has gone during the handshake; if it does not say why, it may not trust the certificate";
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
-        }
+        match connection.receiver.read_buf(received).await {
+            Ok(0) => return Ok(None),
+            // A listener without TLS closes the connection with unread bytes, which resets it.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(None),
+            read => read?,
+        };
     }
 }
 

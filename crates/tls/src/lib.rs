@@ -2,17 +2,18 @@
 //! keep keys in. Knows no Kafka but the meaning of its `ssl.*`. Only the crate `ottla` depends on it: no test and no simulation
 //! builds it.
 mod certificate;
+mod chain;
 mod connection;
 mod der;
 mod encryption;
 mod explain;
 mod handshake;
+mod hostname;
 mod issue;
 mod jks;
 mod keystore;
 mod lifetimes;
 mod name;
-mod old;
 mod pem;
 mod pkcs12;
 mod record;
@@ -42,6 +43,7 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, ServerConfig};
 
 use certificate::Certificate;
+use explain::Role;
 use settings::Loaded;
 
 /// An implementation of TLS that reads keystores from `disk`.
@@ -106,7 +108,8 @@ impl TlsServer for Side<ServerConfig> {
         let loaded = self.loaded();
         Box::pin(async move {
             let mut session = UnbufferedServerConnection::new(loaded.config.clone()).map_err(io::Error::other)?;
-            let received = handshake::shake(&mut session, &mut connection).await?;
+            let own = loaded.stores.identity.as_ref().expect("a server has a keystore");
+            let received = handshake::shake(&mut session, &mut connection, Role::Server(own)).await?;
             let subject = match session.peer_certificates().and_then(<[_]>::first) {
                 Some(certificate) => {
                     let subject = Certificate::parse(certificate).and_then(|certificate| name::of(certificate.subject));
@@ -150,7 +153,7 @@ impl TlsClient for Side<ClientConfig> {
         };
         Box::pin(async move {
             let mut session = UnbufferedClientConnection::new(config, name?).map_err(io::Error::other)?;
-            let received = handshake::shake(&mut session, &mut connection).await?;
+            let received = handshake::shake(&mut session, &mut connection, Role::Client).await?;
             let (secrets, keys) = session.dangerous_into_kernel_connection().map_err(io::Error::other)?;
             let version = keys.protocol_version();
             connection::encrypted(connection, received, version, &secrets, Box::new(keys))

@@ -1,5 +1,5 @@
 //! The name of a certificate's owner as Java writes it (`X500Principal.getName`, RFC 2253), letter by letter: principals, ACLs
-//! and mapping rules of a Kafka cluster have that form.
+//! and mapping rules of a Kafka cluster have that form. No crate writes it, and it needs the exact bytes of each value.
 use std::fmt::Write as _;
 
 use crate::der::{self, Malformed, Reader};

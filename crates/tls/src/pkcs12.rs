@@ -1,4 +1,5 @@
-//! Keystores in the format PKCS#12 (RFC 7292), as keytool and OpenSSL write them.
+//! Keystores in the format PKCS#12 (RFC 7292), as keytool, OpenSSL and Bouncy Castle write them. No crate reads all that Kafka
+//! takes: `p12-keystore` reads no BER, has no separate password for the key, and lacks PBMAC1; `pkcs12` has only the types.
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 use crate::certificate::Certificate;
@@ -49,29 +50,41 @@ struct Listed {
 
 /// Without a password, only what is not encrypted can be read.
 pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Vec<Entry>, Error> {
+    let entries = read_once(bytes, password, key_password);
+    // Writers encode an empty password in two ways, and Java tries both.
+    if entries.is_err()
+        && password.is_none_or(str::is_empty)
+        && let Ok(entries) = read_once(bytes, Some(encryption::NO_BYTES), key_password)
+    {
+        return Ok(entries);
+    }
+    entries
+}
+
+fn read_once(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Vec<Entry>, Error> {
     let mut file = Reader::new(bytes).inside(SEQUENCE)?;
     file.number()?; // Its version.
     let mut content = file.inside(SEQUENCE)?;
     if der::dotted(content.content(OBJECT_IDENTIFIER)?) != DATA {
         return Err(Error::Malformed); // Files that a certificate signs, instead of a password, are not in use.
     }
-    let safes = content.inside(der::context(0))?.content(OCTET_STRING)?;
+    let safes = content.inside(der::context(0))?.bytes(OCTET_STRING)?;
     if let (Some(password), false) = (password, file.is_empty()) {
-        encryption::check_seal(file.inside(SEQUENCE)?, password, safes)?;
+        encryption::check_seal(file.inside(SEQUENCE)?, password, &safes)?;
     }
     let mut bags = Bags::default();
-    let mut safes = Reader::new(safes).inside(SEQUENCE)?;
+    let mut safes = Reader::new(&safes).inside(SEQUENCE)?;
     while !safes.is_empty() {
         let mut safe = safes.inside(SEQUENCE)?;
         match der::dotted(safe.content(OBJECT_IDENTIFIER)?).as_str() {
-            DATA => bags.read(safe.inside(der::context(0))?.content(OCTET_STRING)?, password, key_password)?,
+            DATA => bags.read(&safe.inside(der::context(0))?.bytes(OCTET_STRING)?, password, key_password)?,
             ENCRYPTED_DATA => {
                 let mut encrypted = safe.inside(der::context(0))?.inside(SEQUENCE)?;
                 encrypted.number()?; // Its version.
                 let mut encrypted = encrypted.inside(SEQUENCE)?;
                 encrypted.content(OBJECT_IDENTIFIER)?;
                 let scheme = encrypted.value(SEQUENCE)?.whole;
-                let opened = encryption::decrypt(scheme, password.unwrap_or_default(), encrypted.content(0x80)?)?;
+                let opened = encryption::decrypt(scheme, password.unwrap_or_default(), &encrypted.bytes(0x80)?)?;
                 bags.read(&opened, password, key_password)?;
             }
             _ => return Err(Error::Malformed),
@@ -110,7 +123,7 @@ impl Bags {
                 CERTIFICATE_BAG => {
                     let mut listed = content.inside(SEQUENCE)?;
                     listed.content(OBJECT_IDENTIFIER)?;
-                    let certificate = listed.inside(der::context(0))?.content(OCTET_STRING)?.to_vec();
+                    let certificate = listed.inside(der::context(0))?.bytes(OCTET_STRING)?;
                     self.certificates.push(Listed { certificate: certificate.into(), local_key_id, is_trusted });
                 }
                 _ => {} // Revocation lists and secrets.
@@ -141,7 +154,7 @@ impl Bags {
 pub fn open_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
     let mut closed = Reader::new(closed).inside(SEQUENCE)?;
     let scheme = closed.value(SEQUENCE)?.whole;
-    let opened = encryption::decrypt(scheme, password, closed.content(OCTET_STRING)?);
+    let opened = encryption::decrypt(scheme, password, &closed.bytes(OCTET_STRING)?);
     let opened = opened.map_err(|error| match Error::from(error) {
         Error::WrongPassword => Error::WrongKeyPassword,
         other => other,

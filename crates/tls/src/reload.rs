@@ -63,7 +63,7 @@ fn has_intermediate(identity: &Identity) -> bool {
 /// The nodes of a cluster usually share their CAs. So a node whose truststore stops accepting its own certificate would
 /// most likely lose its connections to the others.
 pub fn check_own_trust(old: &Stores, new: &Stores) -> Result<(), String> {
-    match old.trusts_itself && !new.trusts_itself {
+    match old.own_trust.is_ok() && new.own_trust.is_err() {
         true => Err("the truststore would no longer accept this node's own certificate, so the nodes would not trust \
                      each other: to change the CA, add the new one to all truststores, then replace the keystores, and \
                      then remove the old one"

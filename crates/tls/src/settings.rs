@@ -25,8 +25,8 @@ pub struct Loaded<Config> {
 /// What the keystore and the truststore of a configuration held.
 pub struct Stores {
     pub identity: Option<Identity>,
-    /// Whether the truststore would accept a server with the certificate of the keystore.
-    pub trusts_itself: bool,
+    /// Whether the truststore would accept a server with the certificate of the keystore, and what is wrong with it if not.
+    pub own_trust: Result<(), String>,
     pub lifetimes: Vec<CertificateLifetime>,
 }
 
@@ -39,8 +39,8 @@ impl Stores {
     ) -> Self {
         let chain = identity.as_ref().map_or(&[][..], |identity| &identity.certified.cert);
         let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], Trusted::listed);
-        let trusts_itself = trusted.is_some_and(|trusted| trusted.accepts(chain, provider));
-        Self { lifetimes: lifetimes::of(chain, listed), trusts_itself, identity }
+        let own_trust = trusted.map_or(Ok(()), |trusted| trusted.accepts(chain, provider));
+        Self { lifetimes: lifetimes::of(chain, listed), own_trust, identity }
     }
 }
 
@@ -59,10 +59,10 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerCo
         false => None,
     };
     let stores = Stores::new(Some(identity), trusted.as_ref(), settings, &provider);
-    if settings.is_between_nodes && !stores.trusts_itself {
-        return Err("the nodes of this cluster would not trust each other: the listener between them has a certificate that its own \
-                    truststore does not accept; import the authority's certificate into ssl.truststore.*, or renew the certificate"
-            .to_owned());
+    if let (true, Err(why)) = (settings.is_between_nodes, &stores.own_trust) {
+        return Err(format!(
+            "the nodes of this cluster would not trust each other: the certificate of the listener between them {why}"
+        ));
     }
     let mut config = match trusted {
         Some(trusted) if asks => {

@@ -128,7 +128,9 @@ fn entries(disk: &dyn Disk, store: &Store, key: &str) -> Result<Vec<Entry>, Stri
             "{place} is encrypted in a way that is not supported ({scheme}): make it again by `keytool -importkeystore \
              -deststoretype PKCS12`"
         ),
-        Error::WrongPassword if password.is_none() => format!("{place} is encrypted: set {key}.password"),
+        Error::WrongPassword if password.is_none_or(str::is_empty) => {
+            format!("{place} is encrypted: set {key}.password")
+        }
         Error::WrongPassword => format!("{place} is not opened by its password: correct {key}.password"),
         Error::WrongKeyPassword => {
             format!("{place} has a key that its password does not open: correct ssl.key.password")

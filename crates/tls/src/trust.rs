@@ -1,18 +1,19 @@
-//! Decides which certificates are good. The rules are those of the web (webpki), with three exceptions from Java: a certificate that
-//! is itself in the truststore is good until it expires, but has signed others only if it is an authority; one that names no host may have the
-//! host as its common name; and certificates of version 1 are taken.
+//! Decides which certificates are good. The rules are those of the web (webpki), with exceptions from Java: a certificate that is
+//! itself in the truststore is good until it expires, but has signed others only if it is a CA; `chain` takes some chains that
+//! webpki refuses; and `hostname` takes more names of hosts.
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
 use crate::certificate::Certificate;
-use crate::{name, old};
+use crate::chain::{self, Chain, Purpose};
+use crate::{explain, hostname, name};
 
 /// The trusted certificates of a truststore.
 #[derive(Debug)]
@@ -41,7 +42,8 @@ impl Trusted {
 
     /// Warns of each version 1 certificate that counts as a CA: it may be a client's own, which can then sign for any name.
     pub fn warn_of_version_1_cas(&self) {
-        for ca in self.listed.iter().filter_map(old::parse).filter(|certificate| certificate.is_authority) {
+        let parsed = self.listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
+        for ca in parsed.filter(|certificate| certificate.is_old && certificate.is_authority) {
             tracing::warn!(
                 common_name = ?name::common_name(ca.subject),
                 "the truststore has a self-signed version 1 certificate, which counts as a CA: its owner can sign for any \
@@ -50,35 +52,51 @@ impl Trusted {
         }
     }
 
-    /// Whether a server with this chain of certificates, its own first, would be trusted now.
-    pub fn accepts(&self, chain: &[CertificateDer<'_>], provider: &CryptoProvider) -> bool {
-        let Some((own, others)) = chain.split_first() else { return false };
-        self.check(own, others, UnixTime::now(), &provider.signature_verification_algorithms).is_ok()
+    /// Checks that a server with this chain of certificates, its own first, would be trusted now. An error completes a
+    /// sentence that begins with the certificate.
+    pub fn accepts(&self, chain: &[CertificateDer<'_>], provider: &CryptoProvider) -> Result<(), String> {
+        let (own, others) = chain.split_first().ok_or("is missing")?;
+        let checked = self.check_server(own, others, UnixTime::now(), &provider.signature_verification_algorithms);
+        checked.map_err(|error| match error {
+            Error::InvalidCertificate(error) => explain::certificate(&error),
+            other => format!("is refused: {other}"),
+        })
     }
 
-    fn check(
+    fn check_server(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: UnixTime,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Error> {
-        if self.lists(own) {
+        let by_webpki = || {
+            let parsed = ParsedCertificate::try_from(own)?;
+            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, others, now, algorithms.all)
+        };
+        self.check(Purpose::Server, own, others, now, algorithms, by_webpki)
+    }
+
+    fn check(
+        &self,
+        purpose: Purpose,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+        algorithms: &WebPkiSupportedAlgorithms,
+        by_webpki: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if self.listed.iter().any(|listed| listed == own) {
             return Ok(Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?.check_validity(now)?);
         }
-        if let Some(own) = old::parse(own) {
-            return Ok(old::check(&own, &self.listed, now, algorithms)?);
-        }
-        let parsed = ParsedCertificate::try_from(own)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, others, now, algorithms.all)
+        by_webpki().or_else(|refusal| {
+            let chain = Chain::only_for_java(own, others).ok_or(refusal)?;
+            Ok(chain.verify(purpose, &self.roots.roots, now, algorithms.all)?)
+        })
     }
 
     pub fn listed(&self) -> &[CertificateDer<'static>] {
         &self.listed
-    }
-
-    fn lists(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.listed.iter().any(|listed| listed == certificate)
     }
 }
 
@@ -90,12 +108,22 @@ fn check_key(
     signed: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let is_good = |()| HandshakeSignatureValid::assertion();
-    match (old::parse(certificate), is_tls13) {
-        (Some(own), false) => old::verify_tls12_signature(message, &own, signed, algorithms).map(is_good),
-        (Some(own), true) => old::verify_tls13_signature(message, &own, signed, algorithms).map(is_good),
-        (None, false) => crypto::verify_tls12_signature(message, certificate, signed, algorithms),
-        (None, true) => crypto::verify_tls13_signature(message, certificate, signed, algorithms),
+    match (ParsedCertificate::try_from(certificate), is_tls13) {
+        (Ok(_), false) => return crypto::verify_tls12_signature(message, certificate, signed, algorithms),
+        (Ok(_), true) => return crypto::verify_tls13_signature(message, certificate, signed, algorithms),
+        (Err(_), _) => {}
+    }
+    // webpki cannot parse the certificate, so it gets only the key.
+    let key = Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)?.public_key;
+    if is_tls13 {
+        let key = SubjectPublicKeyInfoDer::from(key);
+        return crypto::verify_tls13_signature_with_raw_key(message, &key, signed, algorithms);
+    }
+    let fitting = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+    let mut fitting = fitting.flat_map(|(_, algorithms)| algorithms.iter());
+    match fitting.any(|algorithm| chain::is_signed(*algorithm, key, message, signed.signature())) {
+        true => Ok(HandshakeSignatureValid::assertion()),
+        false => Err(CertificateError::BadSignature.into()),
     }
 }
 
@@ -138,13 +166,12 @@ impl ClientCertVerifier for Clients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.trusted.lists(own) || old::parse(own).is_some() {
-            return self.trusted.check(own, others, now, &self.algorithms).map(|()| ClientCertVerified::assertion());
-        }
-        match &self.by_chain {
-            Some(by_chain) => by_chain.verify_client_cert(own, others, now),
+        let by_webpki = || match &self.by_chain {
+            Some(by_chain) => by_chain.verify_client_cert(own, others, now).map(drop),
             None => Err(CertificateError::UnknownIssuer.into()),
-        }
+        };
+        self.trusted.check(Purpose::Client, own, others, now, &self.algorithms, by_webpki)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -193,12 +220,9 @@ impl ServerCertVerifier for Servers {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trusted.check(own, others, now, &self.algorithms)?;
-        if self.checks_host
-            && let Err(error) = check_name(own, host)
-            && !has_common_name(own, host)
-        {
-            return Err(error);
+        self.trusted.check_server(own, others, now, &self.algorithms)?;
+        if self.checks_host {
+            check_name(own, host)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -227,23 +251,12 @@ impl ServerCertVerifier for Servers {
 }
 
 fn check_name(own: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
-    match old::parse(own) {
-        Some(_) => {
-            let expected = host.to_owned();
-            Err(CertificateError::NotValidForNameContext { expected, presented: Vec::new() }.into())
-        }
-        None => verify_server_name(&ParsedCertificate::try_from(own)?, host),
+    if ParsedCertificate::try_from(own).is_ok_and(|own| verify_server_name(&own, host).is_ok()) {
+        return Ok(());
     }
-}
-
-/// Compares the common name with the host (RFC 2818, 3.1), like `sun.security.util.HostnameChecker`. Many Kafka clusters have
-/// such certificates.
-fn has_common_name(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
-    let (Ok(parsed), ServerName::DnsName(host)) = (Certificate::parse(certificate), host) else { return false };
-    let Some(common) = name::common_name(parsed.subject).filter(|_| !parsed.names_hosts()) else { return false };
-    let host = host.as_ref();
-    match common.strip_prefix("*.") {
-        Some(domain) => host.split_once('.').is_some_and(|(_, of_host)| of_host.eq_ignore_ascii_case(domain)),
-        None => common.eq_ignore_ascii_case(host),
+    let own = Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?;
+    if hostname::is_named(&own, host) {
+        return Ok(());
     }
+    Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented: hostname::all(&own) }.into())
 }

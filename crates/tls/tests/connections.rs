@@ -51,7 +51,7 @@ fn who_is_not_trusted_stays_out_and_learns_why() {
         for version in ["TLSv1.2", "TLSv1.3"] {
             for (shown, server_says, client_hears) in [
                 (None, "ssl.client.auth=required", "it wants a certificate"),
-                (Some("foreign.pem"), "import the authority's certificate", "does not trust the certificate"),
+                (Some("foreign.pem"), "import the CA's certificate", "does not trust the certificate"),
             ] {
                 let settings = TlsSettings { protocols: vec![version.to_owned()], ..asking(ClientAuth::Required) };
                 let (accepted, connected) = plain(&env).await;

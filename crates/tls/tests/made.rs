@@ -41,6 +41,12 @@ impl Made {
         text(Some(Secret::new(self.key.serialize_pem())), self.certificate.clone())
     }
 
+    /// A keystore with these certificates behind the own one.
+    pub fn with_chain(&self, others: &[&Made]) -> Store {
+        let chain = [&self].into_iter().chain(others).map(|made| made.certificate.as_str()).collect();
+        text(Some(Secret::new(self.key.serialize_pem())), chain)
+    }
+
     pub fn truststore(&self) -> Store {
         text(None, self.certificate.clone())
     }

@@ -5,7 +5,9 @@ mod made;
 mod support;
 
 // Tests.
+mod chains;
 mod connections;
+mod explanations;
 mod reload;
 mod stores;
 mod trust;

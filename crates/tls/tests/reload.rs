@@ -1,6 +1,6 @@
 //! Which changed files may replace the stores in force, and which lifetimes the stores report.
 
-use env::tls::{ReloadTrigger, Secret, Store, TlsSettings, TlsStores};
+use env::tls::{ReloadTrigger, Store, TlsSettings, TlsStores};
 use rcgen::date_time_ymd;
 
 use crate::made::{Made, text};
@@ -16,15 +16,11 @@ fn valid(name: &str, from_year: i32, to_year: i32) -> rcgen::CertificateParams {
     parameters
 }
 
-fn with_chain(own: &Made, ca: &Made) -> Store {
-    text(Some(Secret::new(own.key.serialize_pem())), format!("{}{}", own.certificate, ca.certificate))
-}
-
 #[test]
 fn a_changed_file_must_not_break_connections() {
     let root = Made::alone(Made::ca_parameters("root"));
     let ca = root.signs(Made::ca_parameters("intermediate"));
-    let signed = |parameters| settings(with_chain(&ca.signs(parameters), &ca), root.truststore());
+    let signed = |parameters| settings(ca.signs(parameters).with_chain(&[&ca]), root.truststore());
     let first = signed(valid("node", 2000, 3000));
     let (server, client) = (provider().server(&first).unwrap(), provider().client(&first).unwrap());
     for side in [&*server as &dyn TlsStores, &*client] {
@@ -63,7 +59,7 @@ fn an_expired_certificate_does_not_keep_a_new_truststore_out() {
 fn the_whole_chain_and_the_newest_of_each_ca_are_listed() {
     let ca = Made::alone(valid("intermediate", 2000, 2030));
     let roots = [2001, 2050, 2010].map(|year| Made::alone(valid("root", 2000, year)).certificate).concat();
-    let both = settings(with_chain(&ca.signs(valid("node", 2000, 2040)), &ca), text(None, roots));
+    let both = settings(ca.signs(valid("node", 2000, 2040)).with_chain(&[&ca]), text(None, roots));
     let lifetimes = provider().server(&both).unwrap().lifetimes();
     let found: Vec<_> = lifetimes.iter().map(|it| (it.store, &*it.subject, it.expires_ms / 1000)).collect();
     let year = |year| date_time_ymd(year, 1, 1).unix_timestamp();

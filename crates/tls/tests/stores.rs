@@ -27,6 +27,10 @@ fn every_kind_of_keystore_serves() {
         store("openssl-old.p12"),
         store("keytool.p12"),
         store("keytool-old.p12"),
+        // Bouncy Castle writes BER. It encodes an empty password in another way than OpenSSL.
+        store("bouncy-castle.p12"),
+        Store { password: Some(Secret::new("")), ..store("bouncy-castle-empty.p12") },
+        Store { password: Some(Secret::new("")), ..store("openssl-empty.p12") },
         with_key_password("keytool.jks", "keypass"),
         // As in Java, either type reads either format.
         Store { kind: StoreKind::Jks, ..store("keytool.p12") },
@@ -53,6 +57,7 @@ fn every_kind_of_truststore_trusts() {
         store("openssl-trust.p12"),
         store("keytool-trust.p12"),
         store("keytool-trust.jks"),
+        store("bouncy-castle-trust.p12"),
         without_password("keytool-trust.jks"),
         // Who has the key of a certificate is trusted like the certificate: the store has both.
         store("server.pem"),
@@ -92,6 +97,9 @@ fn a_bad_keystore_is_refused_with_its_name_and_the_remedy() {
         (store("authority.pem"), "no private key"),
         (wrong("keytool.p12"), "correct ssl.keystore.password"),
         (wrong("openssl-old.p12"), "correct ssl.keystore.password"),
+        (wrong("bouncy-castle.p12"), "correct ssl.keystore.password"),
+        (wrong("bouncy-castle-empty.p12"), "correct ssl.keystore.password"),
+        (Store { password: Some(Secret::new("")), ..store("bouncy-castle.p12") }, "set ssl.keystore.password"),
         (wrong("keytool.jks"), "correct ssl.keystore.password"),
         (closed("keytool.p12"), "set ssl.keystore.password"),
         (closed("keytool.jks"), "set ssl.keystore.password"),
@@ -113,7 +121,7 @@ fn a_bad_keystore_is_refused_with_its_name_and_the_remedy() {
 
 #[test]
 fn half_a_file_is_an_error_at_every_length() {
-    for name in ["keytool.p12", "openssl-old.p12", "keytool.jks", "key-pbes2.pem", "server.pem"] {
+    for name in ["keytool.p12", "openssl-old.p12", "bouncy-castle.p12", "keytool.jks", "key-pbes2.pem", "server.pem"] {
         let whole = std::fs::read(support::path(name)).unwrap();
         let directory = std::env::temp_dir().join(format!("ottla-half-{}-{name}", std::process::id()));
         std::fs::create_dir(&directory).unwrap();

@@ -2,27 +2,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use env::Env;
-use env::tls::{ClientAuth, Secret, Store, TlsSettings};
+use env::tls::{Secret, Store, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 
 use crate::made::{Made, text};
-use crate::support::{self, asking, client, plain, provider, run, server, shake, store};
+use crate::support::{self, VERSIONS, client, judged, run, server, shake, store};
 
-/// The name under which a client with this certificate comes in, or why it stays out.
-async fn judged(env: &Env, truststore: &Store, shown: Store, version: &str) -> Result<String, String> {
-    let protocols = vec![version.to_owned()];
-    let settings = TlsSettings { truststore: Some(truststore.clone()), protocols, ..asking(ClientAuth::Required) };
-    let server = provider().server(&settings).unwrap();
-    let client = provider().client(&TlsSettings { keystore: Some(shown), ..client(None) }).unwrap();
-    let (accepted, connected) = plain(env).await;
-    let (accepted, ()) = tokio::join!(server.accept(accepted), async {
-        drop(client.connect(connected, "localhost").await); // With TLS 1.3 it learns of a refusal only later.
-    });
-    accepted.map(|accepted| accepted.subject.expect("it is required")).map_err(|error| error.to_string())
-}
-
-const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 const NOBODY: &str = "signed by nobody who is trusted";
 
 #[test]
@@ -102,16 +87,17 @@ fn certificates_of_version_1_are_taken_from_those_who_are_trusted() {
         for version in VERSIONS {
             let shown = store("version-1.pem");
             assert_eq!(judged(&env, &trusted, shown.clone(), version).await.as_deref(), Ok("CN=localhost,O=Ottla"));
-            for (truststore, shown) in [(&store("authority.pem"), shown), (&trusted, forged())] {
+            let refused = [(&store("authority.pem"), shown, NOBODY), (&trusted, forged(), "cannot be verified")];
+            for (truststore, shown, why) in refused {
                 let error = judged(&env, truststore, shown, version).await.unwrap_err();
-                assert!(error.contains(NOBODY), "{error}");
+                assert!(error.contains(why), "{error}");
             }
             let settings =
                 TlsSettings { truststore: Some(trusted.clone()), protocols: vec![version.to_owned()], ..client(None) };
             let connected = async |host| shake(&env, &server("version-1.pem"), &settings, host).await.1;
             connected("localhost").await.unwrap();
             let error = connected("example.org").await.err().unwrap().to_string();
-            assert!(error.contains("for no host, not for example.org"), "{error}");
+            assert!(error.contains("for localhost, not for example.org"), "{error}");
         }
     });
 }

@@ -78,6 +78,56 @@ trust() { keytool -importcert -noprompt -alias authority -file authority.pem -st
 trust -keystore keytool-trust.p12 -storetype PKCS12
 trust -keystore keytool-trust.jks -storetype JKS
 
+# The same by Bouncy Castle (Debian's libbcprov-java), which writes BER, and stores with an empty password.
+cat > "$work/Copy.java" <<'JAVA'
+import java.io.File;
+import java.io.FileOutputStream;
+import java.security.KeyStore;
+import org.bouncycastle.jce.provider.BouncyCastleProvider;
+
+class Copy {
+    public static void main(String[] none) throws Exception {
+        char[] password = "storepass".toCharArray();
+        KeyStore from = KeyStore.getInstance(new File("openssl.p12"), password);
+        var chain = from.getCertificateChain("server");
+        for (String kind : new String[] {"", "-empty", "-trust"}) {
+            KeyStore to = KeyStore.getInstance("PKCS12", new BouncyCastleProvider());
+            to.load(null, null);
+            if (kind.equals("-trust")) {
+                to.setCertificateEntry("authority", chain[1]);
+            } else {
+                to.setKeyEntry("server", from.getKey("server", password), null, chain);
+            }
+            try (var out = new FileOutputStream("bouncy-castle" + kind + ".p12")) {
+                to.store(out, kind.equals("-empty") ? new char[0] : password);
+            }
+        }
+    }
+}
+JAVA
+java -cp "${BCPROV:-/usr/share/java/bcprov.jar}" "$work/Copy.java"
+openssl pkcs12 -export -in server.pem -passout pass: -out openssl-empty.p12
+
+# Chains that rcgen cannot make, all below chain-root.pem. below NAME ISSUER OPTION...: NAME.pem, with the chain of its issuer.
+openssl req -x509 -newkey rsa:2048 -nodes -keyout "$work/chain-root.key" -subj /CN=chain-root -days $days -sha1 -out chain-root.pem
+cp chain-root.pem "$work/chain-root.crt"
+below() {
+    name=$1 issuer=$2
+    shift 2
+    openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout "$work/$name.key" -subj "/CN=$name" |
+        openssl x509 -req -CA "$work/$issuer.crt" -CAkey "$work/$issuer.key" -days $days "$@" -out "$work/$name.crt"
+    cat "$work/$issuer.crt" >> "$work/$name.crt"
+    cat "$work/$name.key" "$work/$name.crt" > "$name.pem"
+}
+echo basicConstraints=CA:TRUE > "$work/ca"
+echo basicConstraints=CA:FALSE > "$work/leaf"
+below intermediate chain-root -extfile "$work/ca"
+below version-1-below-intermediate intermediate
+below signed-by-version-1 version-1-below-intermediate -extfile "$work/leaf"
+below sha-1 chain-root -sha1 -extfile "$work/leaf"
+below version-1-sha-1 intermediate -sha1
+rm intermediate.pem
+
 # A certificate that has been good for a year, and is no more.
 keytool -genkeypair -alias old -keyalg EC -groupname secp256r1 -dname "CN=localhost" -ext san=dns:localhost \
     -startdate -2y -validity 365 -keystore expired.p12 -storetype PKCS12 -storepass storepass

@@ -76,3 +76,18 @@ pub async fn shake(
     let client = provider().client(client).unwrap();
     tokio::join!(server.accept(accepted), client.connect(connected, host))
 }
+
+/// The name under which a client with this certificate comes in, or why it stays out.
+pub async fn judged(env: &Env, truststore: &Store, shown: Store, version: &str) -> Result<String, String> {
+    let protocols = vec![version.to_owned()];
+    let settings = TlsSettings { truststore: Some(truststore.clone()), protocols, ..asking(ClientAuth::Required) };
+    let server = provider().server(&settings).unwrap();
+    let client = provider().client(&TlsSettings { keystore: Some(shown), ..client(None) }).unwrap();
+    let (accepted, connected) = plain(env).await;
+    let (accepted, ()) = tokio::join!(server.accept(accepted), async {
+        drop(client.connect(connected, "localhost").await); // With TLS 1.3 it learns of a refusal only later.
+    });
+    accepted.map(|accepted| accepted.subject.expect("it is required")).map_err(|error| error.to_string())
+}
+
+pub const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
