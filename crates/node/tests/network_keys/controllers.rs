@@ -105,10 +105,14 @@ fn a_quorum_request_is_repeated_after_its_timeout() {
 fn a_failed_quorum_request_is_repeated_after_the_backoff() {
     let keys = ["controller.quorum.retry.backoff.ms=900", "controller.quorum.fetch.timeout.ms=60000"];
     with_nodes(2, &keys, |cluster| async move {
-        cluster.recorder.inject(CONTROLLER_PORT, ApiKey::Fetch, Fault::Close);
         cluster.world.sleep(seconds(5.0)).await;
-        // The first attempt on a used connection is repeated at once, on a new one.
-        assert_seconds(cluster.intervals(2, ApiKey::Fetch)[1], 0.89..1.0);
+        cluster.recorder.inject(CONTROLLER_PORT, ApiKey::Fetch, Fault::Close);
+        cluster.world.sleep(seconds(10.0)).await;
+        // An attempt on a used connection is repeated at once, so not every interval is a backoff.
+        let intervals = cluster.intervals(2, ApiKey::Fetch);
+        for backoff in [0.9, 1.8, 3.6] {
+            assert!(intervals.iter().any(|interval| (interval.as_secs_f64() - backoff).abs() < 0.05), "{intervals:?}");
+        }
     });
 }
 
