@@ -7,7 +7,7 @@
 use std::io;
 use std::ops::Range;
 use std::os::fd::RawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub trait Disk: Send + Sync {
@@ -16,6 +16,8 @@ pub trait Disk: Send + Sync {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     /// Sorted by name.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
+    /// The absolute path of something that exists, without symbolic links and `..`.
+    fn real_path(&self, path: &Path) -> io::Result<PathBuf>;
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// The directory must be empty.

@@ -64,6 +64,10 @@ impl crate::disk::Disk for Disk {
         Ok(entries)
     }
 
+    fn real_path(&self, path: &Path) -> io::Result<std::path::PathBuf> {
+        fs::canonicalize(path)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }

@@ -345,6 +345,11 @@ impl crate::disk::Disk for Disk {
         self.state().read_dir(path)
     }
 
+    /// A simulated disk has no symbolic links.
+    fn real_path(&self, path: &Path) -> io::Result<std::path::PathBuf> {
+        self.state().find(path).map(|_| path.to_owned())
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.state().rename(from, to)
     }
