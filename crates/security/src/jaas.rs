@@ -1,10 +1,14 @@
 //! Reads `sasl.jaas.config`, the login of one side of SASL: `Module required option="value" ... ;` (`JaasConfig`). Modules are
 //! recognised by their names; nothing is ever loaded.
+mod file;
+
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
 use env::tls::Secret;
+
+pub use file::{CLIENT_SECTION, JaasFile};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Module {
@@ -39,31 +43,14 @@ impl Login {
         let mut words = Words { letters: text.chars().peekable() };
         let module =
             words.next()?.filter(|word| !word.is_quoted).ok_or("it must begin with the name of a login module")?;
-        let known = MODULES.iter().find(|(name, _)| *name == module.text);
         let names = || MODULES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let (_, module) = known.ok_or_else(|| format!("its login module must be one of {}", names()))?;
-        let flag = words.next()?.filter(|word| FLAGS.contains(&word.text.to_ascii_lowercase().as_str()));
-        flag.ok_or_else(|| format!("behind the login module must stand one of {}", FLAGS.join(", ")))?;
-        let mut options = BTreeMap::new();
-        while let Some(word) = words.next()? {
-            if word.is_end() {
-                return match words.next()? {
-                    None => Ok(Login { module: *module, options }),
-                    Some(_) => {
-                        Err("it must have one login module, and nothing may stand behind its semicolon".to_owned())
-                    }
-                };
-            }
-            let key = word.text;
-            let equals = words.next()?.is_some_and(|word| word.is_equals());
-            let value = if equals { words.next()?.filter(|word| !word.is_end() && !word.is_equals()) } else { None };
-            let value = value.ok_or_else(|| format!("its option {key} has no value; write {key}=\"...\""))?;
-            if !value.is_quoted && value.text.starts_with(|letter: char| letter.is_ascii_digit()) {
-                return Err(format!("the value of its option {key} begins with a digit; put it into quotation marks"));
-            }
-            options.insert(key, Secret::new(value.text));
+        let module =
+            module_named(&module.text).ok_or_else(|| format!("its login module must be one of {}", names()))?;
+        let options = words.flag_and_options()?;
+        match words.next()? {
+            None => Ok(Login { module, options }),
+            Some(_) => Err("it must have one login module, and nothing may stand behind its semicolon".to_owned()),
         }
-        Err("it must end with a semicolon".to_owned())
     }
 
     pub fn option(&self, name: &str) -> Option<&Secret> {
@@ -90,6 +77,10 @@ impl Login {
     }
 }
 
+fn module_named(class: &str) -> Option<Module> {
+    MODULES.iter().find(|(name, _)| *name == class).map(|(_, module)| *module)
+}
+
 struct Words<'t> {
     letters: Peekable<Chars<'t>>,
 }
@@ -100,22 +91,52 @@ struct Word {
 }
 
 impl Word {
-    fn is_end(&self) -> bool {
-        !self.is_quoted && self.text == ";"
-    }
-
-    fn is_equals(&self) -> bool {
-        !self.is_quoted && self.text == "="
+    fn is(&self, symbol: &str) -> bool {
+        !self.is_quoted && self.text == symbol
     }
 }
 
 impl Words<'_> {
+    /// Reads what follows the class of a login module, up to its semicolon.
+    fn flag_and_options(&mut self) -> Result<BTreeMap<String, Secret>, String> {
+        let flag = self.next()?.filter(|word| FLAGS.contains(&word.text.to_ascii_lowercase().as_str()));
+        flag.ok_or_else(|| format!("behind the login module must stand one of {}", FLAGS.join(", ")))?;
+        let (mut options, mut previous) = (BTreeMap::new(), None);
+        while let Some(word) = self.next()?.filter(|word| !word.is("}")) {
+            if word.is(";") {
+                return Ok(options);
+            }
+            let key = word.text;
+            let equals = self.next().ok().flatten().is_some_and(|word| word.is("="));
+            if let (false, Some(previous)) = (equals, &previous) {
+                // The word is not named, since it may be the rest of a password.
+                return Err(format!("the value of its option {previous} is not followed by an option or a semicolon"));
+            }
+            let value = if equals { self.next()?.filter(|word| !word.is(";") && !word.is("=")) } else { None };
+            let value = value.ok_or_else(|| format!("its option {key} has no value; write {key}=\"...\""))?;
+            if !value.is_quoted && value.text.starts_with(|letter: char| letter.is_ascii_digit()) {
+                return Err(format!("the value of its option {key} begins with a digit; put it into quotation marks"));
+            }
+            previous = Some(key.clone());
+            options.insert(key, Secret::new(value.text));
+        }
+        Err("it must end with a semicolon".to_owned())
+    }
+
     /// The next word, as Java's `StreamTokenizer` divides the text: a slash outside quotation marks begins a comment.
     fn next(&mut self) -> Result<Option<Word>, String> {
         loop {
             match self.letters.next() {
                 None => return Ok(None),
                 Some(letter) if letter.is_whitespace() => {}
+                Some('/') if self.letters.next_if_eq(&'*').is_some() => {
+                    while self
+                        .letters
+                        .next()
+                        .is_some_and(|letter| letter != '*' || self.letters.next_if_eq(&'/').is_none())
+                    {
+                    }
+                }
                 Some('/') => while self.letters.next_if(|letter| *letter != '\n').is_some() {},
                 Some(mark @ ('"' | '\'')) => return self.quoted(mark).map(Some),
                 Some(letter) if is_of_word(letter) => {
@@ -133,7 +154,7 @@ impl Words<'_> {
     fn quoted(&mut self, mark: char) -> Result<Word, String> {
         let mut text = String::new();
         loop {
-            match self.letters.next() {
+            match self.letters.next_if(|letter| *letter != '\n') {
                 Some(letter) if letter == mark => return Ok(Word { text, is_quoted: true }),
                 Some('\\') => text.extend(self.letters.next().map(|letter| match letter {
                     'n' => '\n',
@@ -141,7 +162,7 @@ impl Words<'_> {
                     't' => '\t',
                     other => other,
                 })),
-                Some('\n') | None => return Err(format!("a value in it lacks its closing {mark}")),
+                None => return Err(format!("a value in it lacks its closing {mark}")),
                 Some(letter) => text.push(letter),
             }
         }
@@ -149,7 +170,7 @@ impl Words<'_> {
 }
 
 fn is_of_word(letter: char) -> bool {
-    letter.is_alphanumeric() || ".-_$".contains(letter)
+    letter.is_alphanumeric() || ".-_$*".contains(letter)
 }
 
 #[cfg(test)]
@@ -183,6 +204,7 @@ mod tests {
             (format!("{PLAIN} required password=;"), "option password has no value"),
             (format!("{PLAIN} required password;"), "option password has no value"),
             (format!("{PLAIN} required password=\"s3cret;"), "lacks its closing \""),
+            (format!("{PLAIN} required password=\"a\"s3cret\";"), "option password is not followed"),
             (format!("{PLAIN} required; {PLAIN} required;"), "one login module"),
         ] {
             let error = Login::parse(&text).unwrap_err();
