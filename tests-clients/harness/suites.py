@@ -833,6 +833,7 @@ SUITES += [
     Operations("commands", "`cluster info` and `topic describe` while replicas lag; `group seek` with a share group"),
     RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),
     Operations("logs", "the limit on repeated log lines; starts and stops that log nothing misleading"),
+    Operations("configuration", "config providers, JAAS files, variables, Java classes and librdkafka's names, in nodes and commands"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),

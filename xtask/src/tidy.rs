@@ -10,7 +10,7 @@ use crate::{cargo_metadata, layout, tested_keys};
 const FLOORS: &[&[&str]] = &[
     &["env", "tally"],
     &["configs", "protocol", "record", "security", "tls"],
-    &["storage", "machine", "client"],
+    &["storage", "machine", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
     &["replication", "coordinator", "controller"],

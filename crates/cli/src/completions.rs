@@ -81,7 +81,7 @@ fn candidates(names: Names, start: &OsStr) -> Vec<CompletionCandidate> {
         let env = env::real::env();
         match written(&["--command-config"], "KAFKA_COMMAND_CONFIG") {
             // This environment has no TLS, so names from a cluster that needs it are not completed.
-            Some(file) => match secured(&env, Path::new(&file)) {
+            Some(file) => match secured(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
                 Ok(env) => live(env, &bootstrap, names).await,
                 Err(_) => Vec::new(),
             },

@@ -41,7 +41,7 @@ pub const CREATION: Duration = Duration::from_secs(5);
 pub const RETRY: Duration = Duration::from_millis(100);
 
 impl Connect {
-    pub fn session(&self, env: &Env, console: &Console) -> Result<Session, Failure> {
+    pub fn session(&self, env: &Env, console: &mut Console) -> Result<Session, Failure> {
         let variable = console.variables.iter().find(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
         let (text, whence) = match (&self.bootstrap_server, variable) {
             (Some(text), _) => (text.as_str(), "--bootstrap-server"),
@@ -57,7 +57,10 @@ impl Connect {
         };
         let of_variable = || console.variables.iter().find(|(name, _)| name == "KAFKA_COMMAND_CONFIG");
         let file = self.command_config.clone().or_else(|| of_variable().map(|(_, file)| file.into()));
-        let env = file.map_or_else(|| Ok(env.clone()), |file| secured(env, &file))?;
+        let mut warnings = Vec::new();
+        let env = file.map_or_else(|| Ok(env.clone()), |file| secured(env, &file, &console.variables, &mut warnings));
+        warnings.into_iter().for_each(|warning| console.warn_once(warning));
+        let env = env?;
         Ok(Session { client: Client::new(env.clone(), bootstrap, options), env, timeout: self.timeout })
     }
 }

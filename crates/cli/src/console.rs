@@ -20,6 +20,7 @@ pub struct Console {
     /// Whether the command waits for `interrupted`.
     handles_interrupts: Arc<AtomicBool>,
     output_is_unread: fn() -> bool,
+    warnings: Vec<String>,
     /// The environment variables of the process.
     pub variables: Vec<(String, String)>,
 }
@@ -80,6 +81,7 @@ impl Console {
             interrupted: Some(interrupted),
             handles_interrupts: Arc::default(),
             output_is_unread: || false,
+            warnings: Vec::new(),
             variables: Vec::new(),
         }
     }
@@ -172,6 +174,14 @@ impl Console {
     /// Writes a message to stderr.
     pub fn say(&mut self, line: &str) {
         let _ = writeln!(self.errors, "{line}");
+    }
+
+    /// Writes a warning to stderr, unless this command has written it already.
+    pub fn warn_once(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.say(&format!("warning: {warning}"));
+            self.warnings.push(warning);
+        }
     }
 
     /// Shows or renews the progress line. Only a terminal gets it.

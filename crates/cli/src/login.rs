@@ -1,22 +1,23 @@
 //! How a command logs in: with a file such as Kafka's own tools take with `--command-config`. librdkafka's names for the
 //! properties work too.
-use std::collections::BTreeMap;
+mod client_properties;
+mod pem_stores;
+
 use std::path::Path;
 use std::time::Duration;
 
 use client::{Credentials, Login};
-use configs::properties;
 use env::Env;
-use env::disk::read_file;
-use env::tls::{Secret, Store, StoreKind, StoreSource, TlsSettings};
+use env::tls::{Secret, TlsSettings};
 use oauth::{OwnToken, TokenSettings, TokenSource};
-use security::jaas;
+use providers::Host;
+use security::jaas::{self, CLIENT_SECTION, JaasFile, Module};
 use security::sasl::Mechanism;
 use security::tls::tls_settings;
 
 use crate::failure::Failure;
+use client_properties::ClientProperties;
 
-const BYTES_MAX: u64 = 1024 * 1024;
 /// Kafka's defaults for clients.
 const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.enabled.protocols", "TLSv1.2,TLSv1.3"),
@@ -25,20 +26,35 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.truststore.type", "JKS"),
 ];
 
-/// A copy of `env` that secures every connection as `file` says.
-pub fn secured(env: &Env, file: &Path) -> Result<Env, Failure> {
-    let wrong = |what: String| Failure::usage(format!("{}: {what}", file.display()));
-    let bytes = read_file(&*env.disk, file, BYTES_MAX).map_err(|error| wrong(error.to_string()))?;
-    let entries = properties::parse(&bytes).map_err(|bad| wrong(format!("line {} has a wrong escape", bad.line)))?;
-    let values = entries.into_iter().map(|entry| (entry.name, entry.value)).collect();
-    Ok(login(env, &values).map_err(wrong)?.secure(env))
+/// A copy of `env` that secures every connection as `file` says. `warnings` gets what the user must be told about the file.
+pub fn secured(
+    env: &Env,
+    file: &Path,
+    variables: &[(String, String)],
+    warnings: &mut Vec<String>,
+) -> Result<Env, Failure> {
+    let host = Host { disk: Some(&*env.disk), variables };
+    let in_file = |what: String| format!("{}: {what}", file.display());
+    let mut of_file = Vec::new();
+    let bytes = host.read(file).map_err(|error| error.to_string());
+    let login = bytes.and_then(|bytes| read(env, host, &bytes, &mut of_file));
+    warnings.extend(of_file.into_iter().map(in_file));
+    Ok(login.map_err(|what| Failure::usage(in_file(what)))?.secure(env))
 }
 
-type Values = BTreeMap<String, String>;
+fn read(env: &Env, host: Host<'_>, bytes: &[u8], warnings: &mut Vec<String>) -> Result<Login, String> {
+    let properties = ClientProperties::parse(bytes, host, warnings)?;
+    let login = login(env, host, &properties)?;
+    let unread = properties.unread();
+    if !unread.is_empty() {
+        let why = "Ottla does not read them, or not with this security.protocol and these other keys";
+        warnings.push(format!("these keys have no effect, because {why}: {}", unread.join(", ")));
+    }
+    Ok(login)
+}
 
-fn login(env: &Env, values: &Values) -> Result<Login, String> {
-    let given = |key: &str| values.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
-    let protocol = given("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
+fn login(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Login, String> {
+    let protocol = properties.given("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
     let (has_tls, has_sasl) = match protocol.as_str() {
         "PLAINTEXT" => (false, false),
         "SSL" => (true, false),
@@ -53,42 +69,56 @@ fn login(env: &Env, values: &Values) -> Result<Login, String> {
     let tls = match has_tls {
         true => {
             let tls = env.tls.as_ref().ok_or("this program was built without TLS")?;
-            Some(tls.client(&settings(values)?)?)
+            Some(tls.client(&settings(host, properties)?).map_err(|error| with_librdkafkas_names(error, properties))?)
         }
         false => None,
     };
-    Ok(Login { tls, sasl: if has_sasl { Some(credentials(env, &given)?) } else { None } })
+    Ok(Login { tls, sasl: if has_sasl { Some(credentials(env, host, properties)?) } else { None } })
 }
 
-fn settings(values: &Values) -> Result<TlsSettings, String> {
-    let value = |key: &str| match values.get(key) {
-        // An empty value switches the check of host names off.
-        Some(value) => Some(value.clone()).filter(|value| !value.is_empty()),
+fn settings(host: Host<'_>, properties: &ClientProperties) -> Result<TlsSettings, String> {
+    let value = |key: &str| match properties.written(key) {
+        // Java switches the check of host names off by an empty value, and librdkafka by `none`.
+        Some(value) if key == "ssl.endpoint.identification.algorithm" && value.trim().eq_ignore_ascii_case("none") => {
+            None
+        }
+        Some(value) => Some(value.to_owned()).filter(|value| !value.is_empty()),
         None => DEFAULTS.iter().find(|(name, _)| *name == key).map(|(_, value)| (*value).to_owned()),
     };
     let mut settings = tls_settings(&value).map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
-    if let Some(authorities) = values.get("ssl.ca.location") {
-        let source = StoreSource::File(authorities.into());
-        settings.truststore = Some(Store { kind: StoreKind::Pem, source, password: None, key_password: None });
+    settings.truststore = pem_stores::truststore(properties, "ssl.ca", host).or(settings.truststore);
+    if settings.keystore.is_none() {
+        settings.keystore = pem_stores::keystore(properties, host)?;
     }
     Ok(settings)
 }
 
-fn credentials<'v>(env: &Env, given: &impl Fn(&str) -> Option<&'v str>) -> Result<Credentials, String> {
+/// Errors about stores name Java's keys. This adds the keys of librdkafka that stand for them in the file.
+fn with_librdkafkas_names(error: String, properties: &ClientProperties) -> String {
+    let keys = ["ssl.ca", "ssl.certificate", "ssl.key"].map(|key| [format!("{key}.location"), format!("{key}.pem")]);
+    let given: Vec<String> = keys.into_iter().flatten().filter(|key| properties.given(key).is_some()).collect();
+    if given.is_empty() { error } else { format!("{error} (in this file the stores come from {})", given.join(", ")) }
+}
+
+fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
+    let given = |key: &str| properties.given(key);
     let name = given("sasl.mechanism").or_else(|| given("sasl.mechanisms")).unwrap_or("GSSAPI");
     let mechanism = name.parse().map_err(|()| {
         let served = Mechanism::ALL.map(Mechanism::name).join(", ");
         format!("sasl.mechanism must be one of {served} for these commands, and it is {name}")
     })?;
     if mechanism == Mechanism::OAuthBearer {
-        return token(env, given);
+        return token(env, host, properties);
     }
     if let (Some(user), Some(password)) = (given("sasl.username"), given("sasl.password")) {
         return Ok(Credentials::Password { mechanism, user: user.to_owned(), password: Secret::new(password) });
     }
-    let text = given("sasl.jaas.config").ok_or("sasl.jaas.config is missing, or sasl.username and sasl.password")?;
-    let login = parse(text)?;
-    let (user, password) = login.own().ok_or("sasl.jaas.config has no username or no password")?;
+    let module = if mechanism == Mechanism::Plain { Module::Plain } else { Module::Scram };
+    let login = match given("sasl.jaas.config") {
+        Some(text) => parse(text)?,
+        None => login_in_jaas_file(host, module)?,
+    };
+    let (user, password) = login.own().ok_or("the JAAS login module has no username or no password")?;
     let (user, password) = (user.to_owned(), password.clone());
     let is_token = login.option("tokenauth").is_some_and(|value| value.reveal().eq_ignore_ascii_case("true"));
     Ok(match is_token && mechanism != Mechanism::Plain {
@@ -101,24 +131,57 @@ fn parse(text: &str) -> Result<jaas::Login, String> {
     jaas::Login::parse(text).map_err(|why| format!("sasl.jaas.config is not valid: {why}"))
 }
 
+/// Finds a login module in the JAAS file that `KAFKA_OPTS` names. It counts only if `sasl.jaas.config` is not set.
+fn login_in_jaas_file(host: Host<'_>, module: Module) -> Result<jaas::Login, String> {
+    let missing = "sasl.jaas.config is missing, or sasl.username and sasl.password";
+    let file = host.variable("KAFKA_OPTS").and_then(|options| JaasFile::named_in(options, |path| host.read_text(path)));
+    let file = file.ok_or(missing)?;
+    file.login(CLIENT_SECTION, module).ok_or_else(|| {
+        let why = file.error.unwrap_or_else(|| format!("has no section {CLIENT_SECTION} with this mechanism's module"));
+        format!("{missing}, and the JAAS file {} (variable KAFKA_OPTS) {why}", file.path)
+    })
+}
+
 /// What librdkafka calls otherwise than Java.
-const TOKEN_KEYS: [(&str, &str); 2] = [
+const TOKEN_KEYS: [(&str, &str); 3] = [
+    ("sasl.oauthbearer.assertion.template.file", "sasl.oauthbearer.assertion.jwt.template.file"),
     ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"),
     ("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"),
 ];
 /// A provider that gives no token must be told before the command gives up the connection to the broker, which is after 10 s.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: Duration = Duration::from_secs(4);
+const JWT_BEARER_RETRIEVER: &str = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
 const TOKEN_LOGIN: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
 
-fn token<'v>(env: &Env, given: &impl Fn(&str) -> Option<&'v str>) -> Result<Credentials, String> {
+fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
+    let given = |key: &str| properties.given(key);
+    // librdkafka asks a provider only with the method `oidc`. Ottla has no other method.
+    if given("sasl.oauthbearer.method").is_some_and(|method| !["default", "oidc"].contains(&&*method.to_lowercase())) {
+        return Err("sasl.oauthbearer.method must be oidc".to_owned());
+    }
+    let is_jwt_bearer = given("sasl.oauthbearer.grant.type").is_some_and(|grant| grant.ends_with(":jwt-bearer"));
     let value = |key: &str| {
-        let other = TOKEN_KEYS.iter().find(|(java, _)| *java == key).and_then(|(_, other)| given(other));
-        given(key).or(other).map(str::to_owned)
+        let other = || match key {
+            "sasl.oauthbearer.jwt.retriever.class" => is_jwt_bearer.then_some(JWT_BEARER_RETRIEVER),
+            _ => TOKEN_KEYS.iter().find(|(java, _)| *java == key).and_then(|(_, other)| given(other)),
+        };
+        given(key).or_else(other).map(str::to_owned)
     };
-    let settings = TokenSettings::read(&value, &parse(given("sasl.jaas.config").unwrap_or(TOKEN_LOGIN))?);
+    let login = match given("sasl.jaas.config") {
+        Some(text) => parse(text)?,
+        None => login_in_jaas_file(host, Module::OAuthBearer).or_else(|_| parse(TOKEN_LOGIN))?,
+    };
+    let settings = TokenSettings::read(&value, &login);
     let mut settings = settings.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
+    for extension in given("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(',')) {
+        let pair = extension.split_once('=');
+        let (name, value) = pair.ok_or("sasl.oauthbearer.extensions must be NAME=VALUE, separated by commas")?;
+        settings.extensions.push((name.trim().to_owned(), Secret::new(value.trim())));
+    }
     if let TokenSource::Provider(endpoint) = &mut settings.source {
+        endpoint.tls.truststore =
+            pem_stores::truststore(properties, "https.ca", host).or(endpoint.tls.truststore.take());
         endpoint.time_max = endpoint.time_max.min(ANSWER_MAX);
         endpoint.attempts_max = endpoint.attempts_max.min(ATTEMPTS_MAX);
     }
@@ -130,10 +193,8 @@ mod tests {
     use super::*;
 
     fn of(text: &str) -> Result<Login, String> {
-        let values =
-            text.lines().filter_map(|line| line.split_once('=')).map(|(key, value)| (key.into(), value.into()));
         let runtime = env::real::Runtime::new(1).unwrap();
-        login(&runtime.env(), &values.collect())
+        read(&runtime.env(), Host { disk: None, variables: &[] }, text.as_bytes(), &mut Vec::new())
     }
 
     #[test]

@@ -28,15 +28,15 @@ pub fn served_of_listener(name: &str) -> Option<&'static ConfigKey> {
 /// Why a name is known although it is no key.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Foreign {
-    /// For a plugin or a single listener.
-    Prefixed(&'static str),
+    /// For a plugin, a single listener, a client or a container image.
+    WithoutEffect(&'static str),
     /// Kafka 4 does not have it any more.
     Removed(&'static str),
 }
 
 pub fn foreign(name: &str) -> Option<Foreign> {
-    let names = || pairs(include_str!("../keys/foreign.txt"));
-    let removed = names().find(|(known, _)| *known == name).map(|(_, why)| Foreign::Removed(why));
-    let prefixed = || names().find(|(known, _)| known.ends_with('.') && name.starts_with(known));
-    removed.or_else(|| prefixed().map(|(_, why)| Foreign::Prefixed(why)))
+    let (removed, others) = include_str!("../keys/foreign.txt").split_once("\n## ").expect("the file has two parts");
+    let is_meant = |(known, _): &(&str, &str)| *known == name || known.ends_with('.') && name.starts_with(known);
+    let removed = pairs(removed).find(is_meant).map(|(_, why)| Foreign::Removed(why));
+    removed.or_else(|| pairs(others).find(is_meant).map(|(_, why)| Foreign::WithoutEffect(why)))
 }

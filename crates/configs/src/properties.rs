@@ -36,6 +36,28 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, BadEscape> {
     Ok(entries)
 }
 
+/// Whether a line of the text ends in a backslash that continues it on the next line.
+pub fn has_continued_line(text: &str) -> bool {
+    text.lines().rev().skip(1).any(is_continued)
+}
+
+/// Reads a text as the value of one key: continued lines are joined, and escapes are replaced. Other line breaks stay.
+/// Returns `None` for an escape that Java does not read.
+pub fn value(text: &str) -> Option<String> {
+    let mut joined = String::new();
+    for line in text.lines().map(|line| line.trim_start_matches(is_blank)) {
+        match is_continued(line) {
+            true => joined.push_str(&line[..line.len() - 1]),
+            false => joined.extend([line, "\n"]),
+        }
+    }
+    unescape(&joined)
+}
+
+fn is_continued(line: &str) -> bool {
+    line.len() % 2 != line.trim_end_matches('\\').len() % 2
+}
+
 fn is_blank(letter: char) -> bool {
     matches!(letter, ' ' | '\t' | '\x0c')
 }
@@ -51,7 +73,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
             continue; // A comment is not continued.
         }
         let mut logical = line.to_owned();
-        while logical.len() % 2 != logical.trim_end_matches('\\').len() % 2 {
+        while is_continued(&logical) {
             logical.pop();
             let Some((_, next)) = natural.next() else { break };
             logical.push_str(next.trim_start_matches(is_blank));

@@ -47,6 +47,7 @@ impl Beginning {
         place: &MetadataDir,
         memory: &Memory,
     ) -> Result<Beginning, StartError> {
+        crate::unsupported_classes::check(config, place.is_new)?;
         let configs = Arc::new(NodeConfigs::new(config));
         let entrances = Entrances::open(env, config, &configs.certificates).await?;
         let audit = audit_log(env, config)?;

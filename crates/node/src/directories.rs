@@ -27,6 +27,8 @@ pub(crate) struct MetadataDir {
     /// The cluster's id, from `ottla.cluster.id` or from the directories.
     cluster_id: Option<String>,
     has_lost_its_log: bool,
+    /// Whether no node has run in any of the directories yet.
+    pub is_new: bool,
     pub prepared: Prepared,
 }
 
@@ -47,7 +49,7 @@ impl MetadataDir {
         turn_over::turn_over(env, config, path).await?;
         let has_lost_its_log = is_formatted && !is_there(path);
         let prepared = Prepared::read(env, config, path)?;
-        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, prepared })
+        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new: !is_formatted, prepared })
     }
 
     pub fn path(&self) -> &Path {

@@ -49,6 +49,7 @@ impl NodeConfigs {
     pub fn check(&self, image: &Image, changes: &[(&str, Option<&str>)], cluster_wide: bool) -> Result<(), Refused> {
         check_names(changes, &READ_ONLY)?;
         check_names(changes, &WITHOUT_LISTENER)?;
+        check_no_providers(changes)?;
         let mut by_name = changes.to_vec();
         by_name.sort_unstable();
         by_name
@@ -96,6 +97,20 @@ fn check_names(changes: &[(&str, Option<&str>)], forbidden: &Forbidden) -> Resul
     let found: Vec<&str> = set.filter(|name| (forbidden.is_of)(name)).collect();
     let text = format!("{}: [{}]", forbidden.text, found.join(", "));
     if found.is_empty() { Ok(()) } else { Err((ErrorCode::InvalidRequest, text)) }
+}
+
+/// Refuses config providers and their placeholders. Kafka resolves them at runtime too, and so lets whoever may alter configs
+/// read the broker's files and variables.
+fn check_no_providers(changes: &[(&str, Option<&str>)]) -> Result<(), Refused> {
+    let uses_provider = |name: &str, value: &str| providers::is_provider_key(name) || providers::has_placeholder(value);
+    let Some((name, _)) = changes.iter().find(|(name, value)| value.is_some_and(|value| uses_provider(name, value)))
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "{name} cannot use a config provider at runtime; give the value itself, or set it in the broker's configuration and restart the broker"
+    );
+    Err((ErrorCode::InvalidRequest, text))
 }
 
 /// Checks that the text is a value of the key's type, and keeps to the key's rule.

@@ -40,6 +40,7 @@ mod removed_topics;
 mod start_error;
 mod status;
 mod turn_over;
+mod unsupported_classes;
 
 pub use mere_controller::MereController;
 pub use node::{Node, Resources, Tuning};

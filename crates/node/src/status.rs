@@ -29,6 +29,7 @@ struct StartingStatus {
     links: Links,
     lifecycle: OnceLock<Arc<Lifecycle>>,
     started: OnceLock<Arc<dyn Status>>,
+    unsupported_classes: Option<String>,
 }
 
 impl Pages {
@@ -53,7 +54,8 @@ impl Status for StartingStatus {
         // A failing peer does not make this node unready: one node that is down must not take the others out of service.
         let of_links = self.links.problem(self.clock.now());
         if let Some(started) = self.started.get() {
-            return with_notice(with_notice(started.health(), self.quorum.notice()), of_links);
+            let notices = [self.quorum.notice(), of_links, self.unsupported_classes.clone()];
+            return notices.into_iter().fold(started.health(), with_notice);
         }
         let waits = match self.quorum.cluster_id() {
             _ if let Some(notice) = self.quorum.notice() => format!("the node waits for its cluster: {notice}"),
@@ -91,6 +93,7 @@ pub(crate) async fn begin(env: &Env, config: &Config, metadata: &ClusterMetadata
         links: metadata.links.clone(),
         lifecycle: OnceLock::new(),
         started: OnceLock::new(),
+        unsupported_classes: crate::unsupported_classes::notice(config),
     });
     let Some(wanted) = &config.http else { return Ok(Pages { address: None, status }) };
     let failed = |error: std::io::Error| {

@@ -148,7 +148,7 @@ pub fn load(start: Start, ephemeral: Option<&Path>) -> Result<Config, String> {
         strict: start.strict,
         ephemeral: start.ephemeral,
     };
-    let config = Config::load(&sources).map_err(|errors| errors.to_string())?;
+    let config = Config::load_from(&sources, Some(&disk)).map_err(|errors| errors.to_string())?;
     config.notes.iter().for_each(|note| tracing::warn!("{note}"));
     Ok(config)
 }

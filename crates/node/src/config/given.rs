@@ -1,28 +1,11 @@
-//! Reads the values that the file, the variables and the command line set, and finds the key of each. Knows nothing of
-//! listeners, and of rules between keys.
-use configs::{Effect, Foreign, properties};
+//! Reads the values that the file, the variables and the command line set, replaces their placeholders, and finds the key of
+//! each. Knows nothing of listeners, and of rules between keys.
+use configs::{ConfigKey, Effect, Foreign, Wrong, properties};
+use providers::{Host, Providers};
 
 use super::problem::Problem;
-use super::settings::{Settings, Source, written};
-use super::{Sources, profile::Profile};
-
-/// Variables of Kafka's images that are no keys (`docker/resources/common-scripts`, `KafkaDockerWrapper`).
-const NOT_KEYS: &[&str] = &[
-    "KAFKA_BOOTSTRAP_SERVERS",
-    "KAFKA_CLUSTER_ID",
-    "KAFKA_DEBUG",
-    "KAFKA_GC_LOG_OPTS",
-    "KAFKA_HEAP_OPTS",
-    "KAFKA_HOME",
-    "KAFKA_JMX_HOSTNAME",
-    "KAFKA_JMX_OPTS",
-    "KAFKA_JMX_PORT",
-    "KAFKA_JVM_PERFORMANCE_OPTS",
-    "KAFKA_OPTS",
-    "KAFKA_TOOLS_LOG4J_LOGLEVEL",
-    "KAFKA_USER",
-    "KAFKA_VERSION",
-];
+use super::settings::{Settings, Source};
+use super::{Sources, classes, profile::Profile, variables};
 
 /// The problems and warnings about the values that were set.
 #[derive(Default)]
@@ -32,100 +15,109 @@ pub(super) struct Given {
     without_effect: Vec<(&'static str, &'static str)>,
 }
 
+/// One value as it was written, with its placeholders.
+struct Entry {
+    name: String,
+    text: String,
+    source: Source,
+}
+
 impl Given {
     /// Puts all sources, one over the other, into `settings`.
-    pub fn gather(sources: &Sources<'_>, settings: &mut Settings) -> Given {
+    pub fn gather(sources: &Sources<'_>, host: Host<'_>, settings: &mut Settings) -> Given {
         let mut given = Given::default();
         if sources.profile == Profile::Dev {
             for (name, value) in sources.profile.values() {
                 settings.set(name, value.to_owned(), Source::Profile);
             }
         }
-        given.file(sources, settings);
-        given.variables(sources, settings);
-        given.overrides(sources, settings);
+        let mut entries = given.file(sources, settings);
+        entries.extend(given.variables(sources));
+        entries.extend(sources.overrides.iter().filter_map(|written| {
+            let (name, text) = written.split_once('=')?;
+            Some(Entry { name: name.trim().to_owned(), text: text.to_owned(), source: Source::Override })
+        }));
+        let providers = Providers::new(host, entries.iter().map(|entry| (entry.name.as_str(), entry.text.as_str())));
+        for (index, entry) in entries.iter().enumerate() {
+            let is_overridden = || entries[index + 1..].iter().any(|later| later.name == entry.name);
+            match configs::broker_key(&entry.name).or_else(|| configs::served_of_listener(&entry.name)) {
+                // What an overridden placeholder refers to need not exist.
+                Some(_) if providers::has_placeholder(&entry.text) && is_overridden() => {}
+                Some(key) => given.take(key, entry, &providers, settings),
+                None if providers.reads(&entry.name) => {}
+                None => given.unknown(&entry.name, &settings.place(&entry.source), sources.strict),
+            }
+        }
+        given.problems.extend(sources.overrides.iter().filter(|written| !written.contains('=')).map(|written| {
+            Problem {
+                subject: format!("--override {written}"),
+                rule: "must be a key and a value".to_owned(),
+                remedy: format!("write --override {written}=VALUE"),
+            }
+        }));
         given.note_keys_without_effect(settings);
         given
     }
 
-    fn file(&mut self, sources: &Sources<'_>, settings: &mut Settings) {
-        let Some((file, bytes)) = sources.file else { return };
-        let place = |settings: &Settings, line| settings.place(&Source::File { line });
+    fn file(&mut self, sources: &Sources<'_>, settings: &Settings) -> Vec<Entry> {
+        let Some((file, bytes)) = sources.file else { return Vec::new() };
+        let place = |line| settings.place(&Source::File { line });
         let entries = match properties::parse(bytes) {
             Ok(entries) => entries,
             Err(properties::BadEscape { line }) => {
                 self.problems.push(Problem {
-                    subject: place(settings, line),
+                    subject: place(line),
                     rule: "has a \\u that four hexadecimal digits do not follow, or ends in a backslash".to_owned(),
                     remedy: "write \\\\ for a backslash".to_owned(),
                 });
-                return;
+                return Vec::new();
             }
         };
         for (index, entry) in entries.iter().enumerate() {
             if let Some(earlier) = entries[..index].iter().find(|earlier| earlier.name == entry.name) {
-                let (name, place, earlier) = (&entry.name, place(settings, entry.line), earlier.line);
+                let (name, place, earlier) = (&entry.name, place(entry.line), earlier.line);
                 self.notes
                     .push(format!("{place}: {name} was set in line {earlier} of {file} already; the last counts"));
             }
-            self.take(&entry.name, &entry.value, Source::File { line: entry.line }, sources, settings);
         }
+        let entry =
+            |properties::Entry { name, value, line }| Entry { name, text: value, source: Source::File { line } };
+        entries.into_iter().map(entry).collect()
     }
 
-    fn variables(&mut self, sources: &Sources<'_>, settings: &mut Settings) {
-        for (variable, value) in sources.variables {
-            let name = match variable.as_str() {
-                "CLUSTER_ID" => "ottla.cluster.id".to_owned(),
-                _ if is_no_key(variable, value) => continue,
-                _ => match variable.strip_prefix("KAFKA_CFG_").or_else(|| variable.strip_prefix("KAFKA_")) {
-                    Some(rest) => key_of_variable(rest),
-                    None => continue,
-                },
-            };
-            self.take(&name, value, Source::Variable(variable.clone()), sources, settings);
-        }
-    }
-
-    fn overrides(&mut self, sources: &Sources<'_>, settings: &mut Settings) {
-        for written in sources.overrides {
-            match written.split_once('=') {
-                Some((name, value)) => self.take(name.trim(), value, Source::Override, sources, settings),
-                None => self.problems.push(Problem {
-                    subject: format!("--override {written}"),
-                    rule: "must be a key and a value".to_owned(),
-                    remedy: format!("write --override {written}=VALUE"),
-                }),
+    fn variables(&mut self, sources: &Sources<'_>) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        for (variable, written) in sources.variables {
+            let Some(name) = variables::key(variable, written) else { continue };
+            let text = variables::value(&name, written);
+            if variables::has_doubled_backslash(&name, written, &text) {
+                self.notes.push(format!(
+                    "variable {variable}: \\\\ stays two backslashes here, while Kafka's image makes one of them; write \\ \
+                     to escape a character in a pattern"
+                ));
             }
+            entries.push(Entry { name, text, source: Source::Variable(variable.clone()) });
         }
+        entries
     }
 
-    fn take(&mut self, name: &str, text: &str, source: Source, sources: &Sources<'_>, settings: &mut Settings) {
-        let place = settings.place(&source);
-        let of_listener = configs::served_of_listener(name);
-        let Some(key) = configs::broker_key(name).or(of_listener) else {
-            return self.unknown(name, &place, sources.strict);
-        };
+    fn take(&mut self, key: &'static ConfigKey, entry: &Entry, providers: &Providers<'_>, settings: &mut Settings) {
+        let Entry { name, text, source } = entry;
+        let place = settings.place(source);
         if key.runtime_only {
             return self.notes.push(format!("{place}: {name} has no effect: Kafka, too, takes it only at runtime"));
         }
-        match key.read(text) {
-            Ok(value) if of_listener.is_some() => settings.set_of_listener(name, value, source),
-            Ok(value) => settings.set(key.name, value, source),
-            Err(wrong) => self.problems.push(Problem {
-                subject: match of_listener {
-                    Some(key) if key.is_sensitive() => format!("{name}=*** ({place})"),
-                    Some(_) => format!("{name}={text} ({place})"),
-                    None => format!("{} ({place})", written(key, Some(text))),
-                },
-                rule: wrong.rule,
-                remedy: match key.default {
-                    Some(default) if !default.is_empty() => {
-                        let remedy = wrong.remedy.trim_end_matches(", or take it out");
-                        format!("{remedy}, or take it out: the default is {default}")
-                    }
-                    _ => wrong.remedy,
-                },
-            }),
+        let value = providers.resolve(text, key.is_sensitive()).and_then(|resolved| {
+            self.notes.extend(resolved.warning.map(|warning| format!("{place}: {name} {warning}")));
+            key.read(&resolved.text).map_err(|wrong| with_default(key, wrong))
+        });
+        match value {
+            Ok(value) if name != key.name => settings.set_of_listener(name, value, source.clone()),
+            Ok(value) => settings.set(name, classes::with_assignor_names(name, value), source.clone()),
+            Err(Wrong { rule, remedy }) => {
+                let shown = if key.is_sensitive() { "***" } else { text.as_str() };
+                self.problems.push(Problem { subject: format!("{name}={shown} ({place})"), rule, remedy });
+            }
         }
     }
 
@@ -134,7 +126,7 @@ impl Given {
             Some(Foreign::Removed(why)) => {
                 self.notes.push(format!("{place}: {name} is no key of Kafka 4 any more: {why}"));
             }
-            Some(Foreign::Prefixed(why)) => self.notes.push(format!("{place}: {name} has no effect: {why}")),
+            Some(Foreign::WithoutEffect(why)) => self.notes.push(format!("{place}: {name} has no effect: {why}")),
             None => {
                 let near = configs::nearest(name, configs::broker_keys().iter().map(|key| key.name));
                 let meant = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
@@ -157,6 +149,9 @@ impl Given {
         for setting in settings.iter().filter(|setting| setting.source.is_written()) {
             match setting.key.effect {
                 Effect::Served => {}
+                // `/metrics` takes the place of Kafka's default reporter, which is that for JMX.
+                Effect::WithoutEffect(_)
+                    if setting.key.name == "metric.reporters" && setting.value == setting.key.default => {}
                 Effect::WithoutEffect(why) => self.without_effect.push((why, setting.key.name)),
                 Effect::Refused(_) if setting.value == setting.key.default => {}
                 Effect::Refused(why) => self.problems.push(Problem {
@@ -178,54 +173,9 @@ impl Given {
     }
 }
 
-/// Kafka's images turn `_` into `.`, `__` into `_`, `___` into `-`.
-fn key_of_variable(rest: &str) -> String {
-    let mut name = String::new();
-    let mut letters = rest.chars().peekable();
-    while let Some(letter) = letters.next() {
-        if letter != '_' {
-            name.extend(letter.to_lowercase());
-            continue;
-        }
-        let mut count = 1;
-        while count < 3 && letters.next_if_eq(&'_').is_some() {
-            count += 1;
-        }
-        name.push(match count {
-            1 => '.',
-            2 => '_',
-            _ => '-',
-        });
-    }
-    name
-}
-
-/// Whether a variable sets no key. Kubernetes sets some for services named kafka or kafka-ui
-/// (`KAFKA_UI_PORT=tcp://...`), which must neither stop a broker nor cause a warning.
-fn is_no_key(variable: &str, value: &str) -> bool {
-    let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|protocol| value.starts_with(protocol));
-    let is_part = ["_SERVICE_HOST", "_SERVICE_PORT", "_TCP_PROTO", "_TCP_PORT", "_TCP_ADDR", "_UDP_PORT", "_UDP_ADDR"];
-    let of_service = is_address && variable.contains("_PORT") || is_part.iter().any(|part| variable.contains(part));
-    of_service
-        || variable.starts_with("KAFKA_PORT")
-        || variable.starts_with("KAFKA_LOG4J_")
-        || NOT_KEYS.contains(&variable)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn underscores_of_variables_become_dots_underscores_and_dashes() {
-        for (variable, name) in [
-            ("LOG_DIRS", "log.dirs"),
-            ("A__B", "a_b"),
-            ("A___B", "a-b"),
-            ("A____B", "a-.b"),
-            ("NUM_PARTITIONS", "num.partitions"),
-        ] {
-            assert_eq!(key_of_variable(variable), name);
-        }
-    }
+/// Adds the key's default to the remedy for a wrong value.
+fn with_default(key: &ConfigKey, wrong: Wrong) -> Wrong {
+    let Some(default) = key.default.filter(|default| !default.is_empty()) else { return wrong };
+    let remedy = wrong.remedy.trim_end_matches(", or take it out");
+    Wrong { remedy: format!("{remedy}, or take it out: the default is {default}"), rule: wrong.rule }
 }

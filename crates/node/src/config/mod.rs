@@ -1,9 +1,12 @@
 //! The configuration of a broker: Kafka's `server.properties`, `KAFKA_` variables, `--override`, and the defaults
-//! beneath them, checked as a whole and brought into types. Reads no file and no variable itself: the caller passes
-//! them in.
+//! beneath them, checked as a whole and brought into types. The caller passes in the file, the variables, and
+//! the disk with the files to which they refer.
 mod access;
+mod classes;
 mod cluster;
 mod given;
+mod image_secrets;
+mod jaas_file;
 mod listeners;
 pub(crate) mod open_listeners;
 mod page;
@@ -14,9 +17,17 @@ mod rules;
 mod security;
 mod settings;
 mod typed;
+mod variables;
 
 #[cfg(test)]
+mod source_tests;
+#[cfg(test)]
 mod tests;
+
+use env::Disk;
+use providers::Host;
+
+use given::Given;
 
 pub use access::AccessConfig;
 pub use cluster::{ClusterConfig, QuorumConfig, Voter};
@@ -40,7 +51,7 @@ pub struct Sources<'a> {
     pub profile: Profile,
     /// The name of the file, and its content.
     pub file: Option<(&'a str, &'a [u8])>,
-    /// All environment variables of the process. Only `CLUSTER_ID` and those that begin with `KAFKA_` count.
+    /// All environment variables of the process. `CLUSTER_ID` and those that begin with `KAFKA_` set keys.
     pub variables: &'a [(String, String)],
     /// Texts of the form `key=value`.
     pub overrides: &'a [String],
@@ -51,20 +62,42 @@ pub struct Sources<'a> {
 }
 
 impl Config {
-    /// Reads all sources, or says everything that is wrong with them.
+    /// Like [`Config::load_from`], on a machine without any of the files to which a configuration may refer.
     pub fn load(sources: &Sources<'_>) -> Result<Config, ConfigErrors> {
+        Config::load_from(sources, None)
+    }
+
+    /// Reads all sources, or says everything that is wrong with them. `disk` has the files of config providers, the JAAS
+    /// file, and the secrets of Kafka's images.
+    pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
+        let host = Host { disk, variables: sources.variables };
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
-        let mut given = given::Given::gather(sources, &mut settings);
-        if given.problems.is_empty() {
-            match typed::config(sources, settings) {
-                Ok(mut config) => {
-                    given.notes.append(&mut config.notes);
-                    return Ok(Config { notes: given.notes, ..config });
-                }
-                Err(problems) => given.problems = problems,
+        let Given { mut problems, mut notes, .. } = Given::gather(sources, host, &mut settings);
+        problems.extend(classes::refused(&settings));
+        if !problems.is_empty() {
+            return Err(ConfigErrors { problems });
+        }
+        settings.jaas_file = jaas_file::read(host, &mut notes);
+        let unsupported_classes = classes::unsupported(&settings);
+        let completed = image_secrets::add(host, &settings, &mut notes);
+        let loaded = completed.and_then(|completed| typed::config(sources, completed)).or_else(|problems| {
+            // Earlier releases ignored the images' variables, so a configuration that is complete without them must start.
+            let Ok(config) = typed::config(sources, settings.clone()) else { return Err(problems) };
+            let ignored = "the variables that name files in /etc/kafka/secrets are ignored";
+            notes.extend(problems.iter().map(|problem| format!("{ignored}: {problem}")));
+            Ok(config)
+        });
+        match loaded {
+            Ok(mut config) => {
+                notes.append(&mut config.notes);
+                Ok(Config { notes, unsupported_classes, ..config })
+            }
+            Err(mut problems) => {
+                jaas_file::mention(&settings, &mut problems);
+                problems.extend(unsupported_classes);
+                Err(ConfigErrors { problems })
             }
         }
-        Err(ConfigErrors { problems: given.problems })
     }
 
     /// The configuration of `ottla dev` for tests: one listener on 127.0.0.1, and no HTTP. With port 0 the system

@@ -71,7 +71,7 @@ pub(super) fn contradictions(settings: &Settings) -> Vec<Problem> {
         "must be at least group.share.max.size",
         "raise it: each member of a share group has a session",
     );
-    // Kafka also takes names of Java classes.
+    // The classes of Kafka's own assignors have been replaced by their names.
     let known = settings.list("group.consumer.assignors").iter().all(|name| ["uniform", "range"].contains(name));
     check(
         known,

@@ -136,10 +136,13 @@ impl<'s> Values<'s> {
         Problem { subject, rule, remedy }
     }
 
-    /// The login of a mechanism: only one that names the listener counts, as in Kafka.
+    /// The login of a mechanism: the one that names the listener, or else that of the JAAS file, as in Kafka.
     fn login(&self, mechanism: Mechanism) -> Result<Option<Login>, Problem> {
         let name = format!("listener.name.{}.{}.sasl.jaas.config", self.listener, mechanism.name().to_lowercase());
-        let Some(text) = self.settings.of_listener(&name) else { return Ok(None) };
+        let Some(text) = self.settings.of_listener(&name) else {
+            let file = self.settings.jaas_file.as_ref();
+            return Ok(file.and_then(|file| file.login(&file.server_section(&self.listener), module(mechanism))));
+        };
         let wrong = |rule: String| Problem {
             subject: name.clone(),
             rule,

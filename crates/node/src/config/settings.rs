@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use configs::{ConfigKey, ConfigType, broker_keys};
 use env::tls::Secret;
+use security::jaas::JaasFile;
 
 /// Who set a value. Later ones win.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -37,12 +38,19 @@ pub struct Settings {
     /// `listener.name.LISTENER.KEY`, by the whole name.
     of_listeners: BTreeMap<String, (String, Source)>,
     file: String,
+    /// The file that `KAFKA_OPTS` names. It counts where a listener has no `sasl.jaas.config`.
+    pub(super) jaas_file: Option<JaasFile>,
 }
 
 impl Settings {
     /// `file` is how the file is called, if there is one.
     pub(super) fn defaults(file: &str) -> Settings {
-        Settings { given: vec![None; broker_keys().len()], of_listeners: BTreeMap::new(), file: file.to_owned() }
+        Settings {
+            given: vec![None; broker_keys().len()],
+            of_listeners: BTreeMap::new(),
+            file: file.to_owned(),
+            jaas_file: None,
+        }
     }
 
     /// Sets a canonical value. The caller goes from the weakest source to the strongest.
@@ -167,7 +175,7 @@ impl Source {
 }
 
 /// `key=value`, without secrets.
-pub(super) fn written(key: &ConfigKey, value: Option<&str>) -> String {
+fn written(key: &ConfigKey, value: Option<&str>) -> String {
     match value {
         Some(_) if key.is_sensitive() => format!("{}=***", key.name),
         Some(value) => format!("{}={value}", key.name),

@@ -189,7 +189,7 @@ fn what_would_open_a_closed_door_is_refused() {
         ("super.users=User:a;admin", "principals"),
         ("create.topic.policy.class.name=com.example.Policy", "Java class"),
         ("remote.log.storage.system.enable=true", "tiered storage"),
-        ("config.providers=env", "providers"),
+        ("principal.builder.class=com.example.Builder", "Java class"),
     ] {
         let errors = server(line).errors();
         assert!(errors.contains(why) && errors.contains("line 1"), "{line}: {errors}");

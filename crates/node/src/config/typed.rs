@@ -66,6 +66,8 @@ pub struct Config {
     /// `ottla.memory.bytes`; `None`: a quarter of the machine's memory.
     pub memory_bytes: Option<u64>,
     pub settings: Settings,
+    /// Java classes that would take part in authentication. They stop a new node.
+    pub unsupported_classes: Vec<Problem>,
     /// Warnings about the configuration, to be logged once.
     pub notes: Vec<String>,
 }
@@ -281,6 +283,7 @@ pub(super) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         describe_topic_partitions_max: size("max.request.partition.size.limit"),
         memory_bytes: limited("ottla.memory.bytes"),
         settings,
+        unsupported_classes: Vec::new(),
         notes,
     })
 }

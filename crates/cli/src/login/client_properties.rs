@@ -1,0 +1,47 @@
+//! The security keys in the file of `--command-config`, with their placeholders replaced. Remembers which keys were read, so
+//! that the others can be named. Knows the meaning of no key.
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use configs::properties;
+use providers::{Host, Providers};
+
+/// How the keys about security begin. A client's other keys, such as `acks`, are for other programs that share the file.
+const PREFIXES: [&str; 6] = ["config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
+
+pub struct ClientProperties {
+    values: BTreeMap<String, String>,
+    read: RefCell<BTreeSet<String>>,
+}
+
+impl ClientProperties {
+    pub fn parse(bytes: &[u8], host: Host<'_>, warnings: &mut Vec<String>) -> Result<Self, String> {
+        let entries = properties::parse(bytes).map_err(|bad| format!("line {} has a wrong escape", bad.line))?;
+        let mut values: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.name, entry.value)).collect();
+        let providers = Providers::new(host, values.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        values.retain(|name, _| PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !providers.reads(name));
+        for (name, value) in values.iter_mut().filter(|(_, value)| providers::has_placeholder(value)) {
+            let resolved = providers.resolve(value, true).map_err(|wrong| format!("{name} {wrong}"))?;
+            warnings.extend(resolved.warning.map(|warning| format!("{name} {warning}")));
+            // A file with a password mostly ends in a line break.
+            *value = resolved.text.trim().to_owned();
+        }
+        Ok(Self { values, read: RefCell::default() })
+    }
+
+    /// The value as it is written, which may be empty.
+    pub fn written(&self, key: &str) -> Option<&str> {
+        self.read.borrow_mut().insert(key.to_owned());
+        self.values.get(key).map(String::as_str)
+    }
+
+    /// The trimmed value, unless it is empty.
+    pub fn given(&self, key: &str) -> Option<&str> {
+        self.written(key).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    /// The keys that are set, and that nobody has read so far.
+    pub fn unread(&self) -> Vec<&str> {
+        self.values.keys().filter(|key| !self.read.borrow().contains(*key)).map(String::as_str).collect()
+    }
+}
