@@ -81,10 +81,14 @@ pub(super) fn refused(settings: &Settings) -> Option<Problem> {
 /// a new node.
 pub(super) fn unsupported(settings: &Settings) -> Vec<Problem> {
     let Ok(all) = Listeners::of(settings) else { return Vec::new() };
-    let listeners = || all.listeners.iter().chain(&all.controllers);
+    let listeners: Vec<&Listener> = all.listeners.iter().chain(&all.controllers).collect();
+    unsupported_by(settings, &listeners, &all.controller_names)
+}
+
+/// Finds those that would count for these listeners of this node, or for connections to listeners with the names in `remote`.
+pub(super) fn unsupported_by(settings: &Settings, listeners: &[&Listener], remote: &[String]) -> Vec<Problem> {
     let is_used = |listener: &str| {
-        let mut names = listeners().map(|listener| &listener.name).chain(&all.controller_names);
-        names.any(|name| name.to_lowercase() == listener)
+        listeners.iter().map(|listener| &listener.name).chain(remote).any(|name| name.to_lowercase() == listener)
     };
     let of_all = settings.iter().filter(|setting| setting.key.name != PRINCIPAL_BUILDER);
     let of_all = of_all
@@ -94,7 +98,7 @@ pub(super) fn unsupported(settings: &Settings) -> Vec<Problem> {
         foreign(name, configs::served_of_listener(name)?.name, class, source, settings)
     });
     let mut problems: Vec<Problem> = of_all.chain(of_listeners).collect();
-    for problem in listeners().flat_map(|listener| foreign_login_modules(settings, listener)) {
+    for problem in listeners.iter().flat_map(|listener| foreign_login_modules(settings, listener)) {
         if !problems.contains(&problem) {
             problems.push(problem);
         }

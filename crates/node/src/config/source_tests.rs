@@ -218,4 +218,7 @@ fn a_class_counts_only_for_a_listener_that_the_node_uses() {
         load(&file, &[], &[]).unwrap().unsupported_classes.len()
     };
     assert_eq!([unsupported("plaintext"), unsupported("elsewhere")], [1, 0]);
+    let config = load("listener.name.later.ssl.engine.factory.class=com.example.Own", &[], &[]).unwrap();
+    let added = Listener { name: "LATER".to_owned(), host: None, port: 1, protocol: SecurityProtocol::Ssl };
+    assert!(config.added_security(&Default::default(), &added).unwrap_err().contains("com.example.Own"));
 }

@@ -7,7 +7,7 @@ use configs::{Effect, broker_key, of_listener, served_of_listener};
 use metadata::Overrides;
 
 use super::{Endpoint, Listener, SecurityProtocol, endpoint, is_every_interface, is_pair_of_families};
-use crate::config::{Config, ListenerSecurity, Source};
+use crate::config::{Config, ListenerSecurity, Source, classes};
 
 pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
@@ -124,6 +124,9 @@ impl Config {
                 true => settings.set(name, value, Source::Dynamic),
                 false => settings.set_of_listener(name, value, Source::Dynamic),
             }
+        }
+        if let Some(problem) = classes::unsupported_by(&settings, &[listener], &[]).first() {
+            return Err(problem.to_string());
         }
         ListenerSecurity::of(&settings, listener).map_err(|problem| problem.to_string())
     }
