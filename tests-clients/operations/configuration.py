@@ -156,8 +156,6 @@ def kafkas_own_classes_are_accepted(cluster):
     classes = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "group.consumer.assignors": f"{group}.assignor.RangeAssignor,uniform",
-        "group.share.assignors": f"{group}.assignor.SimpleAssignor",
-        "group.streams.assignors": f"{group}.streams.assignor.StickyTaskAssignor",
         "metric.reporters": "org.apache.kafka.common.metrics.JmxReporter",
         "ssl.engine.factory.class": f"{SECURITY}.ssl.DefaultSslEngineFactory",
         "sasl.oauthbearer.jwt.validator.class": f"{SECURITY}.oauthbearer.BrokerJwtValidator",
@@ -165,8 +163,13 @@ def kafkas_own_classes_are_accepted(cluster):
         "listener.name.plaintext.plain.sasl.login.class": f"{SECURITY}.authenticator.DefaultLogin",
         "listener.name.plaintext.plain.sasl.server.callback.handler.class": f"{SECURITY}.plain.internals.PlainServerCallbackHandler",
     }
+    # These keys leave no choice, and the node warns that they have no effect.
+    only_assignors = {
+        "group.share.assignors": f"{group}.assignor.SimpleAssignor",
+        "group.streams.assignors": f"{group}.streams.assignor.StickyTaskAssignor",
+    }
     users = {JAAS_KEY: f'{PLAIN} required user_alice="one" user_bob="two";', "super.users": "User:alice;User:ANONYMOUS"}
-    node = single_node(cluster, SASL | classes | users).start()
+    node = single_node(cluster, SASL | classes | only_assignors | users).start()
     node.wait_until_ready()
     expect(not [key for key in classes if key in node.log()] and "class" not in node.get()[1], node.log())
     succeeds(command(cluster, password_of("alice", "one"), ("topic", "create", "letters")))
