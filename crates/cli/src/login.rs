@@ -82,7 +82,7 @@ fn settings(host: Host<'_>, properties: &ClientProperties) -> Result<TlsSettings
         Some(value) if key == "ssl.endpoint.identification.algorithm" && value.trim().eq_ignore_ascii_case("none") => {
             None
         }
-        Some(value) => Some(value.to_owned()).filter(|value| !value.is_empty()),
+        Some(value) => Some(value.to_owned()),
         None => DEFAULTS.iter().find(|(name, _)| *name == key).map(|(_, value)| (*value).to_owned()),
     };
     let mut settings = tls_settings(&value).map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
