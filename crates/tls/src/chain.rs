@@ -90,8 +90,7 @@ impl<'a> Chain<'a> {
             let issuer = Reader::new(current.issuer).content(SEQUENCE).map_err(|_| CertificateError::BadEncoding)?;
             for root in roots.iter().filter(|root| *root.subject == *issuer) {
                 match check_signature(&current, &webpki::spki_for_anchor(root), algorithms) {
-                    // Only a peer's own certificate can be of version 1, and then it has no alternative names to constrain.
-                    Ok(()) if root.name_constraints.is_none() || current.is_old => return Ok(()),
+                    Ok(()) if root.name_constraints.is_none() => return Ok(()),
                     Ok(()) => error = other(UncheckedNameConstraints),
                     Err(wrong) => error = wrong,
                 }

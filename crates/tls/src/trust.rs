@@ -22,6 +22,8 @@ pub struct Trusted {
     roots: Arc<RootCertStore>,
     listed: Vec<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
+    /// The subject of each version 1 CA, and when the last CA with that subject expires, in milliseconds since 1970.
+    version_1_cas: Vec<(Vec<u8>, i64)>,
 }
 
 impl Trusted {
@@ -32,11 +34,18 @@ impl Trusted {
         // A client whose own certificate is trusted could make one for any name, if it counted as an authority.
         let is_authority = |listed: &&CertificateDer<'_>| Certificate::parse(listed).is_ok_and(|it| it.is_authority);
         roots.add_parsable_certificates(listed.iter().filter(is_authority).cloned());
+        let parsed = listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
+        let cas: Vec<_> = parsed.filter(|certificate| certificate.is_authority).collect();
+        let expiry_of = |subject: &[u8]| cas.iter().filter(|ca| ca.subject == subject).map(|ca| ca.expires_ms).max();
+        let version_1_cas = cas.iter().filter(|ca| ca.is_old);
+        let version_1_cas =
+            version_1_cas.filter_map(|ca| Some((ca.subject.to_vec(), expiry_of(ca.subject)?))).collect();
+        drop(cas);
         match good {
             0 => Err(format!(
                 "{place} has no certificate that can be read: import the one of the authority that signs the others"
             )),
-            _ => Ok(Self { roots: Arc::new(roots), listed, subjects: all.subjects() }),
+            _ => Ok(Self { roots: Arc::new(roots), listed, subjects: all.subjects(), version_1_cas }),
         }
     }
 
@@ -88,6 +97,15 @@ impl Trusted {
     ) -> Result<(), Error> {
         if self.listed.iter().any(|listed| listed == own) {
             return Ok(Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?.check_validity(now)?);
+        }
+        // A CA in the truststore does not expire, as in Java. One of version 1 must, since it may be a client's own certificate.
+        let now_ms = i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000);
+        for (subject, _) in self.version_1_cas.iter().filter(|(_, expires_ms)| now_ms > *expires_ms) {
+            let mut sent = [own].into_iter().chain(others).map(|certificate| Certificate::parse(certificate));
+            // A certificate that cannot be parsed here might be one that webpki accepts.
+            if sent.any(|certificate| certificate.ok().is_none_or(|certificate| certificate.issuer == subject)) {
+                return Err(CertificateError::Expired.into());
+            }
         }
         by_webpki().or_else(|refusal| {
             let chain = Chain::only_for_java(own, others).ok_or(refusal)?;

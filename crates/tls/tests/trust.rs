@@ -68,6 +68,23 @@ fn a_trusted_version_1_certificate_that_a_ca_has_signed_is_no_ca() {
     });
 }
 
+#[test]
+fn the_owner_of_an_expired_version_1_certificate_cannot_sign_a_new_one() {
+    let written = std::fs::read_to_string(support::path("version-1-expired.pem")).unwrap();
+    let (key, certificate) = written.split_at(written.find("-----BEGIN CERTIFICATE").unwrap());
+    let mut parameters = CertificateParams::new(Vec::new()).unwrap();
+    parameters.distinguished_name = rcgen::DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::CommonName, "gone");
+    let gone = Made { key: KeyPair::from_pem(key).unwrap(), parameters, certificate: certificate.to_owned() };
+    let renewed = gone.signs(Made::parameters("admin"));
+    run(async |env| {
+        for version in VERSIONS {
+            let error = judged(&env, &gone.truststore(), renewed.keystore(), version).await.unwrap_err();
+            assert!(error.contains("has expired"), "{error}");
+        }
+    });
+}
+
 /// The certificate of `version-1.pem` with another name in it.
 fn forged() -> Store {
     let written = std::fs::read_to_string(support::path("version-1.pem")).unwrap();

@@ -44,6 +44,12 @@ openssl x509 -req -in "$work/version-1.csr" -CA old-authority.pem -CAkey "$work/
     -out "$work/version-1.pem"
 cat "$work/version-1.key" "$work/version-1.pem" > version-1.pem
 
+# One that has signed itself, and expired yesterday.
+new_key gone
+openssl req -new -key "$work/gone.key" -subj "/CN=gone" -out "$work/gone.csr"
+openssl x509 -req -in "$work/gone.csr" -signkey "$work/gone.key" -days -1 -sha256 -out "$work/gone.pem"
+cat "$work/gone.key" "$work/gone.pem" > version-1-expired.pem
+
 # What `openssl req -x509` makes by default: an authority that is its own server.
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj "/CN=alone" -days $days \
     -addext "subjectAltName=DNS:localhost" -keyout "$work/alone.key" -out "$work/alone.pem"
