@@ -1,52 +1,24 @@
 //! Opens a connection to an HTTP server, directly or through a proxy's tunnel. The caller limits the time.
-use std::future::poll_fn;
 use std::io;
-use std::task::Poll;
 use std::time::Duration;
 
 use client::Address;
-use env::{BoxFuture, Connection, Env};
+use env::{Connection, Env};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::http::AGENT;
 use crate::proxy::Proxy;
 
-/// How long an address is tried alone before the next one joins in (RFC 8305).
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// The longest response of a proxy to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// Connects to the first address of the host that accepts. One that never responds does not hold up the others.
-pub async fn direct(env: &Env, address: &Address) -> io::Result<Connection> {
-    let mut untried = env.net.resolve(&address.host, address.port).await?.into_iter();
-    let mut attempts: Vec<BoxFuture<io::Result<Connection>>> = Vec::new();
-    let mut last_error = io::Error::other("the name has no address");
-    loop {
-        attempts.extend(untried.next().map(|address| env.net.connect(address)));
-        if attempts.is_empty() {
-            return Err(last_error);
-        }
-        let first_finished = poll_fn(|context| {
-            let mut polled = attempts.iter_mut().map(|attempt| attempt.as_mut().poll(context)).enumerate();
-            let finished = polled.find(|(_, outcome)| outcome.is_ready());
-            finished.map_or(Poll::Pending, |(index, outcome)| outcome.map(|outcome| (index, outcome)))
-        });
-        let (index, outcome) = tokio::select! {
-            biased;
-            finished = first_finished => finished,
-            () = env.clock.sleep_until(env.clock.now() + ATTEMPT_DELAY), if untried.len() > 0 => continue,
-        };
-        match outcome {
-            Ok(connection) => return Ok(connection),
-            Err(error) => last_error = error,
-        }
-        drop(attempts.remove(index));
-    }
+pub async fn direct(env: &Env, address: &Address, timeout: Duration) -> io::Result<Connection> {
+    client::reach(env, address, timeout).await.map_err(|error| io::Error::other(error.to_string()))
 }
 
 /// Asks a proxy for a tunnel to the target (RFC 9110, 9.3.6). The proxy resolves the target's name.
-pub async fn tunnel(env: &Env, proxy: &Proxy, target: &Address) -> io::Result<Connection> {
-    let mut connection = direct(env, &proxy.address).await?;
+pub async fn tunnel(env: &Env, proxy: &Proxy, target: &Address, timeout: Duration) -> io::Result<Connection> {
+    let mut connection = direct(env, &proxy.address, timeout).await?;
     let authorization =
         proxy.authorization.as_ref().map(|value| format!("Proxy-Authorization: {}\r\n", value.reveal()));
     let authorization = authorization.unwrap_or_default();

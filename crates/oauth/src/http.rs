@@ -8,7 +8,7 @@ use env::tls::TlsSettings;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, USER_AGENT};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 
@@ -102,9 +102,9 @@ async fn in_time(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&P
 
 async fn exchange(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&Proxy>) -> Result<Answer, String> {
     let connected = match proxy {
-        Some(proxy) if url.is_https => connect::tunnel(env, proxy, &url.address).await,
-        Some(proxy) => connect::direct(env, &proxy.address).await,
-        None => connect::direct(env, &url.address).await,
+        Some(proxy) if url.is_https => connect::tunnel(env, proxy, &url.address, question.time_max).await,
+        Some(proxy) => connect::direct(env, &proxy.address, question.time_max).await,
+        None => connect::direct(env, &url.address, question.time_max).await,
     };
     let mut connection = connected.map_err(|error| error.to_string())?;
     if url.is_https {
@@ -114,11 +114,8 @@ async fn exchange(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&
     }
 
     let mut request = Request::builder().uri(&url.path).header(HOST, &url.authority);
-    if let Some(proxy) = proxy.filter(|_| !url.is_https) {
+    if proxy.is_some() && !url.is_https {
         request = request.uri(url.to_string());
-        if let Some(authorization) = &proxy.authorization {
-            request = request.header(PROXY_AUTHORIZATION, authorization.reveal());
-        }
     }
     // Kubernetes serves its keys only as a JWK set, and web firewalls refuse requests without a user agent.
     request = request.header(ACCEPT, "application/json, application/jwk-set+json");

@@ -42,8 +42,9 @@ impl Proxies {
             found.map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
         };
         let options = variable("KAFKA_OPTS").unwrap_or_default();
-        let rule = |scheme, port| Rule::of_java(options, scheme, port).or_else(|| Rule::of_curl(&variable, scheme));
-        Self { http: rule("http", 80), https: rule("https", 443) }
+        // HTTP_PROXY is not read: it is often meant for other programs, and its proxy would see secrets in clear text.
+        let https = Rule::of_java(options, "https", 443).or_else(|| Rule::of_curl(&variable));
+        Self { http: Rule::of_java(options, "http", 80), https }
     }
 
     /// Returns `None` if the host is reached directly.
@@ -74,11 +75,10 @@ impl Rule {
         Some(Self { proxy, exceptions })
     }
 
-    fn of_curl<'v>(variable: &impl Fn(&str) -> Option<&'v str>, scheme: &str) -> Option<Self> {
+    fn of_curl<'v>(variable: &impl Fn(&str) -> Option<&'v str>) -> Option<Self> {
         let in_any_case = |name: &str| variable(name).or_else(|| variable(&name.to_uppercase()));
-        let name = format!("{scheme}_proxy");
-        let wrong = || format!("{} must have the form http://[USER:PASSWORD@]HOST:PORT", name.to_uppercase());
-        let proxy = Proxy::parse(in_any_case(&name)?).ok_or_else(wrong);
+        let wrong = || "HTTPS_PROXY must have the form http://[USER:PASSWORD@]HOST:PORT".to_owned();
+        let proxy = Proxy::parse(in_any_case("https_proxy")?).ok_or_else(wrong);
         let listed = in_any_case("no_proxy").unwrap_or_default().split([',', ' ']).filter(|entry| !entry.is_empty());
         // A name stands for its subdomains too.
         let names = listed.map(|entry| entry.trim_start_matches("*.").trim_start_matches('.').to_lowercase());
@@ -146,7 +146,8 @@ mod tests {
             ("HTTP_PROXY", "plain"),
             ("NO_PROXY", "corp.example, .svc,10.0.0.0/8,fd00::/8"),
         ];
-        assert_eq!(route(&variables, false, "issuer.example"), "plain:1080");
+        assert_eq!(route(&variables, false, "issuer.example"), "direct");
+        assert_eq!(route(&[("HTTPS_PROXY", "plain")], true, "issuer.example"), "plain:1080");
         for host in ["issuer.example", "notcorp.example", "11.0.0.1", "127.example"] {
             assert_eq!(route(&variables, true, host), "lower:2", "{host}");
         }
@@ -162,11 +163,17 @@ mod tests {
     }
 
     #[test]
+    fn a_password_in_the_variable_is_decoded() {
+        let authorization = Proxy::parse("http://me:p%40ss@proxy:80").and_then(|proxy| proxy.authorization);
+        assert_eq!(authorization.unwrap().reveal(), "Basic bWU6cEBzcw==");
+    }
+
+    #[test]
     fn properties_of_java_come_before_variables() {
         let options = "-Xmx1g -Dhttps.proxyHost=java -Dhttps.proxyPort=3128 -Dhttp.nonProxyHosts=\"*.corp|10.*\"";
         let variables = [("KAFKA_OPTS", options), ("HTTPS_PROXY", "curl:1"), ("HTTP_PROXY", "curl:2")];
         assert_eq!(route(&variables, true, "issuer"), "java:3128");
-        assert_eq!(route(&variables, false, "issuer"), "curl:2");
+        assert_eq!(route(&variables, false, "issuer"), "direct");
         for host in ["id.corp", "10.1.2.3", "localhost"] {
             assert_eq!(route(&variables, true, host), "direct", "{host}");
         }

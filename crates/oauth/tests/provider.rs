@@ -267,28 +267,28 @@ fn a_proxy_gets_the_request_and_one_that_fails_is_left_out() {
         let direct = provide(&provider, given);
         let through = provide(&world.machine("proxy"), given);
         provide(&world.machine("strict"), |_, _| answered("407 Proxy Authentication Required", ""));
-        let token = async |proxy: &str, no_proxy: &str| {
-            let variables = [("HTTP_PROXY".to_owned(), proxy.to_owned()), ("NO_PROXY".to_owned(), no_proxy.to_owned())];
-            OwnToken::start(&node.env(), configured(&[NO_RETRY]).with_proxies(&Proxies::of(&variables))).get().await
+        let token = async |variable: &str, value: &str| {
+            let proxies = Proxies::of(&[(variable.to_owned(), value.to_owned())]);
+            OwnToken::start(&node.env(), configured(&[NO_RETRY]).with_proxies(&proxies)).get().await
         };
-        token("http://me:p%40ss@proxy:80", "other").await.expect("a token");
+        token("KAFKA_OPTS", "-Dhttp.proxyHost=proxy").await.expect("a token");
         let request = through.lock().unwrap()[0].clone();
         assert!(request.starts_with("POST http://provider/token HTTP/1.1\r\n"), "{request}");
-        assert!(request.contains("proxy-authorization: Basic bWU6cEBzcw==\r\n"), "{request}");
         assert!(direct.lock().unwrap().is_empty());
 
-        for (proxy, no_proxy) in
-            [("proxy:80", "provider"), ("me:pass@strict:80", ""), ("proxy:81", ""), ("socks5://proxy", "")]
-        {
-            token(proxy, no_proxy).await.expect(proxy);
+        for (variable, value) in [
+            ("KAFKA_OPTS", "-Dhttp.proxyHost=proxy -Dhttp.nonProxyHosts=provider"),
+            ("KAFKA_OPTS", "-Dhttp.proxyHost=strict"),
+            ("KAFKA_OPTS", "-Dhttp.proxyHost=proxy -Dhttp.proxyPort=81"),
+            ("HTTP_PROXY", "proxy:80"),
+        ] {
+            token(variable, value).await.expect(value);
         }
         assert_eq!((through.lock().unwrap().len(), direct.lock().unwrap().len()), (1, 4));
-        assert!(!direct.lock().unwrap().concat().contains("proxy-authorization"));
 
         world.part(&node, &provider);
-        let error = token("me:pass@strict:80", "").await.expect_err("there is no way");
+        let error = token("KAFKA_OPTS", "-Dhttp.proxyHost=strict").await.expect_err("there is no way");
         assert!(error.contains("the proxy strict:80 responds with the status 407; without a proxy:"), "{error}");
-        assert!(!error.contains("pass"), "{error}");
     });
 }
 
