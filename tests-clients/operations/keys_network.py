@@ -108,6 +108,12 @@ def an_added_listener_is_protected_and_outlasts_a_restart(cluster):
     expect_refused(node, {"listeners": listeners["listeners"]}, "No security protocol defined for listener EXTRA")
     expect_refused(node, listeners | mechanisms, users)
     expect_refused(node, listeners | mechanisms | {users: PLAIN_USERS, "listener.name.EXTRA.ssl.client.auth": "required"}, "lower case")
+    oauth = "listener.name.extra.oauthbearer.sasl.oauthbearer"
+    expect_refused(node, listeners | {
+        "listener.name.extra.sasl.enabled.mechanisms": "OAUTHBEARER",
+        "listener.name.extra.oauthbearer.sasl.jaas.config": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+        f"{oauth}.jwks.endpoint.url": f"file:{cluster.home}/keys.json", f"{oauth}.expected.issuer": "issuer", f"{oauth}.expected.audience": "kafka",
+    }, "must be one that the broker's configuration file names")
     alter(node, listeners | mechanisms | {users: PLAIN_USERS})
     for restarts in (True, False):
         wait_until(lambda: is_open(node, EXTRA_PORT), "the listener is open")
@@ -138,6 +144,8 @@ def an_added_tls_listener_keeps_asking_for_certificates(cluster):
     stores = {f"{prefix}.keystore.type": "PEM", f"{prefix}.keystore.location": str(keystore),
               f"{prefix}.truststore.type": "PEM", f"{prefix}.truststore.location": str(STORES / "authority.pem")}
     expect_refused(node, listeners, "ssl.keystore.location")
+    keystore_alone = {name: value for name, value in stores.items() if "keystore" in name}
+    expect_refused(node, listeners | keystore_alone | {f"{prefix}.client.auth": "required"}, "without a truststore")
     alter(node, listeners | stores | {f"{prefix}.client.auth": "required"})
     wait_until(lambda: str(keystore) in node.get()[1], "health names the missing keystore")
     expect(not is_served("client.pem"), "a client is served without a keystore")
@@ -146,6 +154,7 @@ def an_added_tls_listener_keeps_asking_for_certificates(cluster):
     wait_until(lambda: is_served("client.pem"), "a client with a certificate is served")
     expect(not is_served(None), "a client without a certificate is served")
     expect_refused(node, {f"{prefix}.client.auth": None}, "existing listener")
+    expect_refused(node, {f"{prefix}.truststore.location": None, f"{prefix}.truststore.type": None}, "without a truststore")
     expect_refused(node, listeners | stores, "existing listener", change=replace)
     expect_refused(node, {f"{prefix}.keystore.location": str(STORES / "other-host.pem")}, "SslFactory")
 

@@ -255,6 +255,9 @@ def a_wrong_file_keeps_the_old_certificate_in_force_and_a_good_one_replaces_it(c
         wait_until(lambda why=why: why in server.node.get()[1], f"health says what is wrong with {listener}")
         expect(any("WARN" in line and why in line for line in server.node.log().splitlines()), f"no warning says: {why}")
         expect(server.shows(listener, first), f"{listener} has lost its certificate")
+    expect_equal(server.alter("expired", {"max.connections": 100}), None, "the error of an unrelated change")
+    wait_until(lambda: any("ERROR" in line and "has expired" in line for line in server.node.log().splitlines()), "the file is refused again")
+    expect(server.shows("expired", first), "an unrelated change has loaded the expired certificate")
     expect_equal(server.node.get()[0], 200, "the status of readiness")
     for path in paths.values():
         path.write_text(renewed.path.read_text())

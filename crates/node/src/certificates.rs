@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Once, Weak};
 
-use env::tls::{CertificateLifetime, Reload, ReloadTrigger, StoreSource, TlsSettings, TlsStores};
+use env::tls::{CertificateLifetime, ClientAuth, Reload, ReloadTrigger, StoreSource, TlsSettings, TlsStores};
 use env::{Disk, Env, TlsClient, TlsServer};
 use parking_lot::Mutex;
 use security::tls::tls_settings;
 
+use crate::key_set::RenewalFailures;
 use crate::{certificate_expiry, certificate_watcher};
 
 const NO_TLS: &str = "this program was built without TLS";
@@ -24,6 +25,8 @@ pub(crate) struct Certificates {
     /// The watcher starts with the first listener that uses TLS, which may be added at runtime.
     watcher: Once,
     this: Weak<Self>,
+    /// The keys of OAuth providers are renewed too, and health reports them with the certificates.
+    pub key_sets: RenewalFailures,
 }
 
 #[derive(Clone)]
@@ -54,6 +57,7 @@ impl Certificates {
             changing: Mutex::default(),
             watcher: Once::new(),
             this: this.clone(),
+            key_sets: RenewalFailures::default(),
         })
     }
 
@@ -93,16 +97,15 @@ impl Certificates {
     /// Checks new values for a listener, and returns what is wrong with them.
     pub fn check(&self, name: &str, value_of: ValueOf<'_>) -> Result<(), String> {
         let Some(mut listener) = self.listeners().remove(name) else { return Ok(()) };
-        listener.configure(name, value_of)?;
-        listener.prepare(ReloadTrigger::AlterConfigs).map(drop)
+        let trigger = listener.configure(name, value_of)?;
+        listener.prepare(trigger).map(drop)
     }
 
     /// Reads the stores of all listeners again, after the broker's configs were altered.
     pub fn renew(&self, value_of: ValueOf<'_>) {
         let _changing = self.changing.lock();
         for (name, mut listener) in self.listeners() {
-            let outcome =
-                listener.configure(&name, value_of).and_then(|()| listener.reload(ReloadTrigger::AlterConfigs));
+            let outcome = listener.configure(&name, value_of).and_then(|trigger| listener.reload(trigger));
             if let Err(error) = &outcome {
                 tracing::error!("{}", keeps_old_stores(&name, error));
             }
@@ -125,7 +128,7 @@ impl Certificates {
     /// What health says about expired certificates and refused files. The node stays ready: its open connections and other
     /// listeners work, and the certificates of a cluster tend to expire together.
     pub fn notices(&self, now_ms: i64) -> Vec<String> {
-        let mut notices = Vec::new();
+        let mut notices = self.key_sets.notices();
         for (name, listener) in self.listeners() {
             let findings = certificate_expiry::find(&name, &listener.lifetimes(), now_ms);
             notices.extend(findings.into_iter().filter(|finding| finding.has_expired).map(|finding| finding.text));
@@ -149,14 +152,25 @@ impl Listener {
         fingerprint(&*self.disk, &self.sides[0].settings)
     }
 
-    fn configure(&mut self, name: &str, value_of: ValueOf<'_>) -> Result<(), String> {
+    /// Takes the stores that the configs name. If they are the same as before, only their files can have changed, and a
+    /// change of an unrelated config must not load a file that the watcher has refused.
+    fn configure(&mut self, name: &str, value_of: ValueOf<'_>) -> Result<ReloadTrigger, String> {
         let new = tls_settings(&|key| value_of(name, key));
         let new = new.map_err(|(key, rule, remedy)| format!("{key} {rule}; {remedy}"))?;
+        let old = &self.sides[0].settings;
+        if old.client_auth != ClientAuth::None && old.truststore.is_some() && new.truststore.is_none() {
+            return Err(
+                "without a truststore, every certificate of a public CA would authenticate a client; name another \
+                        truststore, or remove the listener first"
+                    .to_owned(),
+            );
+        }
+        let is_same = old.keystore == new.keystore && old.truststore == new.truststore;
         for side in &mut self.sides {
             side.settings.keystore.clone_from(&new.keystore);
             side.settings.truststore.clone_from(&new.truststore);
         }
-        Ok(())
+        Ok(if is_same { ReloadTrigger::FileChange } else { ReloadTrigger::AlterConfigs })
     }
 
     fn prepare(&self, trigger: ReloadTrigger) -> Result<Vec<Reload<'_>>, String> {

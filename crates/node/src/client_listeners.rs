@@ -17,7 +17,7 @@ use crate::broker_configs::NodeConfigs;
 use crate::cluster_metadata::Audience;
 use crate::config::dynamic::fixed_security_configs;
 use crate::config::open_listeners;
-use crate::config::{Config, Listener};
+use crate::config::{Config, Listener, ListenerSecurity, SecurityProtocol};
 use crate::entrances::Entrances;
 use crate::listener_checks::check_against_configuration;
 use crate::listeners::listen;
@@ -100,7 +100,15 @@ impl ClientListeners {
             open: Vec::new(),
             log_limit: LogLimit::default(),
         };
-        let failed = this.apply(&dynamic).await;
+        // An added listener with SASL may have to wait for an OAuth provider, which must not delay the start.
+        let may_wait = |listener: &Listener| {
+            config.listener(&listener.name).is_none()
+                && matches!(listener.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+        };
+        let failed = this.apply(&dynamic, |listener| !may_wait(listener)).await;
+        if this.wanted.iter().any(may_wait) {
+            dynamic.changed.notify_one();
+        }
         if let Some((_, error)) = failed.into_iter().find(|(listener, _)| config.listeners.contains(listener)) {
             return Err(error);
         }
@@ -128,12 +136,16 @@ impl ClientListeners {
                 () = dynamic.changed.notified() => {}
                 () = clock.sleep_until(clock.now() + RETRY_INTERVAL), if has_problems => {}
             }
-            self.apply(&dynamic).await;
+            self.apply(&dynamic, |_| true).await;
         }
     }
 
     /// Closes and opens listeners until they are as the dynamic configs say. Returns those that could not be opened.
-    async fn apply(&mut self, dynamic: &DynamicConfigs) -> Vec<(Listener, StartError)> {
+    async fn apply(
+        &mut self,
+        dynamic: &DynamicConfigs,
+        may_open: impl Fn(&Listener) -> bool,
+    ) -> Vec<(Listener, StartError)> {
         let (configs, dynamic) = (self.configs.clone(), dynamic.newest.lock().clone());
         let config = configs.config();
         let checked = config.dynamic_listeners(&dynamic).and_then(|listeners| {
@@ -153,7 +165,7 @@ impl ClientListeners {
         }
         let mut failed = Vec::new();
         for listener in self.wanted.clone() {
-            if self.open.iter().all(|open| open.listener != listener) {
+            if may_open(&listener) && self.open.iter().all(|open| open.listener != listener) {
                 match self.open(&dynamic, &listener, security_of(&listener)).await {
                     Ok(open) => self.open.push(open),
                     Err(error) => failed.push((listener, error)),
@@ -170,8 +182,17 @@ impl ClientListeners {
     async fn open(&self, dynamic: &Overrides, listener: &Listener, security: Overrides) -> Result<Open, StartError> {
         let (config, name) = (self.configs.config(), &listener.name);
         let sockets = listen(&self.env, config, std::slice::from_ref(listener)).await?;
+        let warn = |security: &ListenerSecurity| {
+            for warning in open_listeners::warnings(listener, security, config.access.as_ref()) {
+                tracing::warn!("{warning}");
+            }
+        };
         let added = match config.listener(name) {
-            Some(_) => None,
+            Some(configured) if configured == listener => None, // The start has warned of it.
+            Some(_) => {
+                config.security.get(name).inspect(|security| warn(security));
+                None
+            }
             None => {
                 let failed = |reason| StartError(format!("the listener {name} cannot be opened: {reason}"));
                 let security =
@@ -179,9 +200,7 @@ impl ClientListeners {
                 let config = Box::new(Config { security, ..config.clone() });
                 let opened = Entrances::open(&self.env, &config, &self.configs.certificates).await;
                 let opened = opened.inspect_err(|_| self.configs.certificates.forget(name))?;
-                for warning in open_listeners::warnings(listener, &config.security[name], config.access.as_ref()) {
-                    tracing::warn!("{warning}");
-                }
+                warn(&config.security[name]);
                 Some(opened)
             }
         };

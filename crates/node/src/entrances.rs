@@ -36,7 +36,9 @@ impl Entrances {
                 None => None,
             };
             let tokens = match security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
-                Some(tokens) => Some(key_set::token_rules(env, tokens, &config.proxies).await.map_err(failed)?),
+                Some(tokens) => Some(
+                    key_set::token_rules(env, tokens, &config.proxies, &certificates.key_sets).await.map_err(failed)?,
+                ),
                 None => None,
             };
             by_listener.insert(name.clone(), Opened { security: security.clone(), tls, tokens });

@@ -7,6 +7,7 @@ use env::Env;
 use env::disk::read_file;
 use oauth::http::{self, Question};
 use oauth::{Proxies, file_of_url};
+use parking_lot::Mutex;
 use security::token::{KeySet, TokenRules};
 use server::log_limit::LogLimit;
 use tokio::sync::Notify;
@@ -18,8 +19,32 @@ const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(10);
 /// The least time between two reads after the start, whatever the configuration says.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+/// Why each key set could not be renewed the last time, for health. An entry ends with the task that renews its key set.
+#[derive(Default)]
+pub(crate) struct RenewalFailures(Mutex<Vec<Weak<Failure>>>);
+
+type Failure = Mutex<Option<String>>;
+
+impl RenewalFailures {
+    fn add(&self) -> Arc<Failure> {
+        let (failure, mut all) = (Arc::default(), self.0.lock());
+        all.retain(|failure| failure.strong_count() > 0);
+        all.push(Arc::downgrade(&failure));
+        failure
+    }
+
+    pub fn notices(&self) -> Vec<String> {
+        self.0.lock().iter().filter_map(|failure| failure.upgrade()?.lock().clone()).collect()
+    }
+}
+
 /// Reads the keys, and keeps them up to date for as long as a listener has the rules.
-pub(crate) async fn token_rules(env: &Env, config: &TokenConfig, proxies: &Proxies) -> Result<Arc<TokenRules>, String> {
+pub(crate) async fn token_rules(
+    env: &Env,
+    config: &TokenConfig,
+    proxies: &Proxies,
+    failures: &RenewalFailures,
+) -> Result<Arc<TokenRules>, String> {
     let mut rules = TokenRules::new(
         config.audiences.clone(),
         config.issuer.clone(),
@@ -33,7 +58,7 @@ pub(crate) async fn token_rules(env: &Env, config: &TokenConfig, proxies: &Proxi
     let source = Source { env: env.clone(), config: config.clone(), proxies: proxies.clone() };
     rules.set_keys(source.read_at_start().await?);
     let rules = Arc::new(rules);
-    env.spawn.task("key set", Box::pin(source.follow(Arc::downgrade(&rules), unknown_key)));
+    env.spawn.task("key set", Box::pin(source.follow(Arc::downgrade(&rules), unknown_key, failures.add())));
     Ok(rules)
 }
 
@@ -59,7 +84,7 @@ impl Source {
         }
     }
 
-    async fn follow(self, rules: Weak<TokenRules>, unknown_key: Arc<Notify>) {
+    async fn follow(self, rules: Weak<TokenRules>, unknown_key: Arc<Notify>, failure: Arc<Failure>) {
         let (clock, config, warnings) = (&self.env.clock, &self.config, LogLimit::default());
         let (mut interval, mut backoff) = (config.keys_refresh, config.keys_retry);
         let mut unknown_key_counts_at = clock.now();
@@ -81,9 +106,11 @@ impl Source {
             match self.parse(self.fetch().await) {
                 Ok(keys) => {
                     rules.set_keys(keys);
+                    *failure.lock() = None;
                     (interval, backoff) = (config.keys_refresh, config.keys_retry);
                 }
                 Err(error) => {
+                    *failure.lock() = Some(format!("{error}; the old keys stay in use"));
                     if let Some(suppressed) = warnings.allow(clock.now()) {
                         tracing::warn!(
                             error,
@@ -158,7 +185,8 @@ mod tests {
                 clock_skew: Duration::ZERO,
             };
             publish("a");
-            let rules = token_rules(&env, &config, &Proxies::default()).await.unwrap();
+            let failures = RenewalFailures::default();
+            let rules = token_rules(&env, &config, &Proxies::default(), &failures).await.unwrap();
             let knows = |token| !rules.check(token, 0, &|_, _, _, _| true).unwrap_err().contains("not in the key set");
             publish("b");
             assert!(!knows(OF_B));
@@ -171,6 +199,13 @@ mod tests {
             }
             world.sleep(Duration::from_secs(2)).await;
             assert!(knows(OF_C));
+
+            replace_file(&*env.disk, Path::new("/keys"), b"half a file").unwrap();
+            world.sleep(Duration::from_secs(3601)).await;
+            assert!(knows(OF_C) && failures.notices().concat().contains("the key set /keys cannot be read"));
+            publish("c");
+            world.sleep(Duration::from_secs(1)).await;
+            assert_eq!(failures.notices(), [""; 0]);
         });
     }
 }

@@ -2,8 +2,10 @@
 //! security settings, and one that is added takes them from the dynamic configs too. Error texts are Kafka's where it
 //! has the same rule (`SocketServerConfigs.listenerListToEndPoints`). Binds nothing.
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use configs::{Effect, broker_key, of_listener, served_of_listener};
+use env::tls::ClientAuth;
 use metadata::Overrides;
 
 use super::{Endpoint, Listener, SecurityProtocol, endpoint, is_every_interface, is_pair_of_families};
@@ -13,6 +15,9 @@ pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 /// The most listeners that a dynamic config may name.
 const LISTENERS_MAX: usize = 100;
+const KEY_SET_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// While an added listener waits for its key set, later changes of listeners wait too.
+const KEY_SET_RETRY_MAX: Duration = Duration::from_secs(10);
 
 impl Config {
     /// The listener of this name in the configuration, for clients or for controllers.
@@ -128,7 +133,27 @@ impl Config {
         if let Some(problem) = classes::unsupported_by(&settings, &[listener], &[]).first() {
             return Err(problem.to_string());
         }
-        ListenerSecurity::of(&settings, listener).map_err(|problem| problem.to_string())
+        let mut security = ListenerSecurity::of(&settings, listener).map_err(|problem| problem.to_string())?;
+        if security.tls.as_ref().is_some_and(|tls| tls.client_auth != ClientAuth::None && tls.truststore.is_none()) {
+            return Err("without a truststore, every certificate of a public CA would authenticate a client; set \
+                        ssl.truststore.location"
+                .to_owned());
+        }
+        if let Some(tokens) = security.sasl.as_mut().and_then(|sasl| sasl.tokens.as_mut()) {
+            if !self.names_key_set(&tokens.keys_url) {
+                return Err(format!(
+                    "its {KEY_SET_URL} must be one that the broker's configuration file names, so that no client can make \
+                     the broker send requests elsewhere"
+                ));
+            }
+            tokens.keys_retry_max = tokens.keys_retry_max.min(KEY_SET_RETRY_MAX);
+        }
+        Ok(security)
+    }
+
+    fn names_key_set(&self, url: &str) -> bool {
+        let mut of_listeners = self.security.values().filter_map(|security| security.sasl.as_ref()?.tokens.as_ref());
+        self.settings.text(KEY_SET_URL) == Some(url) || of_listeners.any(|tokens| tokens.keys_url == url)
     }
 }
 
