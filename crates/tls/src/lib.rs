@@ -132,6 +132,9 @@ impl TlsStores for Side<ServerConfig> {
             ReloadTrigger::AlterConfigs => reload::check_names(&old.stores, &new.stores, settings.may_differ)?,
             ReloadTrigger::FileChange => reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?,
         }
+        if settings.is_between_nodes && settings.client_auth == env::tls::ClientAuth::Required {
+            reload::check_client_usage(&old.stores, &new.stores)?;
+        }
         Ok(self.reload(new))
     }
 
@@ -167,6 +170,9 @@ impl TlsStores for Side<ClientConfig> {
         if trigger == ReloadTrigger::FileChange {
             reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
             reload::check_own_trust(&old.stores, &new.stores)?;
+            if settings.client_auth == env::tls::ClientAuth::Required {
+                reload::check_client_usage(&old.stores, &new.stores)?;
+            }
         }
         Ok(self.reload(new))
     }

@@ -71,3 +71,22 @@ pub fn check_own_trust(old: &Stores, new: &Stores) -> Result<(), String> {
         false => Ok(()),
     }
 }
+
+/// A node shows the certificate of its listener to the other nodes too, as their client.
+pub fn check_client_usage(old: &Stores, new: &Stores) -> Result<(), String> {
+    let is_for_clients = |stores: &Stores| {
+        stores.identity.as_ref().is_some_and(|identity| {
+            let own = identity.own();
+            let usage = own.x509.extended_key_usage();
+            usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.any || usage.value.client_auth))
+        })
+    };
+    match is_for_clients(old) && !is_for_clients(new) {
+        true => {
+            Err("the new certificate lacks the extended key usage clientAuth, so the other nodes would refuse this \
+                     one: have it issued with serverAuth and clientAuth"
+                .to_owned())
+        }
+        false => Ok(()),
+    }
+}

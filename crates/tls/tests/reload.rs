@@ -48,6 +48,23 @@ fn a_changed_file_must_not_break_connections() {
 }
 
 #[test]
+fn a_certificate_between_nodes_must_stay_good_for_clients() {
+    let root = Made::alone(Made::ca_parameters("root"));
+    let signed = |is_between_nodes, extended_key_usages| {
+        let mut parameters = valid("node", 2000, 3000);
+        parameters.extended_key_usages = extended_key_usages;
+        let stores = settings(root.signs(parameters).keystore(), root.truststore());
+        TlsSettings { is_between_nodes, client_auth: env::tls::ClientAuth::Required, ..stores }
+    };
+    for is_between_nodes in [false, true] {
+        let server = provider().server(&signed(is_between_nodes, Vec::new())).unwrap();
+        let renewed = signed(is_between_nodes, vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth]);
+        let error = server.prepare_reload(&renewed, ReloadTrigger::FileChange).err();
+        assert_eq!(error.is_some_and(|error| error.contains("clientAuth")), is_between_nodes);
+    }
+}
+
+#[test]
 fn an_expired_certificate_does_not_keep_a_new_truststore_out() {
     let expired = Made::alone(valid("node", 2000, 2001));
     let server = provider().server(&settings(expired.keystore(), expired.truststore())).unwrap();
