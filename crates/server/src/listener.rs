@@ -209,9 +209,16 @@ async fn close_after(connection: Connection, silence: Duration, clock: Arc<dyn C
     drop(connection);
 }
 
-/// Addresses whose mistakes were logged a while ago.
+/// Addresses whose mistakes were logged a while ago. Each kind of mistake counts by itself, so that none hides another.
 #[derive(Default)]
-struct Complaints(Mutex<BTreeMap<IpAddr, Told>>);
+struct Complaints(Mutex<BTreeMap<(IpAddr, Mistake), Told>>);
+
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+enum Mistake {
+    Refused,
+    WrongLength,
+    TooSlow,
+}
 
 struct Told {
     /// Until then further mistakes are only counted.
@@ -225,13 +232,13 @@ const COMPLAINTS_MAX: usize = 1_000;
 
 impl Complaints {
     /// Whether a mistake of this address may be logged now, and how many were not logged since the last one.
-    fn may_tell(&self, address: IpAddr, now: Instant) -> Option<u64> {
+    fn may_tell(&self, address: IpAddr, mistake: Mistake, now: Instant) -> Option<u64> {
         let mut all = self.0.lock();
         if all.len() >= COMPLAINTS_MAX {
             all.retain(|_, told| told.until > now);
         }
         let is_full = all.len() >= COMPLAINTS_MAX;
-        match all.get_mut(&address) {
+        match all.get_mut(&(address, mistake)) {
             Some(told) if told.until > now => {
                 told.untold += 1;
                 None
@@ -242,7 +249,7 @@ impl Complaints {
             }
             None if is_full => None,
             None => {
-                all.insert(address, Told { until: now + COMPLAINT_PAUSE, untold: 0 });
+                all.insert((address, mistake), Told { until: now + COMPLAINT_PAUSE, untold: 0 });
                 Some(0)
             }
         }
@@ -262,8 +269,13 @@ fn speaker(length: i32) -> Option<&'static str> {
 
 /// Logs why a connection ended. A client's mistake is worth a line; that it left is not.
 fn log(peer: std::net::SocketAddr, ended: Ended, request_bytes_max: usize, complaints: &Complaints, now: Instant) {
-    let is_mistake = matches!(ended, Ended::Refused(_) | Ended::Receive(FrameError::Length(_) | FrameError::Evicted));
-    let more = match is_mistake.then(|| complaints.may_tell(peer.ip(), now)) {
+    let mistake = match ended {
+        Ended::Refused(_) => Some(Mistake::Refused),
+        Ended::Receive(FrameError::Length(_)) => Some(Mistake::WrongLength),
+        Ended::Receive(FrameError::Evicted) => Some(Mistake::TooSlow),
+        _ => None,
+    };
+    let more = match mistake.map(|mistake| complaints.may_tell(peer.ip(), mistake, now)) {
         Some(None) => return,
         Some(Some(more)) => more,
         None => 0,
@@ -305,9 +317,10 @@ mod tests {
     fn one_client_is_told_of_once_a_minute() {
         let (complaints, address) = (Complaints::default(), IpAddr::from([10, 0, 0, 1]));
         let start = Instant(0);
-        assert_eq!(complaints.may_tell(address, start), Some(0));
-        assert_eq!(complaints.may_tell(address, start + COMPLAINT_PAUSE / 2), None);
-        assert_eq!(complaints.may_tell(IpAddr::from([10, 0, 0, 2]), start), Some(0));
-        assert_eq!(complaints.may_tell(address, start + COMPLAINT_PAUSE), Some(1));
+        assert_eq!(complaints.may_tell(address, Mistake::WrongLength, start), Some(0));
+        assert_eq!(complaints.may_tell(address, Mistake::WrongLength, start + COMPLAINT_PAUSE / 2), None);
+        assert_eq!(complaints.may_tell(IpAddr::from([10, 0, 0, 2]), Mistake::WrongLength, start), Some(0));
+        assert_eq!(complaints.may_tell(address, Mistake::WrongLength, start + COMPLAINT_PAUSE), Some(1));
+        assert_eq!(complaints.may_tell(address, Mistake::Refused, start + COMPLAINT_PAUSE), Some(0));
     }
 }
