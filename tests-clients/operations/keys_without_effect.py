@@ -60,6 +60,14 @@ def each_key_without_effect_is_warned_about_once_for_each_start(cluster):
             node.start()
 
 
+def a_misspelt_key_is_warned_about_and_a_password_is_not_printed(cluster):
+    node = start_alone(cluster)
+    result = alter(cluster, "broker", "1", {"log.retension.ms": 1000, "listener.name.later.ssl.key.password": "s3cret"})
+    expect(result.returncode == 0 and "***" in result.stdout and "s3cret" not in result.stdout, f"the output is {result}")
+    wait_until(lambda: 'nearest="log.retention.ms"' in node.log(), "the warning names the key that was meant")
+    expect_equal(node.log().count("an unknown key is set"), 1, "the number of warnings")
+
+
 def the_cleaner_s_buffer_must_suffice_for_its_threads(cluster):
     start_alone(cluster)
     result = alter(cluster, "broker", "1", {"log.cleaner.threads": 2, "log.cleaner.dedupe.buffer.size": 2 << 20})
@@ -70,4 +78,4 @@ def the_cleaner_s_buffer_must_suffice_for_its_threads(cluster):
 
 if __name__ == "__main__":
     run(throttles_are_validated_and_described, each_key_without_effect_is_warned_about_once_for_each_start,
-        the_cleaner_s_buffer_must_suffice_for_its_threads)
+        a_misspelt_key_is_warned_about_and_a_password_is_not_printed, the_cleaner_s_buffer_must_suffice_for_its_threads)

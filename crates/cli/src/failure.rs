@@ -2,7 +2,7 @@
 use std::fmt;
 use std::io;
 
-use client::CallError;
+use client::{CallError, ConnectFailure};
 use protocol::ErrorCode;
 
 /// Exit codes. Documented, so scripts may rely on them.
@@ -123,6 +123,11 @@ impl From<CallError> for Failure {
         match error {
             CallError::Closed { .. } | CallError::NoSuchBroker { .. } | CallError::Timeout { .. } => {
                 failure.exit = Exit::Unreachable;
+            }
+            CallError::Connect { kind: ConnectFailure::Authentication | ConnectFailure::Handshake, .. } => {
+                failure.exit = Exit::Unreachable;
+                failure.remedy =
+                    Some("check security.protocol, the truststore and the credentials in --command-config".to_owned());
             }
             CallError::Connect { .. } => {
                 failure.exit = Exit::Unreachable;

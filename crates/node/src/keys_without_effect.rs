@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use configs::{
-    ConfigKey, Effect, broker_key, client_metrics_keys, group_keys, of_listener, served_of_listener, topic_key,
+    ConfigKey, Effect, broker_areas, broker_key, client_metrics_keys, group_keys, nearest, of_listener,
+    served_of_listener, topic_key,
 };
 use metadata::{Resource, Update};
 use record::BrokerId;
@@ -12,11 +13,15 @@ pub(crate) struct KeysWithoutEffect {
     node_id: BrokerId,
     /// The resource types and keys that were warned about. The key tables bound this set, and so the number of warnings.
     reported: BTreeSet<(i8, &'static str)>,
+    /// The unknown broker keys that were warned about, at most `UNKNOWN_MAX`.
+    unknown: BTreeSet<String>,
 }
+
+const UNKNOWN_MAX: usize = 100;
 
 impl KeysWithoutEffect {
     pub fn new(node_id: BrokerId) -> Self {
-        Self { node_id, reported: BTreeSet::new() }
+        Self { node_id, reported: BTreeSet::new(), unknown: BTreeSet::new() }
     }
 
     /// Warns once for each key, however many topics or groups have it.
@@ -29,12 +34,28 @@ impl KeysWithoutEffect {
                 {
                     tracing::warn!("{name} is set for {}, and has no effect: {reason}", subject(resource));
                 }
+                if is_unknown(resource, name)
+                    && self.unknown.len() < UNKNOWN_MAX
+                    && self.unknown.insert(name.to_owned())
+                {
+                    let names = broker_areas().iter().flat_map(|area| &area.keys).map(|key| key.name);
+                    let (nearest, subject) = (nearest(name, names), subject(resource));
+                    tracing::warn!(key = ?name, nearest, "an unknown key is set for {subject}; correct or delete it");
+                }
             }
         }
     }
 }
 
-/// Returns the key with the reason, if setting it has no effect. Unknown names are for plugins, and are passed over.
+/// Kafka accepts unknown broker keys for plugins. Ottla has none, so such a key is most likely a typing mistake.
+fn is_unknown(resource: &Resource, name: &str) -> bool {
+    matches!(resource, Resource::Broker(_) | Resource::BrokerDefault)
+        && !name.starts_with("ottla.scram.")
+        && broker_key(of_listener(name).map_or(name, |(_, key)| key)).is_none()
+        && served_of_listener(name).is_none()
+}
+
+/// Returns the key with the reason, if setting it has no effect.
 fn without_effect(resource: &Resource, name: &str) -> Option<(&'static ConfigKey, &'static str)> {
     let listener_key = of_listener(name).map(|(_, key)| key);
     let key = match resource {

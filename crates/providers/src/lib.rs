@@ -76,8 +76,13 @@ impl<'a> Providers<'a> {
         while let Some((before, placeholder, after)) = next_placeholder(rest) {
             resolved.text.push_str(before);
             if self.names().any(|name| name == placeholder.provider) {
+                // In a shell, a default value would follow `:-`, and it may be a password.
+                let shown = placeholder
+                    .whole
+                    .split_once(":-")
+                    .map_or(placeholder.whole.to_owned(), |(name, _)| format!("{name}:-...}}"));
                 let value = self.look_up(&placeholder).map_err(|Wrong { rule, remedy }| Wrong {
-                    rule: format!("has the placeholder {}, but {rule}", placeholder.whole),
+                    rule: format!("has the placeholder {shown}, but {rule}"),
                     remedy,
                 })?;
                 resolved.text.push_str(&value);

@@ -2,6 +2,7 @@
 mod resource;
 
 use clap::{Args, Subcommand};
+use configs::{ConfigKey, ConfigType};
 use env::Env;
 use serde_json::{Value, json};
 
@@ -178,6 +179,7 @@ impl ChangeOptions {
             for Change { key, value } in &changes {
                 let entry = entries.iter().find(|entry| entry.key == *key);
                 let new = match (value, entry) {
+                    (Some(_), _) if is_password(key) => json!("***"),
                     (Some(value), _) => json!(value),
                     (None, Some(entry)) => entry.without(resource.kind),
                     (None, None) => Value::Null,
@@ -205,6 +207,16 @@ impl ChangeOptions {
         }
         console.end(failures)
     }
+}
+
+/// Goes by the name, since a broker does not describe a key that is not set yet.
+fn is_password(name: &str) -> bool {
+    let is_named =
+        |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    configs::broker_areas()
+        .iter()
+        .flat_map(|area| &area.keys)
+        .any(|key| key.kind == ConfigType::Password && is_named(key))
 }
 
 /// `KEY=VALUE`.
