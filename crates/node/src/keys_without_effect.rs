@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use configs::{
-    ConfigKey, Effect, broker_areas, broker_key, client_metrics_keys, group_keys, nearest, of_listener,
+    ConfigKey, Effect, broker_key, broker_keys, client_metrics_keys, group_keys, nearest, of_listener,
     served_of_listener, topic_key,
 };
 use metadata::{Resource, Update};
@@ -38,7 +38,7 @@ impl KeysWithoutEffect {
                     && self.unknown.len() < UNKNOWN_MAX
                     && self.unknown.insert(name.to_owned())
                 {
-                    let names = broker_areas().iter().flat_map(|area| &area.keys).map(|key| key.name);
+                    let names = broker_keys().iter().map(|key| key.name);
                     let (nearest, subject) = (nearest(name, names), subject(resource));
                     tracing::warn!(key = ?name, nearest, "an unknown key is set for {subject}; correct or delete it");
                 }

@@ -213,10 +213,7 @@ impl ChangeOptions {
 fn is_password(name: &str) -> bool {
     let is_named =
         |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    configs::broker_areas()
-        .iter()
-        .flat_map(|area| &area.keys)
-        .any(|key| key.kind == ConfigType::Password && is_named(key))
+    configs::broker_keys().iter().any(|key| key.kind == ConfigType::Password && is_named(key))
 }
 
 /// `KEY=VALUE`.
