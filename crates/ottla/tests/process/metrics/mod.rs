@@ -18,7 +18,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, Home, Signal, address_after, http, http_accepting};
+use crate::broker::{Broker, Home, Signal, address_after, http, http_accepting, ottla, run};
 use crate::wire::{Wire, fetch};
 use exposition::{Scraped, read};
 
@@ -44,6 +44,14 @@ impl Watched {
         let broker = Broker::start_with(home, &arguments);
         let http = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
         Watched { broker, http }
+    }
+
+    /// Starts a broker that also has a TLS listener, and so has the metrics of certificates.
+    fn start_with_certificate(home: &Home) -> Watched {
+        run(ottla(home, &["security", "init", "keys"])).with_code(0);
+        let keystore = format!("ssl.keystore.location={}", home.join("keys/localhost.pem").display());
+        let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0";
+        Watched::start(home, &[listeners, "ssl.keystore.type=PEM", &keystore])
     }
 
     fn scrape(&self, path: &str) -> Scraped {
@@ -224,7 +232,7 @@ fn check(scraped: &Scraped, expected: &str, query: &str) -> Result<(), String> {
 #[test]
 fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
     let home = Home::new("own-dashboard");
-    let watched = Watched::start(&home, &[]);
+    let watched = Watched::start_with_certificate(&home);
     let mut wire = Wire::connect(watched.broker.address);
     make_traffic(&mut wire);
     let scraped = watched.scrape("/metrics");
@@ -241,9 +249,8 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
     assert!(in_dashboard > 20 && queries.len() > in_dashboard + 10, "{queries:?}");
     let wrong: Vec<String> = queries
         .iter()
-        // A healthy broker has no series for the exception of an alert, and one without TLS has no certificates.
+        // A healthy broker has no series for the exception of an alert.
         .map(|query| query.split_once(" unless ").map_or(query.as_str(), |(rule, _)| rule))
-        .filter(|query| !query.contains("ottla_certificate_expiry_timestamp_seconds"))
         .filter_map(|query| check(&scraped, "any", query).err().map(|why| format!("{why}: {query}")))
         .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -255,7 +262,7 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
 #[test]
 fn every_metric_is_documented_and_every_documented_one_is_there() {
     let home = Home::new("documented");
-    let watched = Watched::start(&home, &[]);
+    let watched = Watched::start_with_certificate(&home);
     let mut wire = Wire::connect(watched.broker.address);
     make_traffic(&mut wire);
     let all = "/metrics?dialect=kafka-exporter,kafka-lag-exporter,strimzi&dialect=confluent&detail=partition";
