@@ -197,20 +197,24 @@ def use_every_link(cluster, name):
         wait_until(lambda via=(node_id,): cluster.ottla("config", "set", "group", name, "share.auto.offset.reset=earliest", via=via).returncode == 0,
                    "a change is forwarded")
     admin = cluster.admin()
-    admin.create_topics([NewTopic(name, 3, replica_assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])])[name].exception(TIMEOUT_SECONDS)
-    wait_until(lambda: len(cluster.partitions(name)) == 3, "the topic exists")
+    # The random topic id decides which broker is a partition's share coordinator, and it may be the partition's own leader.
+    # Partitions 0 and 3 have the same coordinator and different leaders, so at least one of them reads its state over the network.
+    replicas = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [2, 1, 3]]
+    admin.create_topics([NewTopic(name, len(replicas), replica_assignment=replicas)])[name].exception(TIMEOUT_SECONDS)
+    wait_until(lambda: len(cluster.partitions(name)) == len(replicas), "the topic exists")
     producer = Producer(cluster.client_config() | {"transactional.id": name})
     producer.init_transactions(TIMEOUT_SECONDS)
     producer.begin_transaction()
-    for partition in range(3):
+    for partition in range(len(replicas)):
         producer.produce(name, b"hello", partition=partition)
     producer.commit_transaction(TIMEOUT_SECONDS)
-    for partition in range(3):
+    for partition in range(len(replicas)):
         wait_until(lambda partition=partition: cluster.consume(name, partition) == [b"hello"], "the record is committed")
     consumer, received = ShareConsumer({"bootstrap.servers": cluster.bootstrap(), "group.id": name, "log_level": 0}), set()
     try:
         consumer.subscribe([name])
-        wait_until(lambda: received.update(record.partition() for record in consumer.poll(0.2) if not record.error()) or len(received) == 3,
+        wait_until(lambda: received.update(record.partition() for record in consumer.poll(0.2) if not record.error())
+                   or len(received) == len(replicas),
                    "the share group has read all partitions")
         consumer.commit_sync()
     finally:
