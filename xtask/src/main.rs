@@ -5,9 +5,9 @@ use std::process::{Command, ExitCode, Stdio};
 
 use tiers::Tier;
 
-mod layout;
+mod test_modules;
 mod licences;
-mod outcome;
+mod test_results;
 mod python;
 mod runner;
 mod rust_tests;

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::outcome::Outcome;
+use crate::test_results::Outcome;
 use crate::tiers::Tier;
 use crate::{command, execute, output_of, target_directory};
 

@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::outcome::Outcome;
+use crate::test_results::Outcome;
 use crate::python::{self, Prefetch};
 use crate::rust_tests::{self, Test};
 use crate::tiers::{Action, Step, Tier};

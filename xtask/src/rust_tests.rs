@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::outcome::Outcome;
+use crate::test_results::Outcome;
 use crate::tiers::{GROUPS, Group};
 use crate::{command, output_of, target_directory};
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, layout, tested_keys};
+use crate::{cargo_metadata, test_modules, tested_keys};
 
 /// The floors, bottom up. A crate may use only crates of lower floors (ARCHITECTURE.md).
 const FLOORS: &[&[&str]] = &[
@@ -58,7 +58,7 @@ pub fn run(root: &Path) -> Result<String, String> {
     let metadata = cargo_metadata(root, &["--no-deps"])?;
     let packages = check_floors(&metadata, &mut findings);
     for package in metadata["packages"].as_array().into_iter().flatten() {
-        layout::check(root, package, &mut findings)?;
+        test_modules::check(root, package, &mut findings)?;
     }
     tested_keys::check(root, &mut findings)?;
     let mut files = 0;

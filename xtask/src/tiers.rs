@@ -128,8 +128,8 @@ pub enum Group {
 /// A test, named `CRATE MODULE::FUNCTION`, is in the group of the first of these words that its name contains, and otherwise
 /// in `Unit`. A word that matches no test is an error.
 pub const GROUPS: &[(&str, Group)] = &[
-    ("ottla odd_kernels::", Group::System),
-    ("ottla small_machines::", Group::System),
+    ("ottla syscall_faults::", Group::System),
+    ("ottla resource_limits::", Group::System),
     ("controller tests::random::kafka_decides", Group::Oracle),
     ("_oracle::", Group::Oracle),
     ("quorum kafka::", Group::Oracle),

@@ -7,8 +7,8 @@ use protocol::fetch_response::FetchResponseView;
 use protocol::{ApiKey, View, decode_response_header, encode_request};
 use record::BatchView;
 
-use crate::turns::{self, Client, Turns};
-use crate::wire::{Error, Wire};
+use crate::blocking_clients::{self, Client, Turns};
+use crate::connection::{Error, Wire};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -30,7 +30,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     // A connection without a partition would have nothing to read.
     let readers = options.connections.min(options.topic.partitions as usize);
     let readers = (0..readers).map(|connection| Reader::new(address, options, connection));
-    let Turns { latencies, work, total_work } = turns::run(&options.span, readers.collect::<Result<_, _>>()?)?;
+    let Turns { latencies, work, total_work } = blocking_clients::run(&options.span, readers.collect::<Result<_, _>>()?)?;
     let seconds = options.span.measured().as_secs_f64();
     Ok(serde_json::json!({
         "requests": latencies.count(),

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-mod commits;
-mod coordinated;
-mod create;
-mod disk;
+mod offset_commits;
+mod coordinator_requests;
+mod create_topic;
+mod disk_baseline;
 mod fetch;
-mod fleet;
-mod idle;
-mod kernel;
+mod event_loop;
+mod idle_consumers;
+mod socket_baseline;
 mod produce;
 mod rebalances;
-mod shares;
-mod tail;
+mod share_groups;
+mod tailing_consumers;
 mod transactions;
-mod turns;
-mod wire;
+mod blocking_clients;
+mod connection;
 
 #[derive(Parser)]
 #[command(name = "bench", about = "Raw load for any Kafka broker on this machine")]
@@ -38,23 +38,23 @@ enum Load {
     /// Read a topic from its start, again and again
     Fetch(fetch::Options),
     /// Write at a fixed rate, with readers that wait at the end of the log
-    Tail(tail::Options),
+    Tail(tailing_consumers::Options),
     /// Wait for records that do not come, until standard input is closed
-    Idle(idle::Options),
+    Idle(idle_consumers::Options),
     /// Write one transaction after the other, of one batch each
     Transactions(transactions::Options),
     /// Commit one offset after the other
-    Commits(commits::Options),
+    Commits(offset_commits::Options),
     /// Measure how long a rebalance takes until every member has its new assignment
     Rebalances(rebalances::Options),
     /// Take records in a share group, and acknowledge them
-    Shares(shares::Options),
+    Shares(share_groups::Options),
     /// Create a topic, and measure the request and the time until every partition has a leader
-    Create(create::Options),
+    Create(create_topic::Options),
     /// Write and sync a file of this machine, without a broker
-    Disk(disk::Options),
+    Disk(disk_baseline::Options),
     /// Send bytes to sockets of this machine, without a broker
-    Kernel(kernel::Options),
+    Kernel(socket_baseline::Options),
 }
 
 /// The topic that a load goes to; created if it is missing.
@@ -104,15 +104,15 @@ fn main() -> ExitCode {
     let report = match arguments.load {
         Load::Produce(options) => produce::run(arguments.address, &options),
         Load::Fetch(options) => fetch::run(arguments.address, &options),
-        Load::Tail(options) => tail::run(arguments.address, &options),
-        Load::Idle(options) => idle::run(arguments.address, &options),
+        Load::Tail(options) => tailing_consumers::run(arguments.address, &options),
+        Load::Idle(options) => idle_consumers::run(arguments.address, &options),
         Load::Transactions(options) => transactions::run(arguments.address, &options),
-        Load::Commits(options) => commits::run(arguments.address, &options),
+        Load::Commits(options) => offset_commits::run(arguments.address, &options),
         Load::Rebalances(options) => rebalances::run(arguments.address, &options),
-        Load::Shares(options) => shares::run(arguments.address, &options),
-        Load::Create(options) => create::run(arguments.address, &options),
-        Load::Disk(options) => disk::run(&options),
-        Load::Kernel(options) => kernel::run(&options),
+        Load::Shares(options) => share_groups::run(arguments.address, &options),
+        Load::Create(options) => create_topic::run(arguments.address, &options),
+        Load::Disk(options) => disk_baseline::run(&options),
+        Load::Kernel(options) => socket_baseline::run(&options),
     };
     match report {
         Ok(report) => {

@@ -11,8 +11,8 @@ use protocol::{ApiKey, Records, View, decode_response_header, encode_request};
 use record::{BatchBuilder, Compression, Timestamp};
 use tally::Latencies;
 
-use crate::fleet::{self, Conversation};
-use crate::wire::{Error, Wire};
+use crate::event_loop::{self, Conversation};
+use crate::connection::{Error, Wire};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -73,7 +73,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
             paced.into_iter().try_for_each(|thread| thread.join().map_err(|_| "a connection's thread panicked")?)
         })?;
     } else {
-        fleet::run(address, &mut writers)?;
+        event_loop::run(address, &mut writers)?;
     }
     let (mut latencies, mut errors, mut total) = (Latencies::default(), 0, 0);
     for writer in &writers {

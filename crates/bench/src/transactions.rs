@@ -7,9 +7,9 @@ use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::coordinated::CoordinatorOf;
-use crate::turns::{self, Client};
-use crate::wire::{Error, Wire};
+use crate::coordinator_requests::CoordinatorOf;
+use crate::blocking_clients::{self, Client};
+use crate::connection::{Error, Wire};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -35,7 +35,7 @@ const END_VERSION: i16 = 5;
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
     Wire::connect(address)?.prepare_topic(&options.topic)?;
     let producers = (0..options.producers).map(|number| Producer::new(address, options, number));
-    turns::report(&options.span, producers.collect::<Result<_, _>>()?)
+    blocking_clients::report(&options.span, producers.collect::<Result<_, _>>()?)
 }
 
 struct Producer {

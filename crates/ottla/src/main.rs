@@ -3,9 +3,9 @@
 mod allocator;
 mod banner;
 mod log_limiter;
-mod quorum;
-mod serve;
-mod several;
+mod quorum_command;
+mod server_command;
+mod dev_cluster;
 mod signals;
 
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ enum Command {
     Server(Server),
     /// Repair the metadata log of a stopped node
     #[command(subcommand)]
-    Quorum(quorum::QuorumCommand),
+    Quorum(quorum_command::QuorumCommand),
     #[command(flatten)]
     Client(cli::Command),
 }
@@ -46,7 +46,7 @@ struct Dev {
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     brokers: u16,
     /// The port of the first broker of a cluster
-    #[arg(long, default_value_t = several::DEFAULT_PORT, requires = "brokers", value_parser = clap::value_parser!(u16).range(1024..=60000))]
+    #[arg(long, default_value_t = dev_cluster::DEFAULT_PORT, requires = "brokers", value_parser = clap::value_parser!(u16).range(1024..=60000))]
     port: u16,
     #[command(flatten)]
     settings: SettingsArgs,
@@ -89,7 +89,7 @@ fn main() -> ExitCode {
     };
     match ottla.command.unwrap_or(Command::Dev(ottla.dev)) {
         Command::Dev(Dev { ephemeral, brokers, port, settings: SettingsArgs { overrides, strict } }) => match brokers {
-            1 => serve::run(serve::Start {
+            1 => server_command::run(server_command::Start {
                 profile: Profile::Dev,
                 file: None,
                 overrides,
@@ -97,10 +97,10 @@ fn main() -> ExitCode {
                 ephemeral,
                 ends_with_parent: false,
             }),
-            _ => several::run(several::Cluster { brokers, port, overrides, strict, ephemeral }),
+            _ => dev_cluster::run(dev_cluster::Cluster { brokers, port, overrides, strict, ephemeral }),
         },
         Command::Server(Server { config, ends_with_parent, settings: SettingsArgs { overrides, strict } }) => {
-            serve::run(serve::Start {
+            server_command::run(server_command::Start {
                 profile: Profile::Server,
                 file: config,
                 overrides,
@@ -110,7 +110,7 @@ fn main() -> ExitCode {
             })
         }
         Command::Quorum(command) => {
-            run_command(async |env, mut console| cli::finish(quorum::run(command, env, &mut console).await, console))
+            run_command(async |env, mut console| cli::finish(quorum_command::run(command, env, &mut console).await, console))
         }
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
@@ -125,7 +125,7 @@ fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitC
         }
     };
     let code = runtime.block_on(async {
-        let env = serve::with_tls(env::real::env());
+        let env = server_command::with_tls(env::real::env());
         match cli::Console::standard(&env) {
             Ok(console) => command(env, console).await,
             Err(error) => {

@@ -1,8 +1,8 @@
 //! `/metrics` of a broker with traffic. Each query of public dashboards and of our own finds a series with a sane value. Every
 //! metric is documented, and every documented one is there.
 mod exposition;
-mod following;
-mod selectors;
+mod replication;
+mod promql_selectors;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -200,14 +200,14 @@ fn dashboards_for_kafka_find_what_they_ask_for() {
 
 /// Whether each metric of a query has series, with the labels that it groups by.
 fn check(scraped: &Scraped, expected: &str, query: &str) -> Result<(), String> {
-    for selector in selectors::selectors(query) {
+    for selector in promql_selectors::selectors(query) {
         let series = selector.series(scraped);
         if series.is_empty() {
             return Err(format!("{} has no such series", selector.name));
         }
         // Alerts join `ottla_node_info` to other metrics, for its label `cluster_id`.
         let is_own = |label: &String| (label == "cluster_id") == (selector.name == "ottla_node_info");
-        for label in selectors::groupings(query).into_iter().filter(is_own) {
+        for label in promql_selectors::groupings(query).into_iter().filter(is_own) {
             // A query can only group by labels that all series have.
             if !series.iter().all(|sample| sample.labels.contains_key(&label)) {
                 return Err(format!("{} has no label {label}", selector.name));
@@ -285,7 +285,7 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
         let labels: BTreeSet<&str> = cells[5].split('`').skip(1).step_by(2).collect();
         for name in names {
             // Metrics of share partitions need a member that fetches.
-            if name == following::NOT_ALONE || name.starts_with("kafka_server_sharepartitionmetrics_") {
+            if name == replication::NOT_ALONE || name.starts_with("kafka_server_sharepartitionmetrics_") {
                 continue;
             }
             documented.insert(name.to_owned());

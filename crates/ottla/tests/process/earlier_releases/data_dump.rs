@@ -14,7 +14,7 @@ use protocol::metadata_request::MetadataRequest;
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use record::{BatchView, Batches, Decompressor};
 
-use super::life;
+use super::workload;
 use crate::wire::Wire;
 
 const TOPIC: i8 = 2;
@@ -157,7 +157,7 @@ fn offsets(out: &mut String, wire: &mut Wire, group: &str) {
     let groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics: None, ..Default::default() }];
     let request = OffsetFetchRequest { groups, ..Default::default() };
     // The coordinator may be loading.
-    life::wait_until(|| wire.ask(&request, 9).unwrap().groups[0].error_code == 0);
+    workload::wait_until(|| wire.ask(&request, 9).unwrap().groups[0].error_code == 0);
     let answer = wire.ask(&request, 9).unwrap();
     let mut lines = Vec::new();
     for topic in &answer.groups[0].topics {

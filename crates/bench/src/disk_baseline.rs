@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tally::Latencies;
 
 use crate::Span;
-use crate::wire::Error;
+use crate::connection::Error;
 
 #[derive(Clone, clap::Args)]
 pub struct Options {

@@ -8,9 +8,9 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use crate::fetch::{self, Want};
-use crate::fleet::{self, Conversation};
+use crate::event_loop::{self, Conversation};
 use crate::produce::{self, Writer};
-use crate::wire::{Error, Wire};
+use crate::connection::{Error, Wire};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -43,7 +43,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     let writing = produce::Options::at_rate(&options.topic, &options.span, options.rate, options.record_bytes);
     let mut writer = Writer::new(&writing, Arc::new(produce::frames(&writing)?), 0, Instant::now());
     std::thread::scope(|scope| {
-        let reading = scope.spawn(|| fleet::run(address, &mut readers));
+        let reading = scope.spawn(|| event_loop::run(address, &mut readers));
         let written = writer.run(address);
         // The readers end whether or not the writer has succeeded.
         end.store(wire.log_end(&options.topic.topic, 0).unwrap_or(start), Ordering::Relaxed);

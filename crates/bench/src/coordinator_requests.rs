@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::{ErrorCode, Uuid};
 
-use crate::wire::{Error, TIMEOUT, Wire};
+use crate::connection::{Error, TIMEOUT, Wire};
 
 #[derive(Clone, Copy)]
 pub enum CoordinatorOf {

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::Span;
-use crate::fleet::{self, Conversation};
-use crate::wire::{Error, TIMEOUT};
+use crate::event_loop::{self, Conversation};
+use crate::connection::{Error, TIMEOUT};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {
@@ -59,7 +59,7 @@ fn measure(options: &Options, path: Option<&Path>) -> Result<serde_json::Value, 
     let mut readers: Vec<_> =
         (0..options.connections).map(|_| Reader { until, answers: 0, is_waiting: false }).collect();
     let spent = std::thread::scope(|scope| {
-        let reading = scope.spawn(|| fleet::run(address, &mut readers));
+        let reading = scope.spawn(|| event_loop::run(address, &mut readers));
         let streams: Vec<TcpStream> = readers_of(&listener, options.connections)?;
         let spent = match &file {
             Some(file) => {

@@ -4,7 +4,7 @@ use std::time::Instant;
 use tally::Latencies;
 
 use crate::Span;
-use crate::wire::Error;
+use crate::connection::Error;
 
 /// One client, connected and ready.
 pub trait Client: Send {

@@ -8,7 +8,7 @@ use env::Env;
 use node::config::{Config, Profile};
 use node::quorum_recovery::{self, Recovery};
 
-use crate::serve;
+use crate::server_command;
 
 #[derive(Debug, Subcommand)]
 pub enum QuorumCommand {
@@ -112,8 +112,8 @@ impl NodeConfig {
     fn load(self) -> Result<Config, Failure> {
         let NodeConfig { config: file, overrides } = self;
         let (strict, ephemeral, ends_with_parent) = (false, false, false);
-        let start = serve::Start { profile: Profile::Server, file, overrides, strict, ephemeral, ends_with_parent };
-        serve::load(start, None).map_err(Failure::usage)
+        let start = server_command::Start { profile: Profile::Server, file, overrides, strict, ephemeral, ends_with_parent };
+        server_command::load(start, None).map_err(Failure::usage)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 use protocol::ErrorCode;
 
 use crate::Topic;
-use crate::wire::{Error, Wire};
+use crate::connection::{Error, Wire};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {

@@ -2,16 +2,16 @@
 //! the answers of the release that wrote them.
 //!
 //! `OTTLA_WRITE_PAST=<release>=<binary>` makes the directories of one more release with its binary (docs/format.md).
-mod account;
+mod data_dump;
 mod archive;
-mod life;
+mod workload;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::broker::{Broker, Home, QUIET, Signal, ottla, run};
 use crate::wire::Wire;
-use life::{GROUPS, HOUR, Producer, YEAR_2100};
+use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 
 /// The commits from which the releases were built.
 const RELEASES: [&str; 3] = ["5e9f589", "9153469", "4d88a18"];
@@ -57,7 +57,7 @@ fn kept(release: &str, name: &str) -> PathBuf {
 }
 
 fn account(wire: &mut Wire) -> String {
-    account::of(wire, &GROUPS, &TIMES)
+    data_dump::of(wire, &GROUPS, &TIMES)
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
             same(&account(&mut wire), &told, &format!("{release}, {end}"));
             goes_on(&mut wire, &told);
             let before = account(&mut wire);
-            life::wait_until(|| logs_of_deleted_topics(&home).is_empty());
+            workload::wait_until(|| logs_of_deleted_topics(&home).is_empty());
             broker.stop(Signal::TERM);
             // This release also opens the directory that it has changed.
             let broker = Broker::start_with(&home, &arguments(release));
@@ -107,7 +107,7 @@ fn goes_on(wire: &mut Wire, told: &str) {
     let (id, epoch) = (of("producer_id"), of("producer_epoch"));
     let last = of("last_sequence") as i32;
     let producer = Producer { id: record::ProducerId(id), epoch: record::ProducerEpoch(epoch as i16), next: last + 1 };
-    let mut send = |sequence| life::produce(wire, "once", 0, &life::of_producer(&producer, sequence));
+    let mut send = |sequence| workload::produce(wire, "once", 0, &workload::of_producer(&producer, sequence));
     assert_eq!(send(last), (0, i64::from(last)), "a duplicate has its offset");
     assert_eq!(send(last + 2).0, 45, "OUT_OF_ORDER_SEQUENCE_NUMBER");
     assert_eq!(send(last + 1), (0, i64::from(last) + 1));
@@ -125,13 +125,13 @@ fn write(release: &str, binary: &Path, end: &str) {
     let home = Home::new("written");
     let broker = start(release, binary, &home);
     let mut wire = Wire::connect(broker.address);
-    let mut producer = life::live(&mut wire);
+    let mut producer = workload::live(&mut wire);
     wait_for_compaction(&home);
     broker.stop(Signal::TERM);
 
     let broker = start(release, binary, &home);
     let mut wire = Wire::connect(broker.address);
-    life::end(&mut wire, &mut producer);
+    workload::end(&mut wire, &mut producer);
     let archive = kept(release, &format!("{end}.tar.zst"));
     std::fs::create_dir_all(archive.parent().unwrap()).unwrap();
     match end {
@@ -158,5 +158,5 @@ fn wait_for_compaction(home: &Home) {
         let names = std::fs::read_dir(log.expect("it was made")).unwrap();
         names.into_iter().any(|entry| entry.unwrap().file_name().to_string_lossy().matches('.').count() > 1)
     };
-    life::wait_until(is_compacted);
+    workload::wait_until(is_compacted);
 }

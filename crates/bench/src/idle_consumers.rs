@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::SocketAddr;
 
 use crate::fetch::{self, Want};
-use crate::wire::{Error, Wire};
+use crate::connection::{Error, Wire};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]

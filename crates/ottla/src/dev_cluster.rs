@@ -11,7 +11,7 @@ use env::{Disk, Env, Instant, OpenOptions};
 use tokio::sync::mpsc;
 
 use crate::banner::program;
-use crate::serve::{remove, temporary_directory};
+use crate::server_command::{remove, temporary_directory};
 
 /// The options of the command line.
 pub struct Cluster {

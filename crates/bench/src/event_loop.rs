@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::fd::OwnedFd;
 
-use crate::wire::{Error, TIMEOUT, dial};
+use crate::connection::{Error, TIMEOUT, dial};
 
 /// The client's side of one connection. It ends when nothing is in flight and there is no further request.
 pub trait Conversation {

@@ -8,9 +8,9 @@ use protocol::incremental_alter_configs_request::{
 use protocol::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 
-use crate::coordinated::{CoordinatorOf, member_id};
-use crate::turns::{self, Client};
-use crate::wire::{Error, TIMEOUT, Wire, without_error};
+use crate::coordinator_requests::{CoordinatorOf, member_id};
+use crate::blocking_clients::{self, Client};
+use crate::connection::{Error, TIMEOUT, Wire, without_error};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -37,7 +37,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     let consumer = |number| Consumer::new(Wire::connect(address)?, &group_id, number);
     let mut consumers: Vec<Consumer> = (0..options.consumers).map(consumer).collect::<Result<_, Error>>()?;
     assign(&mut consumers, &options.topic)?;
-    turns::report(&options.span, consumers)
+    blocking_clients::report(&options.span, consumers)
 }
 
 fn from_the_beginning(wire: &mut Wire, group_id: &str) -> Result<(), Error> {

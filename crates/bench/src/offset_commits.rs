@@ -3,9 +3,9 @@ use std::net::SocketAddr;
 
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
-use crate::coordinated::CoordinatorOf;
-use crate::turns::{self, Client};
-use crate::wire::{Error, Wire};
+use crate::coordinator_requests::CoordinatorOf;
+use crate::blocking_clients::{self, Client};
+use crate::connection::{Error, Wire};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -44,7 +44,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
         };
         Ok::<_, Error>(Consumer { wire, commit })
     };
-    turns::report(&options.span, (0..options.consumers).map(consumer).collect::<Result<_, _>>()?)
+    blocking_clients::report(&options.span, (0..options.consumers).map(consumer).collect::<Result<_, _>>()?)
 }
 
 struct Consumer {
