@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::{cargo_metadata, test_modules, tested_keys};
 
 /// The floors, bottom up. A crate may use only crates of lower floors (ARCHITECTURE.md).
-const FLOORS: &[&[&str]] = &[
+const LAYERS: &[&[&str]] = &[
     &["env", "tally"],
     &["configs", "protocol", "record", "security", "tls"],
     &["storage", "machine", "client", "providers"],
@@ -20,7 +20,7 @@ const FLOORS: &[&[&str]] = &[
 ];
 
 /// Crates on these floors are synchronous.
-const SYNCHRONOUS_FLOORS: std::ops::Range<usize> = 1..5;
+const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
 /// Crates on the synchronous floors that may be async all the same.
 const ASYNC_ALLOWED: &[&str] = &["client", "oauth", "quorum", "tls"];
 
@@ -56,17 +56,17 @@ const BANNED: &[(&str, &str)] = &[
 pub fn run(root: &Path) -> Result<String, String> {
     let mut findings = String::new();
     let metadata = cargo_metadata(root, &["--no-deps"])?;
-    let packages = check_floors(&metadata, &mut findings);
+    let packages = check_layers(&metadata, &mut findings);
     for package in metadata["packages"].as_array().into_iter().flatten() {
         test_modules::check(root, package, &mut findings)?;
     }
     tested_keys::check(root, &mut findings)?;
     let mut files = 0;
-    for (name, floor) in &packages {
+    for (name, layer) in &packages {
         for path in rust_files(&root.join("crates").join(name).join("src"))? {
             let text = fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
             let place = path.strip_prefix(root).unwrap_or(&path);
-            check_file(place, name, *floor, &text, &mut findings);
+            check_file(place, name, *layer, &text, &mut findings);
             files += 1;
         }
     }
@@ -74,28 +74,28 @@ pub fn run(root: &Path) -> Result<String, String> {
 }
 
 /// Returns the crates with their floors.
-fn check_floors(metadata: &serde_json::Value, findings: &mut String) -> Vec<(String, usize)> {
-    let floor_of = |name: &str| FLOORS.iter().position(|floor| floor.contains(&name));
+fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(String, usize)> {
+    let layer_of = |name: &str| LAYERS.iter().position(|layer| layer.contains(&name));
     let mut packages = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let name = package["name"].as_str().unwrap_or_default();
         if name == "xtask" {
             continue;
         }
-        let Some(floor) = floor_of(name) else {
+        let Some(layer) = layer_of(name) else {
             let _ = writeln!(findings, "crates/{name}: has no floor; add it to FLOORS in xtask/src/tidy.rs");
             continue;
         };
-        packages.push((name.to_owned(), floor));
+        packages.push((name.to_owned(), layer));
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let used = dependency["name"].as_str().unwrap_or_default();
             if !dependency["kind"].is_null() {
                 continue; // Tests and build scripts may look upward.
             }
-            if let Some(below) = floor_of(used).filter(|below| *below >= floor) {
+            if let Some(below) = layer_of(used).filter(|below| *below >= layer) {
                 let _ = writeln!(
                     findings,
-                    "crates/{name}/Cargo.toml: `{name}` (floor {floor}) may not use `{used}` (floor {below}); \
+                    "crates/{name}/Cargo.toml: `{name}` (floor {layer}) may not use `{used}` (floor {below}); \
                      move what both need to a lower floor"
                 );
             }
@@ -105,14 +105,14 @@ fn check_floors(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
     packages
 }
 
-fn check_file(place: &Path, package: &str, floor: usize, text: &str, findings: &mut String) {
+fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &mut String) {
     // Unit tests may name anything.
     if place.file_name().is_some_and(|name| name == "tests.rs")
         || place.components().any(|part| part.as_os_str() == "tests")
     {
         return;
     }
-    let sees_async = !SYNCHRONOUS_FLOORS.contains(&floor) || ASYNC_ALLOWED.contains(&package);
+    let sees_async = !SYNCHRONOUS_LAYERS.contains(&layer) || ASYNC_ALLOWED.contains(&package);
     let lines = without_tests(text);
     for (index, line) in lines.iter().enumerate() {
         let line = line.split("//").next().unwrap_or_default();
@@ -204,9 +204,9 @@ pub fn rust_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
 mod tests {
     use super::*;
 
-    fn findings(package: &str, floor: usize, text: &str) -> String {
+    fn findings(package: &str, layer: usize, text: &str) -> String {
         let mut findings = String::new();
-        check_file(Path::new("crates/x/src/x.rs"), package, floor, text, &mut findings);
+        check_file(Path::new("crates/x/src/x.rs"), package, layer, text, &mut findings);
         findings
     }
 
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_floors_know_no_async_but_client_and_quorum() {
+    fn the_lower_layers_are_synchronous_except_client_and_quorum() {
         assert!(findings("storage", 2, "//! X.\nasync fn f() {}\n").contains("synchronous"));
         assert!(findings("storage", 2, "//! X.\nuse tokio::sync::mpsc;\n").contains("synchronous"));
         assert_eq!(findings("storage", 2, "//! X.\nuse tokio::sync::oneshot;\n"), "");

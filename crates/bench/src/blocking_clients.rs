@@ -9,10 +9,10 @@ use crate::connection::Error;
 /// One client, connected and ready.
 pub trait Client: Send {
     /// Asks once and waits for the answer. Returns the work that this was: transactions, records or bytes.
-    fn turn(&mut self) -> Result<u64, Error>;
+    fn round_trip(&mut self) -> Result<u64, Error>;
 }
 
-pub struct Turns {
+pub struct RoundTrips {
     pub latencies: Latencies,
     /// The work of the measured turns.
     pub work: u64,
@@ -20,7 +20,7 @@ pub struct Turns {
     pub total_work: u64,
 }
 
-impl Turns {
+impl RoundTrips {
     fn new() -> Self {
         Self { latencies: Latencies::default(), work: 0, total_work: 0 }
     }
@@ -28,7 +28,7 @@ impl Turns {
 
 /// Lets all clients go on for the span, and reports their work and the latencies of their turns.
 pub fn report(span: &Span, clients: Vec<impl Client>) -> Result<serde_json::Value, Error> {
-    let Turns { latencies, work, .. } = run(span, clients)?;
+    let RoundTrips { latencies, work, .. } = run(span, clients)?;
     Ok(serde_json::json!({
         "turns": latencies.count(),
         "done_per_second": work as f64 / span.measured().as_secs_f64(),
@@ -37,17 +37,17 @@ pub fn report(span: &Span, clients: Vec<impl Client>) -> Result<serde_json::Valu
     }))
 }
 
-pub fn run(span: &Span, clients: Vec<impl Client>) -> Result<Turns, Error> {
+pub fn run(span: &Span, clients: Vec<impl Client>) -> Result<RoundTrips, Error> {
     let warm = Instant::now() + span.warm_up();
     let end = warm + span.measured();
     let work = |mut client| {
-        let mut turns = Turns::new();
+        let mut turns = RoundTrips::new();
         for _ in 0..span.requests_max() {
             let began = Instant::now();
             if began >= end {
                 break;
             }
-            let work = Client::turn(&mut client)?;
+            let work = Client::round_trip(&mut client)?;
             turns.total_work += work;
             if began >= warm {
                 turns.latencies.add(began.elapsed());
@@ -56,7 +56,7 @@ pub fn run(span: &Span, clients: Vec<impl Client>) -> Result<Turns, Error> {
         }
         Ok::<_, Error>(turns)
     };
-    let mut sum = Turns::new();
+    let mut sum = RoundTrips::new();
     std::thread::scope(|scope| {
         let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(move || work(client))).collect();
         for thread in threads {

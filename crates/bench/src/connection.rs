@@ -12,7 +12,7 @@ use crate::Topic;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
-pub struct Wire {
+pub struct Connection {
     stream: TcpStream,
     frame: Vec<u8>,
 }
@@ -30,7 +30,7 @@ pub fn dial(address: SocketAddr) -> Result<TcpStream, Error> {
     Ok(stream)
 }
 
-impl Wire {
+impl Connection {
     pub fn connect(address: SocketAddr) -> Result<Self, Error> {
         let stream = dial(address)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -56,7 +56,7 @@ impl Wire {
         self.response::<R>(version)
     }
 
-    /// Sends a request, and leaves its answer to [`Wire::response`].
+    /// Sends a request, and leaves its answer to [`Connection::response`].
     pub fn request<R: Request>(&mut self, request: &R, version: i16) -> Result<(), Error> {
         self.send(&encode_request(request, version, 1, Some("bench"))?)
     }
@@ -66,8 +66,8 @@ impl Wire {
         Ok(R::Response::decode(version, body)?)
     }
 
-    /// Whether anything has arrived that [`Wire::receive`] would read.
-    pub fn has_answer(&self) -> bool {
+    /// Whether anything has arrived that [`Connection::receive`] would read.
+    pub fn has_response(&self) -> bool {
         self.stream.set_nonblocking(true).is_ok() && self.stream.peek(&mut [0]).is_ok()
     }
 
@@ -96,7 +96,7 @@ impl Wire {
         };
         let request = CreateTopicsRequest { topics: vec![wanted], timeout_ms: 30_000, ..Default::default() };
         let created = self.ask(&request, 5)?;
-        Ok(created.topics.first().ok_or("CreateTopics answered without the topic")?.error_code)
+        Ok(created.topics.first().ok_or("CreateTopics responded without the topic")?.error_code)
     }
 
     pub fn wait_for_leaders(&mut self, topic: &Topic) -> Result<(), Error> {
@@ -104,7 +104,7 @@ impl Wire {
         while began.elapsed() < TIMEOUT {
             let wanted = MetadataRequestTopic { name: Some(topic.topic.clone()), ..Default::default() };
             let answer = self.ask(&MetadataRequest { topics: Some(vec![wanted]), ..Default::default() }, 9)?;
-            let found = answer.topics.first().ok_or("Metadata answered without the topic")?;
+            let found = answer.topics.first().ok_or("Metadata responded without the topic")?;
             let led = found.partitions.iter().filter(|partition| partition.leader_id >= 0).count();
             if led >= topic.partitions as usize {
                 return Ok(());
@@ -122,7 +122,7 @@ impl Wire {
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
         let answer = self.ask(&request, 5)?;
         let found = answer.topics.first().and_then(|topic| topic.partitions.first());
-        match found.ok_or("ListOffsets answered without the partition")? {
+        match found.ok_or("ListOffsets responded without the partition")? {
             found if found.error_code == 0 => Ok(found.offset),
             found => Err(format!("ListOffsets of partition {partition}: error {}", found.error_code).into()),
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::{ErrorCode, Uuid};
 
-use crate::connection::{Error, TIMEOUT, Wire};
+use crate::connection::{Error, TIMEOUT, Connection};
 
 #[derive(Clone, Copy)]
 pub enum CoordinatorOf {
@@ -14,9 +14,9 @@ pub enum CoordinatorOf {
 }
 
 /// The pause before a request is repeated. Real clients wait for longer, which would spoil the measurement.
-const PAUSE: Duration = Duration::from_millis(1);
+const BACKOFF: Duration = Duration::from_millis(1);
 
-const PASSING: [ErrorCode; 7] = [
+const RETRIABLE: [ErrorCode; 7] = [
     ErrorCode::ConcurrentTransactions, // The markers of the last transaction are still being written.
     ErrorCode::CoordinatorLoadInProgress,
     ErrorCode::CoordinatorNotAvailable,
@@ -31,10 +31,10 @@ pub fn member_id(number: usize) -> String {
     Uuid((u128::from(std::process::id()) << 64 | number as u128).to_be_bytes()).to_string()
 }
 
-impl Wire {
-    /// Asks until the answer has no error code. Fails at once if an error code is not in `PASSING`. `ask` returns the
+impl Connection {
+    /// Asks until the answer has no error code. Fails at once if an error code is not in `RETRIABLE`. `ask` returns the
     /// error code and the answer.
-    pub fn until_taken<T>(
+    pub fn until_accepted<T>(
         &mut self,
         what: &str,
         mut ask: impl FnMut(&mut Self) -> Result<(i16, T), Error>,
@@ -42,10 +42,10 @@ impl Wire {
         let began = Instant::now();
         loop {
             let (code, answer) = ask(self)?;
-            let is_passing = PASSING.iter().any(|error| error.code() == code);
+            let is_passing = RETRIABLE.iter().any(|error| error.code() == code);
             match code {
                 0 => return Ok(answer),
-                _ if is_passing && began.elapsed() < TIMEOUT => std::thread::sleep(PAUSE),
+                _ if is_passing && began.elapsed() < TIMEOUT => std::thread::sleep(BACKOFF),
                 _ => return Err(format!("{what}: error {code}").into()),
             }
         }
@@ -55,9 +55,9 @@ impl Wire {
     pub fn until_coordinated(&mut self, of: CoordinatorOf, key: &str) -> Result<(), Error> {
         let wanted =
             FindCoordinatorRequest { key_type: of as i8, coordinator_keys: vec![key.to_owned()], ..Default::default() };
-        self.until_taken("FindCoordinator", |wire| {
+        self.until_accepted("FindCoordinator", |wire| {
             let found = wire.ask(&wanted, 4)?;
-            Ok((found.coordinators.first().ok_or("FindCoordinator answered without the key")?.error_code, ()))
+            Ok((found.coordinators.first().ok_or("FindCoordinator responded without the key")?.error_code, ()))
         })
     }
 }

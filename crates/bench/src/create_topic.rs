@@ -5,7 +5,7 @@ use std::time::Instant;
 use protocol::ErrorCode;
 
 use crate::Topic;
-use crate::connection::{Error, Wire};
+use crate::connection::{Error, Connection};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {
@@ -14,7 +14,7 @@ pub struct Options {
 }
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    let mut wire = Wire::connect(address)?;
+    let mut wire = Connection::connect(address)?;
     let began = Instant::now();
     let code = wire.create_topic(&options.topic)?;
     let request_seconds = began.elapsed().as_secs_f64();

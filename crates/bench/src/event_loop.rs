@@ -11,23 +11,23 @@ use rustix::fd::OwnedFd;
 use crate::connection::{Error, TIMEOUT, dial};
 
 /// The client's side of one connection. It ends when nothing is in flight and there is no further request.
-pub trait Conversation {
+pub trait Exchange {
     /// The next request with its length. `None` if an answer must come first, or at the end.
     fn next_request(&mut self) -> Result<Option<Bytes>, Error>;
 
     /// Takes the answer to the oldest unanswered request. `frame` lacks the length.
-    fn answered(&mut self, frame: &[u8]) -> Result<(), Error>;
+    fn on_response(&mut self, frame: &[u8]) -> Result<(), Error>;
 }
 
 /// Holds all conversations until they have ended.
-pub fn run<C: Conversation>(address: SocketAddr, conversations: &mut [C]) -> Result<(), Error> {
+pub fn run<C: Exchange>(address: SocketAddr, conversations: &mut [C]) -> Result<(), Error> {
     let waiting = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let mut lines = Vec::with_capacity(conversations.len());
     for (number, conversation) in conversations.iter_mut().enumerate() {
         let stream = dial(address)?;
         stream.set_nonblocking(true)?;
         epoll::add(&waiting, &stream, EventData::new_u64(number as u64), EventFlags::IN)?;
-        lines.push(Line { stream, conversation, unsent: VecDeque::new(), inbox: Inbox::new(), in_flight: 0 });
+        lines.push(Socket { stream, conversation, unsent: VecDeque::new(), inbox: Inbox::new(), in_flight: 0 });
     }
     let mut open = 0;
     for (number, line) in lines.iter_mut().enumerate() {
@@ -39,7 +39,7 @@ pub fn run<C: Conversation>(address: SocketAddr, conversations: &mut [C]) -> Res
         events.clear();
         epoll::wait(&waiting, rustix::buffer::spare_capacity(&mut events), Some(&timeout))?;
         if events.is_empty() {
-            return Err(format!("no answer in {TIMEOUT:?}").into());
+            return Err(format!("no response in {TIMEOUT:?}").into());
         }
         for event in &events {
             let (number, flags) = (event.data.u64() as usize, event.flags);
@@ -56,7 +56,7 @@ pub fn run<C: Conversation>(address: SocketAddr, conversations: &mut [C]) -> Res
     Ok(())
 }
 
-struct Line<'c, C> {
+struct Socket<'c, C> {
     stream: TcpStream,
     conversation: &'c mut C,
     unsent: VecDeque<Bytes>,
@@ -64,7 +64,7 @@ struct Line<'c, C> {
     in_flight: usize,
 }
 
-impl<C: Conversation> Line<'_, C> {
+impl<C: Exchange> Socket<'_, C> {
     /// Sends all requests that the socket takes now. False once the conversation has ended.
     fn speak(&mut self, waiting: &OwnedFd, number: usize) -> Result<bool, Error> {
         let was_stuck = !self.unsent.is_empty();
@@ -101,7 +101,7 @@ impl<C: Conversation> Line<'_, C> {
     }
 
     fn listen(&mut self) -> Result<(), Error> {
-        match self.stream.read(self.inbox.room()) {
+        match self.stream.read(self.inbox.spare_capacity()) {
             Ok(0) => return Err("the broker has closed the connection".into()),
             Ok(size) => self.inbox.filled += size,
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -110,7 +110,7 @@ impl<C: Conversation> Line<'_, C> {
         let mut at = 0;
         while let Some(frame) = self.inbox.frame(at) {
             self.in_flight -= 1;
-            self.conversation.answered(frame)?;
+            self.conversation.on_response(frame)?;
             at += LENGTH_BYTES + frame.len();
         }
         self.inbox.forget(at);
@@ -132,7 +132,7 @@ impl Inbox {
         Self { bytes: vec![0; INBOX_BYTES], filled: 0 }
     }
 
-    fn room(&mut self) -> &mut [u8] {
+    fn spare_capacity(&mut self) -> &mut [u8] {
         if self.filled == self.bytes.len() {
             self.bytes.resize(2 * self.filled, 0);
         }

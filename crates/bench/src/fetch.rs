@@ -7,8 +7,8 @@ use protocol::fetch_response::FetchResponseView;
 use protocol::{ApiKey, View, decode_response_header, encode_request};
 use record::BatchView;
 
-use crate::blocking_clients::{self, Client, Turns};
-use crate::connection::{Error, Wire};
+use crate::blocking_clients::{self, Client, RoundTrips};
+use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -30,7 +30,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     // A connection without a partition would have nothing to read.
     let readers = options.connections.min(options.topic.partitions as usize);
     let readers = (0..readers).map(|connection| Reader::new(address, options, connection));
-    let Turns { latencies, work, total_work } = blocking_clients::run(&options.span, readers.collect::<Result<_, _>>()?)?;
+    let RoundTrips { latencies, work, total_work } = blocking_clients::run(&options.span, readers.collect::<Result<_, _>>()?)?;
     let seconds = options.span.measured().as_secs_f64();
     Ok(serde_json::json!({
         "requests": latencies.count(),
@@ -42,7 +42,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
 }
 
 struct Reader {
-    wire: Wire,
+    wire: Connection,
     topic: String,
     bytes_max: i32,
     /// Each partition with its next offset. The reader takes the partitions in turn, from the front.
@@ -53,7 +53,7 @@ impl Reader {
     fn new(address: SocketAddr, options: &Options, connection: usize) -> Result<Self, Error> {
         let partitions = (0..options.topic.partitions).skip(connection).step_by(options.connections);
         Ok(Self {
-            wire: Wire::connect(address)?,
+            wire: Connection::connect(address)?,
             topic: options.topic.topic.clone(),
             bytes_max: options.max_bytes,
             places: partitions.map(|partition| (partition, 0)).collect(),
@@ -63,9 +63,9 @@ impl Reader {
 
 impl Client for Reader {
     /// Reads on in one partition. Returns how many bytes of records it got.
-    fn turn(&mut self) -> Result<u64, Error> {
+    fn round_trip(&mut self) -> Result<u64, Error> {
         let (partition, offset) = self.places.pop_front().ok_or("a reader has no partition")?;
-        let want = Want { partition, offset, bytes_max: self.bytes_max, wait_ms: 0 };
+        let want = FetchPosition { partition, offset, bytes_max: self.bytes_max, wait_ms: 0 };
         self.wire.send(&request(&self.topic, want)?)?;
         let fetched = fetched(self.wire.receive()?)?;
         let next = next_offset(fetched.records).filter(|next| *next < fetched.high_watermark);
@@ -77,14 +77,14 @@ impl Client for Reader {
 
 /// A wish for one partition's records from an offset on.
 #[derive(Clone, Copy)]
-pub struct Want {
+pub struct FetchPosition {
     pub partition: i32,
     pub offset: i64,
     pub bytes_max: i32,
     pub wait_ms: i32,
 }
 
-pub fn request(topic: &str, want: Want) -> Result<Vec<u8>, Error> {
+pub fn request(topic: &str, want: FetchPosition) -> Result<Vec<u8>, Error> {
     let partition = FetchPartition {
         partition: want.partition,
         fetch_offset: want.offset,
@@ -112,8 +112,8 @@ pub struct Fetched<'f> {
 pub fn fetched(frame: &[u8]) -> Result<Fetched<'_>, Error> {
     let (_, body) = decode_response_header(ApiKey::Fetch, VERSION, frame)?;
     let response = FetchResponseView::decode(VERSION, body)?;
-    let topic = response.responses.first().ok_or("Fetch answered without the topic")?;
-    let partition = topic.partitions.first().ok_or("Fetch answered without the partition")?;
+    let topic = response.responses.first().ok_or("Fetch responded without the topic")?;
+    let partition = topic.partitions.first().ok_or("Fetch responded without the partition")?;
     if partition.error_code != 0 {
         return Err(format!("Fetch of partition {}: error {}", partition.partition_index, partition.error_code).into());
     }

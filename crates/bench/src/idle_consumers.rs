@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::net::SocketAddr;
 
-use crate::fetch::{self, Want};
-use crate::connection::{Error, Wire};
+use crate::fetch::{self, FetchPosition};
+use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -20,19 +20,19 @@ const WAIT: Span = Span { seconds: 600.0, requests: None };
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
     let topic = &options.topic;
-    Wire::connect(address)?.prepare_topic(topic)?;
+    Connection::connect(address)?.prepare_topic(topic)?;
     let mut waiting = Vec::with_capacity(options.connections);
     for connection in 0..options.connections {
-        let mut wire = Wire::connect(address)?;
+        let mut wire = Connection::connect(address)?;
         let partition = connection as i32 % topic.partitions;
         let offset = wire.log_end(&topic.topic, partition)?;
-        let want = Want { partition, offset, bytes_max: 1 << 20, wait_ms: WAIT.measured().as_millis() as i32 };
+        let want = FetchPosition { partition, offset, bytes_max: 1 << 20, wait_ms: WAIT.measured().as_millis() as i32 };
         wire.send(&fetch::request(&topic.topic, want)?)?;
         waiting.push(wire);
     }
     println!("{}", serde_json::json!({ "waiting": waiting.len() }));
     std::io::stdin().read_to_end(&mut Vec::new())?;
-    let answered = waiting.iter().filter(|wire| wire.has_answer()).count();
+    let answered = waiting.iter().filter(|wire| wire.has_response()).count();
     if answered > 0 {
         return Err(format!("{answered} fetches of {} did not wait", waiting.len()).into());
     }

@@ -5,7 +5,7 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 
 use crate::coordinator_requests::CoordinatorOf;
 use crate::blocking_clients::{self, Client};
-use crate::connection::{Error, Wire};
+use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -21,9 +21,9 @@ pub struct Options {
 const VERSION: i16 = 8;
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    Wire::connect(address)?.prepare_topic(&options.topic)?;
+    Connection::connect(address)?.prepare_topic(&options.topic)?;
     let consumer = |number: usize| {
-        let mut wire = Wire::connect(address)?;
+        let mut wire = Connection::connect(address)?;
         let group_id = format!("{}-{number}", options.topic.topic);
         wire.until_coordinated(CoordinatorOf::Group, &group_id)?;
         let partition = OffsetCommitRequestPartition {
@@ -48,18 +48,18 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
 }
 
 struct Consumer {
-    wire: Wire,
+    wire: Connection,
     commit: OffsetCommitRequest,
 }
 
 impl Client for Consumer {
-    fn turn(&mut self) -> Result<u64, Error> {
+    fn round_trip(&mut self) -> Result<u64, Error> {
         let commit = &mut self.commit;
         commit.topics[0].partitions[0].committed_offset += 1;
-        self.wire.until_taken("OffsetCommit", |wire| {
+        self.wire.until_accepted("OffsetCommit", |wire| {
             let answer = wire.ask(commit, VERSION)?;
             let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-            Ok((partition.ok_or("OffsetCommit answered without the partition")?.error_code, ()))
+            Ok((partition.ok_or("OffsetCommit responded without the partition")?.error_code, ()))
         })?;
         Ok(1)
     }

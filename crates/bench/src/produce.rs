@@ -11,8 +11,8 @@ use protocol::{ApiKey, Records, View, decode_response_header, encode_request};
 use record::{BatchBuilder, Compression, Timestamp};
 use tally::Latencies;
 
-use crate::event_loop::{self, Conversation};
-use crate::connection::{Error, Wire};
+use crate::event_loop::{self, Exchange};
+use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -62,7 +62,7 @@ impl Options {
 }
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    Wire::connect(address)?.prepare_topic(&options.topic)?;
+    Connection::connect(address)?.prepare_topic(&options.topic)?;
     let frames = Arc::new(frames(options)?);
     let begin = Instant::now() + Duration::from_millis(50);
     let writer = |connection| Writer::new(options, frames.clone(), connection, begin);
@@ -139,13 +139,13 @@ impl Writer {
 
     /// Sends at a fixed rate, on a thread of its own that sleeps until each request is due.
     pub fn run(&mut self, address: SocketAddr) -> Result<(), Error> {
-        let mut wire = Wire::connect(address)?;
+        let mut wire = Connection::connect(address)?;
         loop {
             while let Some(frame) = self.next_request()? {
                 wire.send(&frame)?;
             }
             if !self.sent.is_empty() {
-                self.answered(wire.receive()?)?;
+                self.on_response(wire.receive()?)?;
             } else if self.has_more(self.due) {
                 std::thread::sleep(self.due.saturating_duration_since(Instant::now()));
             } else {
@@ -159,7 +159,7 @@ impl Writer {
     }
 }
 
-impl Conversation for Writer {
+impl Exchange for Writer {
     fn next_request(&mut self) -> Result<Option<Bytes>, Error> {
         let now = Instant::now();
         let at = match self.interval {
@@ -179,8 +179,8 @@ impl Conversation for Writer {
         Ok(Some(frame))
     }
 
-    fn answered(&mut self, frame: &[u8]) -> Result<(), Error> {
-        let at = self.sent.pop_front().ok_or("an answer without a request")?;
+    fn on_response(&mut self, frame: &[u8]) -> Result<(), Error> {
+        let at = self.sent.pop_front().ok_or("a response without a request")?;
         let (_, body) = decode_response_header(ApiKey::Produce, VERSION, frame)?;
         self.errors += failures(body)?;
         if at >= self.warm {

@@ -13,7 +13,7 @@ use tally::Latencies;
 
 use crate::Topic;
 use crate::coordinator_requests::{CoordinatorOf, member_id};
-use crate::connection::{Error, TIMEOUT, Wire, without_error};
+use crate::connection::{Error, TIMEOUT, Connection, without_error};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {
@@ -40,11 +40,11 @@ const REBALANCE_MS: i32 = 60_000;
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
     let topic = Topic { topic: options.topic.clone(), partitions: options.members as i32, config: Vec::new() };
-    let mut wire = Wire::connect(address)?;
+    let mut wire = Connection::connect(address)?;
     wire.prepare_topic(&topic)?;
     let group_id = format!("{}-{}", options.topic, std::process::id());
     wire.until_coordinated(CoordinatorOf::Group, &group_id)?;
-    let wires = (0..options.members).map(|_| Wire::connect(address)).collect::<Result<Vec<_>, _>>()?;
+    let wires = (0..options.members).map(|_| Connection::connect(address)).collect::<Result<Vec<_>, _>>()?;
     let taken = match options.protocol {
         Protocol::Classic => Classic::join(wires, &group_id)?.rebalances(options.rounds)?,
         Protocol::Consumer => Consumers::join(wires, &group_id, &topic)?.rebalances(options.rounds)?,
@@ -58,11 +58,11 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
 
 /// Sends all requests before it reads the first answer.
 fn ask_all<'w, R: Request>(
-    wires: impl Iterator<Item = &'w mut Wire>,
+    wires: impl Iterator<Item = &'w mut Connection>,
     requests: &[R],
     version: i16,
 ) -> Result<Vec<R::Response>, Error> {
-    let mut wires: Vec<&mut Wire> = wires.collect();
+    let mut wires: Vec<&mut Connection> = wires.collect();
     for (wire, request) in wires.iter_mut().zip(requests) {
         wire.request(request, version)?;
     }
@@ -71,7 +71,7 @@ fn ask_all<'w, R: Request>(
 
 /// Members of the classic protocol, whose leader assigns.
 struct Classic {
-    members: Vec<(Wire, String)>,
+    members: Vec<(Connection, String)>,
     group_id: String,
 }
 
@@ -79,7 +79,7 @@ const JOIN_VERSION: i16 = 5;
 const SYNC_VERSION: i16 = 3;
 
 impl Classic {
-    fn join(wires: Vec<Wire>, group_id: &str) -> Result<Self, Error> {
+    fn join(wires: Vec<Connection>, group_id: &str) -> Result<Self, Error> {
         let mut group = Self { members: Vec::new(), group_id: group_id.to_owned() };
         for mut wire in wires {
             let named = wire.ask(&group.join_request("", 0), JOIN_VERSION)?;
@@ -152,7 +152,7 @@ struct Consumers {
 }
 
 struct Consumer {
-    wire: Wire,
+    wire: Connection,
     id: String,
     epoch: i32,
     owned: Vec<TopicPartitions>,
@@ -162,7 +162,7 @@ const HEARTBEAT_VERSION: i16 = 1;
 const LEAVING: i32 = -1;
 
 impl Consumers {
-    fn join(wires: Vec<Wire>, group_id: &str, topic: &Topic) -> Result<Self, Error> {
+    fn join(wires: Vec<Connection>, group_id: &str, topic: &Topic) -> Result<Self, Error> {
         let member = |(number, wire)| {
             let id = member_id(number);
             Consumer { wire, id, epoch: 0, owned: Vec::new() }

@@ -10,7 +10,7 @@ use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 
 use crate::coordinator_requests::{CoordinatorOf, member_id};
 use crate::blocking_clients::{self, Client};
-use crate::connection::{Error, TIMEOUT, Wire, without_error};
+use crate::connection::{Error, TIMEOUT, Connection, without_error};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -30,17 +30,17 @@ const GROUP: i8 = 32;
 const SET: i8 = 0;
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    let mut wire = Wire::connect(address)?;
+    let mut wire = Connection::connect(address)?;
     let group_id = format!("{}-{}", options.topic.topic, std::process::id());
     wire.until_coordinated(CoordinatorOf::Group, &group_id)?;
     from_the_beginning(&mut wire, &group_id)?;
-    let consumer = |number| Consumer::new(Wire::connect(address)?, &group_id, number);
+    let consumer = |number| Consumer::new(Connection::connect(address)?, &group_id, number);
     let mut consumers: Vec<Consumer> = (0..options.consumers).map(consumer).collect::<Result<_, Error>>()?;
     assign(&mut consumers, &options.topic)?;
     blocking_clients::report(&options.span, consumers)
 }
 
-fn from_the_beginning(wire: &mut Wire, group_id: &str) -> Result<(), Error> {
+fn from_the_beginning(wire: &mut Connection, group_id: &str) -> Result<(), Error> {
     let config = AlterableConfig {
         name: "share.auto.offset.reset".to_owned(),
         config_operation: SET,
@@ -55,7 +55,7 @@ fn from_the_beginning(wire: &mut Wire, group_id: &str) -> Result<(), Error> {
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let altered = wire.ask(&request, 1)?;
-    let of_group = altered.responses.first().ok_or("IncrementalAlterConfigs answered without the group")?;
+    let of_group = altered.responses.first().ok_or("IncrementalAlterConfigs responded without the group")?;
     without_error("IncrementalAlterConfigs", of_group.error_code)
 }
 
@@ -84,7 +84,7 @@ fn assign(consumers: &mut [Consumer], topic: &Topic) -> Result<(), Error> {
 }
 
 struct Consumer {
-    wire: Wire,
+    wire: Connection,
     group_id: String,
     id: String,
     epoch: i32,
@@ -94,7 +94,7 @@ struct Consumer {
 }
 
 impl Consumer {
-    fn new(wire: Wire, group_id: &str, number: usize) -> Result<Self, Error> {
+    fn new(wire: Connection, group_id: &str, number: usize) -> Result<Self, Error> {
         let id = member_id(number);
         Ok(Self { wire, group_id: group_id.to_owned(), id, epoch: 0, session_epoch: 0, wanted: FetchTopic::default() })
     }
@@ -120,7 +120,7 @@ impl Consumer {
 }
 
 impl Client for Consumer {
-    fn turn(&mut self) -> Result<u64, Error> {
+    fn round_trip(&mut self) -> Result<u64, Error> {
         let request = ShareFetchRequest {
             group_id: Some(self.group_id.clone()),
             member_id: Some(self.id.clone()),
@@ -140,13 +140,13 @@ impl Client for Consumer {
         for partition in &mut self.wanted.partitions {
             partition.acknowledgement_batches.clear();
         }
-        for answered in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-            let of_partition = format!("ShareFetch of partition {}", answered.partition_index);
-            without_error(&of_partition, answered.error_code)?;
-            without_error(&of_partition, answered.acknowledge_error_code)?;
-            let wanted = self.wanted.partitions.iter_mut().find(|one| one.partition_index == answered.partition_index);
-            let wanted = wanted.ok_or("ShareFetch answered with a partition that was not asked for")?;
-            for records in &answered.acquired_records {
+        for on_response in answer.responses.iter().flat_map(|topic| &topic.partitions) {
+            let of_partition = format!("ShareFetch of partition {}", on_response.partition_index);
+            without_error(&of_partition, on_response.error_code)?;
+            without_error(&of_partition, on_response.acknowledge_error_code)?;
+            let wanted = self.wanted.partitions.iter_mut().find(|one| one.partition_index == on_response.partition_index);
+            let wanted = wanted.ok_or("ShareFetch responded with a partition that was not asked for")?;
+            for records in &on_response.acquired_records {
                 taken += (records.last_offset - records.first_offset + 1) as u64;
                 wanted.acknowledgement_batches.push(AcknowledgementBatch {
                     first_offset: records.first_offset,

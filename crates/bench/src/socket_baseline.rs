@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::Span;
-use crate::event_loop::{self, Conversation};
+use crate::event_loop::{self, Exchange};
 use crate::connection::{Error, TIMEOUT};
 
 #[derive(Clone, clap::Args)]
@@ -30,7 +30,7 @@ pub struct Options {
 }
 
 /// A question is as large as a Fetch of one partition.
-const QUESTION_BYTES: usize = 100;
+const REQUEST_BYTES: usize = 100;
 
 pub fn run(options: &Options) -> Result<serde_json::Value, Error> {
     match &options.directory {
@@ -54,7 +54,7 @@ fn measure(options: &Options, path: Option<&Path>) -> Result<serde_json::Value, 
     let span = options.span.measured();
     let until = match &file {
         Some(_) => Until::Time(begin + span),
-        None => Until::Answers((options.rate * span.as_secs_f64()) as u64),
+        None => Until::Responses((options.rate * span.as_secs_f64()) as u64),
     };
     let mut readers: Vec<_> =
         (0..options.connections).map(|_| Reader { until, answers: 0, is_waiting: false }).collect();
@@ -92,7 +92,7 @@ fn readers_of(listener: &TcpListener, count: usize) -> io::Result<Vec<TcpStream>
 
 /// Answers questions until the reader has gone. Returns the CPU time of the thread.
 fn send_file(mut stream: TcpStream, file: &std::fs::File, frame_bytes: usize) -> Result<Duration, Error> {
-    let mut question = [0; QUESTION_BYTES];
+    let mut question = [0; REQUEST_BYTES];
     while is_asked(&mut stream, &mut question)? {
         let (mut at, mut left) = (0, frame_bytes);
         while left > 0 {
@@ -103,10 +103,10 @@ fn send_file(mut stream: TcpStream, file: &std::fs::File, frame_bytes: usize) ->
 }
 
 fn send_at_rate(mut streams: Vec<TcpStream>, frame: &[u8], begin: Instant, rate: f64) -> Result<Duration, Error> {
-    let mut question = [0; QUESTION_BYTES];
+    let mut question = [0; REQUEST_BYTES];
     let before = worked();
-    for turn in 1.. {
-        let due = begin + Duration::from_secs_f64(f64::from(turn) / rate);
+    for round_trip in 1.. {
+        let due = begin + Duration::from_secs_f64(f64::from(round_trip) / rate);
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
         for stream in &mut streams {
             if !is_asked(stream, &mut question)? {
@@ -140,23 +140,23 @@ struct Reader {
 enum Until {
     Time(Instant),
     /// All readers end after this many answers, since the one thread that answers them in turn waits for each.
-    Answers(u64),
+    Responses(u64),
 }
 
-impl Conversation for Reader {
+impl Exchange for Reader {
     fn next_request(&mut self) -> Result<Option<Bytes>, Error> {
         let is_over = match self.until {
             Until::Time(end) => Instant::now() >= end,
-            Until::Answers(answers) => self.answers == answers,
+            Until::Responses(answers) => self.answers == answers,
         };
         if self.is_waiting || is_over {
             return Ok(None);
         }
         self.is_waiting = true;
-        Ok(Some(Bytes::from_static(&[0; QUESTION_BYTES])))
+        Ok(Some(Bytes::from_static(&[0; REQUEST_BYTES])))
     }
 
-    fn answered(&mut self, _: &[u8]) -> Result<(), Error> {
+    fn on_response(&mut self, _: &[u8]) -> Result<(), Error> {
         self.is_waiting = false;
         self.answers += 1;
         Ok(())

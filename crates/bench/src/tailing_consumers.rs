@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use crate::fetch::{self, Want};
-use crate::event_loop::{self, Conversation};
+use crate::fetch::{self, FetchPosition};
+use crate::event_loop::{self, Exchange};
 use crate::produce::{self, Writer};
-use crate::connection::{Error, Wire};
+use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -34,7 +34,7 @@ const NOT_ENDED: i64 = i64::MAX;
 const WAIT_MS: i32 = 500;
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    let mut wire = Wire::connect(address)?;
+    let mut wire = Connection::connect(address)?;
     wire.prepare_topic(&options.topic)?;
     let start = wire.log_end(&options.topic.topic, 0)?;
     let end = AtomicI64::new(NOT_ENDED);
@@ -69,17 +69,17 @@ struct Reader<'t> {
     end: &'t AtomicI64,
 }
 
-impl Conversation for Reader<'_> {
+impl Exchange for Reader<'_> {
     fn next_request(&mut self) -> Result<Option<Bytes>, Error> {
         if self.is_waiting || self.offset >= self.end.load(Ordering::Relaxed) {
             return Ok(None);
         }
         self.is_waiting = true;
-        let want = Want { partition: 0, offset: self.offset, bytes_max: 1 << 20, wait_ms: WAIT_MS };
+        let want = FetchPosition { partition: 0, offset: self.offset, bytes_max: 1 << 20, wait_ms: WAIT_MS };
         Ok(Some(fetch::request(self.topic, want)?.into()))
     }
 
-    fn answered(&mut self, frame: &[u8]) -> Result<(), Error> {
+    fn on_response(&mut self, frame: &[u8]) -> Result<(), Error> {
         self.is_waiting = false;
         let fetched = fetch::fetched(frame)?;
         self.bytes += fetched.records.len() as u64;

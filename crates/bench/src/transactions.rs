@@ -9,7 +9,7 @@ use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Tim
 
 use crate::coordinator_requests::CoordinatorOf;
 use crate::blocking_clients::{self, Client};
-use crate::connection::{Error, Wire};
+use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -33,13 +33,13 @@ const PRODUCE_VERSION: i16 = 12;
 const END_VERSION: i16 = 5;
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
-    Wire::connect(address)?.prepare_topic(&options.topic)?;
+    Connection::connect(address)?.prepare_topic(&options.topic)?;
     let producers = (0..options.producers).map(|number| Producer::new(address, options, number));
     blocking_clients::report(&options.span, producers.collect::<Result<_, _>>()?)
 }
 
 struct Producer {
-    wire: Wire,
+    wire: Connection,
     transactional_id: String,
     producer: (i64, i16),
     topic: String,
@@ -50,7 +50,7 @@ struct Producer {
 
 impl Producer {
     fn new(address: SocketAddr, options: &Options, number: usize) -> Result<Self, Error> {
-        let mut wire = Wire::connect(address)?;
+        let mut wire = Connection::connect(address)?;
         let transactional_id = format!("{}-{number}", options.topic.topic);
         wire.until_coordinated(CoordinatorOf::Transaction, &transactional_id)?;
         let wanted = InitProducerIdRequest {
@@ -60,7 +60,7 @@ impl Producer {
             producer_epoch: -1,
             ..Default::default()
         };
-        let begun = wire.until_taken("InitProducerId", |wire| {
+        let begun = wire.until_accepted("InitProducerId", |wire| {
             let begun = wire.ask(&wanted, END_VERSION)?;
             Ok((begun.error_code, (begun.producer_id, begun.producer_epoch)))
         })?;
@@ -87,7 +87,7 @@ impl Producer {
 }
 
 impl Client for Producer {
-    fn turn(&mut self) -> Result<u64, Error> {
+    fn round_trip(&mut self) -> Result<u64, Error> {
         let data = PartitionProduceData {
             index: self.partition,
             records: Some(Records::from(self.batch())),
@@ -102,10 +102,10 @@ impl Client for Producer {
             ..Default::default()
         };
         // The end of the last transaction may not have reached all partitions yet.
-        self.wire.until_taken("Produce", |wire| {
+        self.wire.until_accepted("Produce", |wire| {
             let answer = wire.ask(&write, PRODUCE_VERSION)?;
             let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-            Ok((partition.ok_or("Produce answered without the partition")?.error_code, ()))
+            Ok((partition.ok_or("Produce responded without the partition")?.error_code, ()))
         })?;
         let end = EndTxnRequest {
             transactional_id: self.transactional_id.clone(),
@@ -114,7 +114,7 @@ impl Client for Producer {
             committed: true,
             ..Default::default()
         };
-        self.producer = self.wire.until_taken("EndTxn", |wire| {
+        self.producer = self.wire.until_accepted("EndTxn", |wire| {
             let answer = wire.ask(&end, END_VERSION)?;
             Ok((answer.error_code, (answer.producer_id, answer.producer_epoch)))
         })?;

@@ -11,7 +11,7 @@ const PURGE_DELAY: i32 = 15;
 const KEPT_MS: i64 = 10;
 
 /// Gives free memory back to the system at once, or nearly so. That costs a little time, and is for small machines.
-pub fn keep_little() {
+pub fn release_memory_eagerly() {
     // SAFETY: The call sets a number that the allocator reads atomically.
     unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, KEPT_MS) }
 }

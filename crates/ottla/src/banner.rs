@@ -6,24 +6,24 @@ use node::Node;
 use node::config::{Config, Profile};
 
 pub fn print(node: &Node, config: &Config) {
-    print_places(node.addresses(), node.http());
+    log_addresses(node.addresses(), node.http());
     if config.profile != Profile::Dev {
         return;
     }
     let Some((_, address)) = node.addresses().first() else { return };
-    let reached = reached(*address);
-    let bootstrap = if reached == "localhost:9092" { String::new() } else { format!(" --bootstrap {reached}") };
+    let client_address = client_address(*address);
+    let bootstrap = if client_address == "localhost:9092" { String::new() } else { format!(" --bootstrap {client_address}") };
     let program = program();
     let data = config.log_dirs.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     let kept = if config.ephemeral { "removed at the end" } else { "kept" };
     let text = format!(
         "
-Ottla is ready on {reached}. Data: {data} ({kept}). Ctrl-C stops it.
+Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
 
   echo 'hello' | {program} produce letters{bootstrap}
   {program} consume letters --offset start{bootstrap}
 
-Any Kafka client works too: bootstrap.servers={reached}
+Any Kafka client works too: bootstrap.servers={client_address}
 
 "
     );
@@ -32,7 +32,7 @@ Any Kafka client works too: bootstrap.servers={reached}
 }
 
 /// Logs the addresses of the node.
-pub fn print_places(addresses: &[(String, SocketAddr)], http: Option<SocketAddr>) {
+pub fn log_addresses(addresses: &[(String, SocketAddr)], http: Option<SocketAddr>) {
     let places: Vec<String> = addresses.iter().map(|(name, address)| format!("{name}://{address}")).collect();
     tracing::info!("listening on {}", places.join(", "));
     if let Some(http) = http {
@@ -41,7 +41,7 @@ pub fn print_places(addresses: &[(String, SocketAddr)], http: Option<SocketAddr>
 }
 
 /// The address by which a client on this machine reaches the broker.
-fn reached(address: SocketAddr) -> String {
+fn client_address(address: SocketAddr) -> String {
     const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
     match LOCALHOST.contains(&address.ip()) || address.ip().is_unspecified() {
         true => format!("localhost:{}", address.port()),
@@ -76,8 +76,8 @@ mod tests {
 
     #[test]
     fn localhost_is_called_so() {
-        assert_eq!(reached(([0, 0, 0, 0], 9092).into()), "localhost:9092");
-        assert_eq!(reached(([127, 0, 0, 1], 9092).into()), "localhost:9092");
-        assert_eq!(reached(([127, 0, 0, 2], 9092).into()), "127.0.0.2:9092");
+        assert_eq!(client_address(([0, 0, 0, 0], 9092).into()), "localhost:9092");
+        assert_eq!(client_address(([127, 0, 0, 1], 9092).into()), "localhost:9092");
+        assert_eq!(client_address(([127, 0, 0, 2], 9092).into()), "127.0.0.2:9092");
     }
 }

@@ -39,10 +39,10 @@ const OWN_KEYS: [&str; 8] = [
     "process.roles",
 ];
 /// How long a killed broker stays away, so that the user can look at the others.
-const AWAY: Duration = Duration::from_secs(10);
+const RESTART_DELAY: Duration = Duration::from_secs(10);
 /// The longest time that a stop waits for one broker.
 const STOP_MAX: Duration = Duration::from_secs(25);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How much of a broker's log is read to find its last line.
 const LOG_TAIL_BYTES: usize = 4096;
 
@@ -88,13 +88,13 @@ pub fn run(cluster: Cluster) -> ExitCode {
 fn run_in(directory: &Path, cluster: &Cluster) -> Result<(), String> {
     env::disk::create_dir_all(&env::real::Disk, directory)
         .map_err(|error| format!("{}: {error}", directory.display()))?;
-    let runtime = Runtime::new(1).map_err(|error| format!("no threads: {error}"))?;
-    runtime.block_on(guard(runtime.env(), directory, cluster))
+    let runtime = Runtime::new(1).map_err(|error| format!("threads cannot be started: {error}"))?;
+    runtime.block_on(supervise(runtime.env(), directory, cluster))
 }
 
 /// Starts the brokers, starts killed ones again, and stops all at the end.
-async fn guard(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), String> {
-    let mut wish = env::process::termination().map_err(|error| format!("no signals: {error}"))?;
+async fn supervise(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), String> {
+    let mut wish = env::process::termination().map_err(|error| format!("signal handlers cannot be installed: {error}"))?;
     let (ends, mut ended) = mpsc::channel(usize::from(cluster.brokers));
     let all = (1..=cluster.brokers).map(|number| Broker::new(number, directory, cluster)).collect();
     let mut brokers = Brokers { env: env.clone(), all, ends };
@@ -174,7 +174,7 @@ impl Broker {
     }
 
     /// The last line of the log. If the broker has ended by itself, it says why.
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let read = || {
             let file = env::real::Disk.open(&self.log, OpenOptions::READ)?;
             let mut tail = [0; LOG_TAIL_BYTES];
@@ -229,12 +229,12 @@ impl Brokers {
         let broker = &mut self.all[place];
         broker.process = None;
         if how == Ended::Killed {
-            eprintln!("Broker {} was killed. It starts again in {} s.", broker.number, AWAY.as_secs());
-            broker.starts_at = Some(self.env.clock.now() + AWAY);
+            eprintln!("Broker {} was killed. It starts again in {} s.", broker.number, RESTART_DELAY.as_secs());
+            broker.starts_at = Some(self.env.clock.now() + RESTART_DELAY);
             return Ok(());
         }
         let (number, log) = (broker.number, broker.log.display());
-        Err(format!("broker {number} has ended, and so do the others: {} ({log})", broker.last_words()))
+        Err(format!("broker {number} has ended, and so do the others: {} ({log})", broker.log_tail()))
     }
 
     fn greeting(&self, directory: &Path, cluster: &Cluster) -> String {
@@ -268,7 +268,7 @@ Ottla is ready: {count} brokers on the ports {} of localhost. Data and logs: {} 
 ",
             ports.join(", "),
             directory.display(),
-            AWAY.as_secs(),
+            RESTART_DELAY.as_secs(),
         )
     }
 }
@@ -282,6 +282,6 @@ async fn until_all_serve(env: Env, count: u16, port: u16) {
         if known >= usize::from(count) {
             return;
         }
-        env.clock.sleep_until(env.clock.now() + LOOK_EVERY).await;
+        env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
     }
 }

@@ -89,7 +89,7 @@ fn main() -> ExitCode {
     };
     match ottla.command.unwrap_or(Command::Dev(ottla.dev)) {
         Command::Dev(Dev { ephemeral, brokers, port, settings: SettingsArgs { overrides, strict } }) => match brokers {
-            1 => server_command::run(server_command::Start {
+            1 => server_command::run(server_command::ServerOptions {
                 profile: Profile::Dev,
                 file: None,
                 overrides,
@@ -100,7 +100,7 @@ fn main() -> ExitCode {
             _ => dev_cluster::run(dev_cluster::Cluster { brokers, port, overrides, strict, ephemeral }),
         },
         Command::Server(Server { config, ends_with_parent, settings: SettingsArgs { overrides, strict } }) => {
-            server_command::run(server_command::Start {
+            server_command::run(server_command::ServerOptions {
                 profile: Profile::Server,
                 file: config,
                 overrides,
@@ -120,7 +120,7 @@ fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitC
     let runtime = match env::real::Runtime::new(1) {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("ottla: no threads: {error}");
+            eprintln!("ottla: threads cannot be started: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -129,7 +129,7 @@ fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitC
         match cli::Console::standard(&env) {
             Ok(console) => command(env, console).await,
             Err(error) => {
-                eprintln!("ottla: no console: {error}");
+                eprintln!("ottla: the console cannot be opened: {error}");
                 1
             }
         }

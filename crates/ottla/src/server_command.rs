@@ -17,7 +17,7 @@ use crate::signals::Signals;
 use crate::{allocator, banner};
 
 /// The options of the command line.
-pub struct Start {
+pub struct ServerOptions {
     pub profile: Profile,
     pub file: Option<PathBuf>,
     pub overrides: Vec<String>,
@@ -46,7 +46,7 @@ enum Failure {
     Unsealed,
 }
 
-pub fn run(start: Start) -> ExitCode {
+pub fn run(start: ServerOptions) -> ExitCode {
     let log = start_log();
     if start.ends_with_parent
         && let Err(error) = env::child::end_with_parent()
@@ -76,11 +76,11 @@ pub fn run(start: Start) -> ExitCode {
     }
 }
 
-fn run_in(start: Start, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
+fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
     let config = load(start, ephemeral).map_err(Failure::Config)?;
     // One core is left to the committer, since a commit mostly costs the hand-over between busy threads.
     let runtime =
-        Runtime::new(env::real::cores() - 1).map_err(|error| Failure::Start(format!("no threads: {error}")))?;
+        Runtime::new(env::real::cores() - 1).map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
     let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
     env.spawn.task("log limiter", Box::pin(log_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     let ended = match config.cluster.is_broker {
@@ -127,7 +127,7 @@ fn start_log() -> Log {
     Log { directives, change: Box::new(change), limiter }
 }
 
-pub fn load(start: Start, ephemeral: Option<&Path>) -> Result<Config, String> {
+pub fn load(start: ServerOptions, ephemeral: Option<&Path>) -> Result<Config, String> {
     let disk = env::real::Disk;
     let file = match &start.file {
         Some(path) => {
@@ -161,7 +161,7 @@ fn resources() -> Resources {
     });
     let memory_bytes = env::process::memory_bytes();
     if memory_bytes < LITTLE_MEMORY_BYTES {
-        allocator::keep_little();
+        allocator::release_memory_eagerly();
         env::process::keep_pages_small();
     }
     Resources { memory_bytes, open_files_max: open_files_max.unwrap_or(u64::MAX) }
@@ -169,13 +169,13 @@ fn resources() -> Resources {
 
 /// Runs a node that is only a controller. A stop at any moment loses nothing of it.
 async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
-    let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("no signals: {error}")))?;
+    let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     let started = MereController::start(env.clone(), config, resources()).await;
-    signals.stop_in_order();
+    signals.enable_graceful_stop();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
     node.loggers().connect(&log.directives, log.change);
     tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
-    banner::print_places(node.addresses(), node.http());
+    banner::log_addresses(node.addresses(), node.http());
     tokio::select! {
         biased;
         () = signals.next() => {}
@@ -189,13 +189,13 @@ async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Fai
 }
 
 async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
-    let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("no signals: {error}")))?;
+    let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     if config.ephemeral {
-        signals.stop_in_order(); // The directory has to be removed, even after a signal during the start.
+        signals.enable_graceful_stop(); // The directory has to be removed, even after a signal during the start.
     }
     let began = env.clock.now();
     let started = Node::start(env.clone(), config, resources()).await;
-    signals.stop_in_order();
+    signals.enable_graceful_stop();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
     node.broker().loggers.connect(&log.directives, log.change);
     tracing::info!(
@@ -247,7 +247,7 @@ pub fn temporary_directory() -> Result<PathBuf, String> {
     env::real::Rng.fill(&mut random);
     let name = format!("ottla-{:016x}", u64::from_be_bytes(random));
     let path = env::process::temporary_directory(&name);
-    env::real::Disk.create_dir(&path).map_err(|error| format!("{} cannot be made: {error}", path.display()))?;
+    env::real::Disk.create_dir(&path).map_err(|error| format!("{} cannot be created: {error}", path.display()))?;
     Ok(path)
 }
 

@@ -9,25 +9,25 @@ use tokio::sync::mpsc;
 
 pub struct Signals {
     arrived: mpsc::Receiver<()>,
-    in_order: Arc<AtomicBool>,
+    is_graceful: Arc<AtomicBool>,
 }
 
 /// The first signal stops the node, the second one cuts the stop short.
 const SIGNALS_MAX: usize = 2;
 
 impl Signals {
-    /// From now on signals end the process at once, until [`Signals::stop_in_order`]. Must be called in a task.
+    /// From now on signals end the process at once, until [`Signals::enable_graceful_stop`]. Must be called in a task.
     pub fn listen(env: &Env) -> io::Result<Signals> {
         let mut termination = env::process::termination()?;
-        let in_order = Arc::new(AtomicBool::new(false));
+        let is_graceful = Arc::new(AtomicBool::new(false));
         let (arrives, arrived) = mpsc::channel(SIGNALS_MAX);
         let watch = {
-            let in_order = in_order.clone();
+            let is_graceful = is_graceful.clone();
             async move {
                 loop {
                     termination.next().await;
                     // A start can block its thread for seconds. It may be cut short, since nothing is acknowledged yet.
-                    if !in_order.load(Ordering::Acquire) {
+                    if !is_graceful.load(Ordering::Acquire) {
                         tracing::info!("ended before it was started");
                         env::process::exit(0);
                     }
@@ -36,12 +36,12 @@ impl Signals {
             }
         };
         env.spawn.task("signals", Box::pin(watch));
-        Ok(Signals { arrived, in_order })
+        Ok(Signals { arrived, is_graceful })
     }
 
     /// From now on [`Signals::next`] gives the signals.
-    pub fn stop_in_order(&self) {
-        self.in_order.store(true, Ordering::Release);
+    pub fn enable_graceful_stop(&self) {
+        self.is_graceful.store(true, Ordering::Release);
     }
 
     pub async fn next(&mut self) {

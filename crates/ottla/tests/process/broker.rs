@@ -14,23 +14,23 @@ use rustix::process::{Pid, kill_process};
 pub use rustix::process::Signal;
 
 /// After this time a process counts as hanging.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest time that a stop may take on a busy machine. It is below the timeouts that a stop must not wait for. The
 /// broker enforces a shorter limit itself, and tells by its exit code if it has missed it.
 pub const STOP_MAX: Duration = Duration::from_secs(15);
 
 /// The directory of one test, which is removed after it.
-pub struct Home {
+pub struct TestDir {
     path: PathBuf,
 }
 
-impl Home {
-    pub fn new(name: &str) -> Home {
+impl TestDir {
+    pub fn new(name: &str) -> TestDir {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}-{number}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
-        Home { path }
+        TestDir { path }
     }
 
     pub fn path(&self) -> &Path {
@@ -55,14 +55,14 @@ impl Home {
     }
 }
 
-impl Drop for Home {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.path);
     }
 }
 
 /// `ottla` with these arguments in `home`, without the environment variables of the test.
-pub fn ottla(home: &Home, arguments: &[&str]) -> Command {
+pub fn ottla(home: &TestDir, arguments: &[&str]) -> Command {
     stop_ignoring_hangups();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.args(arguments).current_dir(home.path()).env_clear().env("TMPDIR", home.path());
@@ -80,7 +80,7 @@ fn stop_ignoring_hangups() {
 }
 
 /// `ottla server` with these settings.
-pub fn server(home: &Home, settings: &[String]) -> Command {
+pub fn server(home: &TestDir, settings: &[String]) -> Command {
     let mut command = ottla(home, &["server"]);
     command.args(settings.iter().flat_map(|setting| ["--override", setting]));
     command
@@ -99,7 +99,7 @@ pub fn member(id: u8, controller: u16, first: u16) -> Vec<String> {
 }
 
 /// A command of `ottla` for the cluster at `bootstrap`.
-pub fn client(home: &Home, bootstrap: impl ToString, arguments: &[&str]) -> Command {
+pub fn client(home: &TestDir, bootstrap: impl ToString, arguments: &[&str]) -> Command {
     let mut command = ottla(home, arguments);
     command.env("KAFKA_BOOTSTRAP_SERVERS", bootstrap.to_string());
     command
@@ -107,7 +107,7 @@ pub fn client(home: &Home, bootstrap: impl ToString, arguments: &[&str]) -> Comm
 
 /// Writes each line to the topic `letters`.
 #[track_caller]
-pub fn produce(home: &Home, bootstrap: impl ToString, lines: &str) {
+pub fn produce(home: &TestDir, bootstrap: impl ToString, lines: &str) {
     let mut producer = client(home, bootstrap, &["produce", "letters"]).stdin(Stdio::piped()).spawn().unwrap();
     producer.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
     ended(producer).with_code(0);
@@ -115,7 +115,7 @@ pub fn produce(home: &Home, bootstrap: impl ToString, lines: &str) {
 
 #[track_caller]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         std::thread::sleep(Duration::from_millis(50));
@@ -124,15 +124,15 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// The exit status and the output of a process.
 #[derive(Debug)]
-pub struct Ended {
+pub struct ExitResult {
     pub status: ExitStatus,
     pub out: String,
     pub err: String,
 }
 
-impl Ended {
+impl ExitResult {
     #[track_caller]
-    pub fn with_code(self, code: i32) -> Ended {
+    pub fn with_code(self, code: i32) -> ExitResult {
         assert_eq!(self.status.code(), Some(code), "signal {:?}: {}{}", self.status.signal(), self.out, self.err);
         self
     }
@@ -140,25 +140,25 @@ impl Ended {
 
 /// Runs a command to its end. If it does not end, it is killed, and the test fails.
 #[track_caller]
-pub fn run(mut command: Command) -> Ended {
+pub fn run(mut command: Command) -> ExitResult {
     ended(command.spawn().unwrap())
 }
 
 /// Waits for the end of a process. The output has the streams that the test has not taken.
 #[track_caller]
-pub fn ended(mut child: Child) -> Ended {
-    let out = child.stdout.take().map(Listened::to);
-    let err = child.stderr.take().map(Listened::to);
-    let status = wait(&mut child, PATIENCE);
-    let text = |stream: Option<Listened>| stream.map(|stream| stream.text()).unwrap_or_default();
+pub fn ended(mut child: Child) -> ExitResult {
+    let out = child.stdout.take().map(OutputCapture::to);
+    let err = child.stderr.take().map(OutputCapture::to);
+    let status = wait(&mut child, TIMEOUT);
+    let text = |stream: Option<OutputCapture>| stream.map(|stream| stream.text()).unwrap_or_default();
     let (out, err) = (text(out), text(err));
     let status = status.unwrap_or_else(|| panic!("it does not end: {out}{err}"));
-    Ended { status, out, err }
+    ExitResult { status, out, err }
 }
 
 /// The exit status, or `None` if the process had to be killed.
-fn wait(child: &mut Child, patience: Duration) -> Option<ExitStatus> {
-    let deadline = Instant::now() + patience;
+fn wait(child: &mut Child, timeout: Duration) -> Option<ExitStatus> {
+    let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
         if let Some(status) = child.try_wait().unwrap() {
             return Some(status);
@@ -172,19 +172,19 @@ fn wait(child: &mut Child, patience: Duration) -> Option<ExitStatus> {
 
 /// A stream of a process, which a thread reads to its end.
 #[derive(Clone)]
-pub struct Listened {
-    heard: Arc<(Mutex<Heard>, Condvar)>,
+pub struct OutputCapture {
+    heard: Arc<(Mutex<CapturedText>, Condvar)>,
 }
 
 #[derive(Default)]
-struct Heard {
+struct CapturedText {
     text: String,
     ended: bool,
 }
 
-impl Listened {
-    pub fn to(stream: impl Read + Send + 'static) -> Listened {
-        let listened = Listened { heard: Arc::default() };
+impl OutputCapture {
+    pub fn to(stream: impl Read + Send + 'static) -> OutputCapture {
+        let listened = OutputCapture { heard: Arc::default() };
         let heard = listened.heard.clone();
         std::thread::spawn(move || {
             let mut lines = BufReader::new(stream);
@@ -218,7 +218,7 @@ impl Listened {
     pub fn text(&self) -> String {
         let (heard, told) = &*self.heard;
         let heard = heard.lock().unwrap();
-        told.wait_timeout_while(heard, PATIENCE, |heard| !heard.ended).unwrap().0.text.clone()
+        told.wait_timeout_while(heard, TIMEOUT, |heard| !heard.ended).unwrap().0.text.clone()
     }
 
     /// Waits until `what` has come. Returns the text so far.
@@ -226,8 +226,8 @@ impl Listened {
     pub fn wait_for(&self, what: &str) -> String {
         let (heard, told) = &*self.heard;
         let heard = heard.lock().unwrap();
-        let waits = |heard: &mut Heard| !heard.ended && !heard.text.contains(what);
-        let heard = told.wait_timeout_while(heard, PATIENCE, waits).unwrap().0;
+        let waits = |heard: &mut CapturedText| !heard.ended && !heard.text.contains(what);
+        let heard = told.wait_timeout_while(heard, TIMEOUT, waits).unwrap().0;
         assert!(heard.text.contains(what), "no {what:?} in:\n{}", heard.text);
         heard.text.clone()
     }
@@ -236,8 +236,8 @@ impl Listened {
 /// A running broker that was ready. It is killed when dropped.
 pub struct Broker {
     child: Child,
-    pub out: Listened,
-    pub err: Listened,
+    pub out: OutputCapture,
+    pub err: OutputCapture,
     /// The address of the first listener.
     pub address: SocketAddr,
 }
@@ -247,12 +247,12 @@ pub const QUIET: &[&str] = &["--override", "listeners=PLAINTEXT://127.0.0.1:0", 
 
 impl Broker {
     #[track_caller]
-    pub fn start(home: &Home) -> Broker {
+    pub fn start(home: &TestDir) -> Broker {
         Self::start_with(home, QUIET)
     }
 
     #[track_caller]
-    pub fn start_with(home: &Home, arguments: &[&str]) -> Broker {
+    pub fn start_with(home: &TestDir, arguments: &[&str]) -> Broker {
         Self::spawn(ottla(home, arguments))
     }
 
@@ -265,8 +265,8 @@ impl Broker {
     #[track_caller]
     pub fn spawn_with(mut command: Command, listener: &str) -> Broker {
         let mut child = command.spawn().unwrap();
-        let out = Listened::to(child.stdout.take().unwrap());
-        let err = Listened::to(child.stderr.take().unwrap());
+        let out = OutputCapture::to(child.stdout.take().unwrap());
+        let err = OutputCapture::to(child.stderr.take().unwrap());
         let mut broker = Broker { child, out, err, address: SocketAddr::from(([0, 0, 0, 0], 0)) };
         let listening = format!("listening on {listener}://");
         let said = broker.err.wait_for(&listening);
@@ -284,16 +284,16 @@ impl Broker {
 
     /// Waits until the broker ends by itself.
     #[track_caller]
-    pub fn ended(mut self) -> Ended {
-        let status = wait(&mut self.child, PATIENCE);
+    pub fn ended(mut self) -> ExitResult {
+        let status = wait(&mut self.child, TIMEOUT);
         let (out, err) = (self.out.text(), self.err.text());
         let status = status.unwrap_or_else(|| panic!("it does not end: {out}{err}"));
-        Ended { status, out, err }
+        ExitResult { status, out, err }
     }
 
     /// Sends a signal, and checks that the broker stops in order and in time.
     #[track_caller]
-    pub fn stop(self, signal: Signal) -> Ended {
+    pub fn stop(self, signal: Signal) -> ExitResult {
         let began = Instant::now();
         self.signal(signal);
         let ended = self.ended().with_code(0);
@@ -357,7 +357,7 @@ pub struct Page {
 /// Uses HTTP/1.0, so that the body ends with the connection.
 pub fn http_accepting(address: SocketAddr, path: &str, accept: &str) -> Page {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\nHost: ottla\r\nAccept: {accept}\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();

@@ -1,19 +1,19 @@
 //! One broker becomes a cluster of three, and keeps its data.
-use crate::broker::{Broker, Ended, Home, Signal, client, free_port, member, produce, run, server, until};
+use crate::broker::{Broker, ExitResult, TestDir, Signal, client, free_port, member, produce, run, server, until};
 
 /// A broker that is also a controller, and finds the others by the address of the first one.
-fn start(home: &Home, id: u8, controller: u16, first: u16) -> Broker {
+fn start(home: &TestDir, id: u8, controller: u16, first: u16) -> Broker {
     let more = ["controller.quorum.auto.join.enable=true", "ottla.http.listener="].map(str::to_owned);
     Broker::spawn(server(home, &[&member(id, controller, first)[..], &more].concat()))
 }
 
-fn ask(home: &Home, broker: &Broker, arguments: &[&str]) -> Ended {
+fn ask(home: &TestDir, broker: &Broker, arguments: &[&str]) -> ExitResult {
     run(client(home, broker.address, arguments))
 }
 
 #[test]
 fn one_broker_becomes_three_and_may_die_then() {
-    let home = Home::new("growth");
+    let home = TestDir::new("growth");
     let alone = ["server", "--override", "log.dirs=data-1", "--override", "listeners=PLAINTEXT://127.0.0.1:0"];
     let broker = Broker::start_with(&home, &[&alone[..], &["--override", "ottla.http.listener="]].concat());
     produce(&home, broker.address, "from when it was alone\n");

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Broker, Home, Signal, ended, ottla, produce};
+use crate::broker::{Broker, TestDir, Signal, ended, ottla, produce};
 
 /// Far shorter than the time that a command waits for a cluster.
 const SOON: Duration = Duration::from_secs(10);
 
 #[test]
 fn ctrl_c_ends_a_command_that_waits_for_a_broker() {
-    let home = Home::new("silent");
+    let home = TestDir::new("silent");
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let bootstrap = silent.local_addr().unwrap().to_string();
     let child = ottla(&home, &["topic", "list", "-b", &bootstrap]).spawn().unwrap();
@@ -25,7 +25,7 @@ fn ctrl_c_ends_a_command_that_waits_for_a_broker() {
 
 #[test]
 fn a_consumer_ends_when_nobody_reads_what_it_prints_also_if_nothing_more_comes() {
-    let home = Home::new("unread");
+    let home = TestDir::new("unread");
     let broker = Broker::start(&home);
     let bootstrap = broker.address.to_string();
     produce(&home, &bootstrap, "one\ntwo\n");

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use protocol::Records;
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::broker::{Broker, Home, PATIENCE, QUIET};
-use crate::wire::{Wire, fetch, produce};
+use crate::broker::{Broker, TestDir, TIMEOUT, QUIET};
+use crate::wire::{RawClient, fetch, produce};
 
 const KEYS: usize = 500;
 const ROUNDS: usize = 12;
@@ -20,7 +20,7 @@ const COMPACTING: [&str; 6] = [
 ];
 
 /// A record for every key, of 800 bytes each.
-fn write_round(wire: &mut Wire, round: usize) {
+fn write_round(wire: &mut RawClient, round: usize) {
     let mut batch = BatchBuilder::new(Compression::None);
     for key in 0..KEYS {
         let value = format!("{round:0800}");
@@ -32,7 +32,7 @@ fn write_round(wire: &mut Wire, round: usize) {
 }
 
 /// The number of records, and the round of the newest record of each key.
-fn read(wire: &mut Wire) -> (usize, BTreeMap<String, usize>) {
+fn read(wire: &mut RawClient) -> (usize, BTreeMap<String, usize>) {
     let end = (KEYS * ROUNDS) as i64;
     let (mut count, mut from, mut newest) = (0, 0, BTreeMap::new());
     while from < end {
@@ -57,13 +57,13 @@ fn read(wire: &mut Wire) -> (usize, BTreeMap<String, usize>) {
 
 #[test]
 fn a_compacted_topic_keeps_the_newest_of_every_key_while_it_runs_and_after_a_kill() {
-    let home = Home::new("compaction");
+    let home = TestDir::new("compaction");
     let arguments = [QUIET, &COMPACTING].concat();
     let broker = Broker::start_with(&home, &arguments);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     (0..ROUNDS).for_each(|round| write_round(&mut wire, round));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let left = loop {
         let (count, newest) = read(&mut wire);
         assert_eq!(newest.len(), KEYS);
@@ -77,6 +77,6 @@ fn a_compacted_topic_keeps_the_newest_of_every_key_while_it_runs_and_after_a_kil
     };
     broker.kill();
     let broker = Broker::start_with(&home, &arguments);
-    let (count, newest) = read(&mut Wire::connect(broker.address));
+    let (count, newest) = read(&mut RawClient::connect(broker.address));
     assert!(count <= left && newest.values().all(|round| *round == ROUNDS - 1), "{count}: {newest:?}");
 }

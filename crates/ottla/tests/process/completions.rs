@@ -2,11 +2,11 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, Home, ottla, run};
+use crate::broker::{Broker, TestDir, ottla, run};
 
 /// The completions that bash offers behind these words.
 #[track_caller]
-fn offered(home: &Home, broker: &Broker, words: &str) -> Vec<String> {
+fn offered(home: &TestDir, broker: &Broker, words: &str) -> Vec<String> {
     let folder = Path::new(env!("CARGO_BIN_EXE_ottla")).parent().unwrap();
     let script = format!(
         r#"source <(ottla completions bash) && COMP_WORDS=({words} "") && COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1)) \
@@ -23,7 +23,7 @@ fn offered(home: &Home, broker: &Broker, words: &str) -> Vec<String> {
 
 #[test]
 fn bash_offers_commands_and_the_names_that_are_there() {
-    let home = Home::new("completions");
+    let home = TestDir::new("completions");
     let broker = Broker::start(&home);
     let address = broker.address.to_string();
     run(ottla(&home, &["topic", "create", "letters", "numbers", "-b", &address])).with_code(0);

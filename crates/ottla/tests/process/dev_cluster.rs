@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Ended, Home, Listened, PATIENCE, Signal, client, ended, ottla, produce, run};
+use crate::broker::{ExitResult, TestDir, OutputCapture, TIMEOUT, Signal, client, ended, ottla, produce, run};
 
 /// Below the ports that the system assigns by itself. Each test process has its own ports.
 fn first_port() -> u16 {
@@ -11,12 +11,12 @@ fn first_port() -> u16 {
 }
 
 struct Cluster {
-    home: Home,
+    home: TestDir,
     bootstrap: String,
 }
 
 impl Cluster {
-    fn run(&self, arguments: &[&str]) -> Ended {
+    fn run(&self, arguments: &[&str]) -> ExitResult {
         run(client(&self.home, &self.bootstrap, arguments))
     }
 
@@ -33,15 +33,15 @@ fn first(said: &str) -> Pid {
 
 #[test]
 fn a_cluster_loses_a_broker_and_nothing_else() {
-    let home = Home::new("several");
+    let home = TestDir::new("several");
     let port = first_port();
     let bootstrap = format!("localhost:{port},localhost:{},localhost:{}", port + 1, port + 2);
     // The test would fail if the cluster waited for these. The others notice the end of a process at once.
     let settings =
         ["--override", "broker.session.timeout.ms=600000", "--override", "controller.quorum.fetch.timeout.ms=600000"];
     let mut command = ottla(&home, &["dev", "--brokers", "3", "--port", &port.to_string()]);
-    let mut guard = command.args(settings).spawn().unwrap();
-    let said = Listened::to(guard.stderr.take().unwrap());
+    let mut supervise = command.args(settings).spawn().unwrap();
+    let said = OutputCapture::to(supervise.stderr.take().unwrap());
     let greeting = said.wait_for("topic describe letters");
     let cluster = Cluster { home, bootstrap };
     cluster.run(&["topic", "create", "letters", "-p", "6"]).with_code(0);
@@ -51,7 +51,7 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     cluster.produce("while it is away\n");
     said.wait_for("Broker 1 starts again");
     let in_sync = "1,2,3";
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let described = cluster.run(&["topic", "describe", "letters"]).with_code(0).out;
         let is_whole = |line: &str| {
@@ -70,8 +70,8 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     let mut lines: Vec<&str> = read.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["afterwards", "before", "while it is away"]);
-    kill_process(Pid::from_child(&guard), Signal::TERM).unwrap();
-    ended(guard).with_code(0);
+    kill_process(Pid::from_child(&supervise), Signal::TERM).unwrap();
+    ended(supervise).with_code(0);
     for number in 1..=3 {
         let log = std::fs::read_to_string(cluster.home.join(&format!("ottla-cluster/broker-{number}.log"))).unwrap();
         assert!(log.trim_end().ends_with("stopped"), "{log}");
@@ -80,7 +80,7 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
 
 #[test]
 fn what_each_broker_has_for_itself_cannot_be_overridden_for_all() {
-    let home = Home::new("several");
+    let home = TestDir::new("several");
     let ended = run(ottla(&home, &["dev", "--brokers", "3", "--override", "node.id=7"])).with_code(2);
     assert!(ended.err.contains("node.id"), "{}", ended.err);
     assert!(home.names().is_empty());

@@ -3,12 +3,12 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, Home, Signal, client, free_port, run, server, until};
-use crate::wire::Wire;
+use crate::broker::{Broker, TestDir, Signal, client, free_port, run, server, until};
+use crate::wire::RawClient;
 
 const PARTITIONS: i32 = 2;
 
-fn start(home: &Home, id: u8, directory: &str, roles: &str, listeners: &str, controller: u16) -> Broker {
+fn start(home: &TestDir, id: u8, directory: &str, roles: &str, listeners: &str, controller: u16) -> Broker {
     let settings = [
         format!("node.id={id}"),
         format!("log.dirs={directory}"),
@@ -35,14 +35,14 @@ fn produce(broker: &Broker) -> Vec<ErrorCode> {
         ..Default::default()
     };
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
-    let answer = Wire::connect(broker.address).ask(&request, 9).unwrap();
+    let answer = RawClient::connect(broker.address).ask(&request, 9).unwrap();
     let codes = answer.responses[0].partition_responses.iter().map(|partition| partition.error_code);
     codes.map(|code| ErrorCode::from_code(code).unwrap()).collect()
 }
 
 #[test]
-fn who_comes_back_to_find_its_id_taken_takes_no_records() {
-    let home = Home::new("one-id-twice");
+fn a_broker_whose_id_was_taken_accepts_no_records() {
+    let home = TestDir::new("one-id-twice");
     let port = free_port();
     let first = start(&home, 1, "data-1", "broker,controller", &format!(",CONTROLLER://127.0.0.1:{port}"), port);
     let old = start(&home, 2, "data-2", "broker", "", port);

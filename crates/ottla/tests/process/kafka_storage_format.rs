@@ -9,14 +9,14 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::metadata_request::MetadataRequest;
 use record::{BatchBuilder, Timestamp};
 
-use crate::broker::{Broker, Home, QUIET, Signal, ottla, run};
-use crate::wire::{Wire, produce};
+use crate::broker::{Broker, TestDir, QUIET, Signal, ottla, run};
+use crate::wire::{RawClient, produce};
 
 /// A release, levels of features, names of users.
-type Chosen = (&'static str, &'static [(&'static str, i16)], &'static [&'static str]);
+type FormatOptions = (&'static str, &'static [(&'static str, i16)], &'static [&'static str]);
 
 /// The tool's arguments, with which the cluster must begin: levels of features, names of users.
-const CHOSEN: [Chosen; 2] = [
+const CHOSEN: [FormatOptions; 2] = [
     // --release-version 4.0 --feature share.version=0 --add-scram 'SCRAM-SHA-256=[name=milena,..]'
     (
         "4.4",
@@ -38,8 +38,8 @@ const CHOSEN: [Chosen; 2] = [
     ),
 ];
 
-fn formatted(release: &str, name: &str) -> Home {
-    let home = Home::new(name);
+fn formatted(release: &str, name: &str) -> TestDir {
+    let home = TestDir::new(name);
     copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formatted").join(release), &home.data());
     home
 }
@@ -61,7 +61,7 @@ fn a_cluster_begins_with_what_kafka_s_tool_was_told() {
         let home = formatted(release, "formatted");
         for start in 0..2 {
             let broker = Broker::start(&home);
-            let mut wire = Wire::connect(broker.address);
+            let mut wire = RawClient::connect(broker.address);
             let metadata = wire.ask(&MetadataRequest::default(), 12).unwrap();
             assert_eq!(metadata.cluster_id.as_deref(), Some("MkU3OEVBNTcwNTJENDM2Qg"));
             let versions = ApiVersionsRequest {

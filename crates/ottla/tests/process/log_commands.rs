@@ -2,18 +2,18 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::broker::{Broker, Ended, Home, Signal, client, ottla, run};
-use crate::wire::{Wire, produce};
+use crate::broker::{Broker, ExitResult, TestDir, Signal, client, ottla, run};
+use crate::wire::{RawClient, produce};
 
-fn log(home: &Home, arguments: &[&str]) -> Ended {
+fn log(home: &TestDir, arguments: &[&str]) -> ExitResult {
     run(ottla(home, &[&["log"], arguments].concat()))
 }
 
 /// A data directory with some records, after a clean stop.
-fn written(name: &str) -> Home {
-    let home = Home::new(name);
+fn written(name: &str) -> TestDir {
+    let home = TestDir::new(name);
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     (0..20).for_each(|number| assert!(wire.ask(&produce(&format!("letter {number}")), 9).is_ok()));
     broker.stop(Signal::TERM);
@@ -30,7 +30,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn segment(home: &Home) -> PathBuf {
+fn segment(home: &TestDir) -> PathBuf {
     let of_letters = |path: &PathBuf| {
         path.to_string_lossy().contains("/letters-0.") && path.extension().is_some_and(|it| it == "log")
     };
@@ -100,17 +100,17 @@ fn a_consumer_ends_at_damage_with_the_place_and_how_to_go_on() {
 }
 
 /// The names and contents of the metadata log's files.
-fn metadata(home: &Home) -> Vec<(PathBuf, Vec<u8>)> {
+fn metadata(home: &TestDir) -> Vec<(PathBuf, Vec<u8>)> {
     files(&home.data().join("metadata")).into_iter().map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
 }
 
 #[test]
 fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
-    let home = Home::new("strays");
+    let home = TestDir::new("strays");
     Broker::start(&home).stop(Signal::TERM);
     let older = metadata(&home);
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     assert!(wire.ask(&produce("letter"), 9).is_ok());
     broker.stop(Signal::TERM);
@@ -149,7 +149,7 @@ fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
 
 #[test]
 fn a_running_broker_s_directory_is_left_alone_and_a_wrong_one_is_named() {
-    let home = Home::new("running");
+    let home = TestDir::new("running");
     let broker = Broker::start(&home);
     let ended = log(&home, &["verify", "ottla-data"]).with_code(1);
     assert!(ended.err.contains("a broker runs on ottla-data") && ended.err.contains("stop it first"), "{}", ended.err);

@@ -4,8 +4,8 @@ use std::time::Instant;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
-use crate::broker::{Broker, Home, PATIENCE, Signal, address_after, http, until};
-use crate::wire::{Wire, produce};
+use crate::broker::{Broker, TestDir, TIMEOUT, Signal, address_after, http, until};
+use crate::wire::{RawClient, produce};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const ARGUMENTS: &[&str] = &[
@@ -17,20 +17,20 @@ const ARGUMENTS: &[&str] = &[
     "ottla.http.listener=127.0.0.1:0",
 ];
 
-fn create(wire: &mut Wire, name: &str) {
+fn create(wire: &mut RawClient, name: &str) {
     let topic = CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(wire.ask(&request, 7).unwrap().topics[0].error_code, 0);
 }
 
-fn produce_to(wire: &mut Wire, topic: &str) -> i16 {
+fn produce_to(wire: &mut RawClient, topic: &str) -> i16 {
     let mut request = produce("hello");
     request.topic_data[0].name = topic.to_owned();
     wire.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code
 }
 
 /// The error of each directory, and the topics in it.
-fn described(wire: &mut Wire) -> Vec<(i16, Vec<String>)> {
+fn described(wire: &mut RawClient) -> Vec<(i16, Vec<String>)> {
     let response = wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).unwrap();
     assert!(response.results[0].log_dir.ends_with("one") && response.results[1].log_dir.ends_with("two"));
     let names = |topics: Vec<_>| {
@@ -49,9 +49,9 @@ fn remove(directory: &std::path::Path) {
 
 #[test]
 fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_one_that_is_not_there() {
-    let home = Home::new("log-dirs");
+    let home = TestDir::new("log-dirs");
     let broker = Broker::start_with(&home, ARGUMENTS);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     for topic in ["first", "second"] {
         create(&mut wire, topic);
         assert_eq!(produce_to(&mut wire, topic), 0);
@@ -65,7 +65,7 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     let broker = Broker::start_with(&home, ARGUMENTS);
     broker.err.wait_for("the log directory is offline");
     let at = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     assert_eq!(described(&mut wire), [(0, vec!["first".to_owned()]), (KAFKA_STORAGE_ERROR, vec![])]);
     assert_eq!((produce_to(&mut wire, "first"), produce_to(&mut wire, "second")), (0, 6));
     let (status, text) = http(at, "/health/ready");
@@ -76,13 +76,13 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     std::fs::rename(home.join("away"), home.join("two")).unwrap();
     let broker = Broker::start_with(&home, ARGUMENTS);
     broker.err.wait_for("started; nothing had to be recovered");
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     assert_eq!((produce_to(&mut wire, "first"), produce_to(&mut wire, "second")), (0, 0), "it is back");
 
     remove(&home.join("two"));
     let began = Instant::now();
     while produce_to(&mut wire, "second") != KAFKA_STORAGE_ERROR {
-        assert!(began.elapsed() < PATIENCE, "nobody notices");
+        assert!(began.elapsed() < TIMEOUT, "nobody notices");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
     broker.err.wait_for("the others go on");
@@ -93,12 +93,12 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
 
 #[test]
 fn the_broker_ends_when_its_last_directory_does() {
-    let home = Home::new("last-dir");
+    let home = TestDir::new("last-dir");
     let broker = Broker::start_with(
         &home,
         &["--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", "ottla.http.listener="],
     );
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     remove(&home.data());
     // The record may be acknowledged, since the system still has the open journal file. The broker may also have noticed the loss.
@@ -109,10 +109,10 @@ fn the_broker_ends_when_its_last_directory_does() {
 
 #[test]
 fn a_directory_that_is_taken_out_of_the_configuration_is_missed() {
-    let home = Home::new("taken-out");
+    let home = TestDir::new("taken-out");
     let broker = Broker::start_with(&home, ARGUMENTS);
     for topic in ["first", "second"] {
-        create(&mut Wire::connect(broker.address), topic);
+        create(&mut RawClient::connect(broker.address), topic);
     }
     broker.stop(Signal::TERM);
     let without: Vec<&str> =

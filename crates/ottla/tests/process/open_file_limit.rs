@@ -6,8 +6,8 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::produce_request::PartitionProduceData;
 use record::Batches;
 
-use crate::broker::{Broker, Home, QUIET, Signal, ottla};
-use crate::wire::{TOPIC, Wire, fetch, produce};
+use crate::broker::{Broker, TestDir, QUIET, Signal, ottla};
+use crate::wire::{TOPIC, RawClient, fetch, produce};
 
 const DESCRIPTORS: usize = 200;
 const PARTITIONS: i32 = 600;
@@ -16,9 +16,9 @@ const SETTLED: std::time::Duration = std::time::Duration::from_millis(1500);
 
 #[test]
 fn more_partitions_than_descriptors_are_written_and_read() {
-    let home = Home::new("descriptors");
+    let home = TestDir::new("descriptors");
     let broker = start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     let topic = CreatableTopic {
         name: TOPIC.to_owned(),
         num_partitions: PARTITIONS,
@@ -36,7 +36,7 @@ fn more_partitions_than_descriptors_are_written_and_read() {
     broker.ended();
 
     let broker = start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     write_all(&mut wire);
     std::thread::sleep(SETTLED);
     read_all(&mut wire, 3);
@@ -44,7 +44,7 @@ fn more_partitions_than_descriptors_are_written_and_read() {
     broker.stop(Signal::TERM);
 }
 
-fn start(home: &Home) -> Broker {
+fn start(home: &TestDir) -> Broker {
     let plain = ottla(home, QUIET);
     let mut limited = Command::new("sh");
     limited.args(["-c", &format!("ulimit -n {DESCRIPTORS}; exec \"$0\" \"$@\"")]).arg(plain.get_program());
@@ -54,7 +54,7 @@ fn start(home: &Home) -> Broker {
     Broker::spawn(limited)
 }
 
-fn write_all(wire: &mut Wire) {
+fn write_all(wire: &mut RawClient) {
     let mut request = produce("to each");
     let data = &mut request.topic_data[0].partition_data;
     let of = |index| PartitionProduceData { index, ..data[0].clone() };
@@ -65,7 +65,7 @@ fn write_all(wire: &mut Wire) {
     }
 }
 
-fn read_all(wire: &mut Wire, batches_min: usize) {
+fn read_all(wire: &mut RawClient, batches_min: usize) {
     for partition in 0..PARTITIONS {
         let mut request = fetch(0, 0);
         request.topics[0].partitions[0].partition = partition;

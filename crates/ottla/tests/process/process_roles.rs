@@ -1,10 +1,10 @@
 //! A controller and a broker as processes of their own.
 use crate::broker::{
-    Broker, Home, Listened, PATIENCE, Signal, address_after, client, ended, free_port, http, produce, run, server,
+    Broker, TestDir, OutputCapture, TIMEOUT, Signal, address_after, client, ended, free_port, http, produce, run, server,
 };
 
 /// A node with the keys that both roles need.
-fn node(home: &Home, id: u8, role: &str, listener: &str, controller: u16) -> std::process::Command {
+fn node(home: &TestDir, id: u8, role: &str, listener: &str, controller: u16) -> std::process::Command {
     let settings = [
         format!("node.id={id}"),
         format!("process.roles={role}"),
@@ -19,10 +19,10 @@ fn node(home: &Home, id: u8, role: &str, listener: &str, controller: u16) -> std
 
 #[test]
 fn a_controller_without_a_broker_serves_one_beside_it() {
-    let (home, port) = (Home::new("roles"), free_port());
+    let (home, port) = (TestDir::new("roles"), free_port());
     let listener = format!("CONTROLLER://127.0.0.1:{port}");
     let mut controller = node(&home, 1, "controller", &listener, port).spawn().unwrap();
-    let said = Listened::to(controller.stderr.take().unwrap());
+    let said = OutputCapture::to(controller.stderr.take().unwrap());
     let health = address_after(&said.wait_for("health on"), "metrics on http://");
     let (status, body) = http(health, "/health/ready");
     // A notice follows if this machine's disk is nearly full.
@@ -39,12 +39,12 @@ fn a_controller_without_a_broker_serves_one_beside_it() {
     rustix::process::kill_process(rustix::process::Pid::from_child(&controller), Signal::TERM).unwrap();
     let began = std::time::Instant::now();
     ended(controller).with_code(0);
-    assert!(began.elapsed() < PATIENCE && said.text().trim_end().ends_with("stopped"));
+    assert!(began.elapsed() < TIMEOUT && said.text().trim_end().ends_with("stopped"));
 }
 
 #[test]
-fn a_mere_controller_has_no_listener_for_clients() {
-    let home = Home::new("roles");
+fn a_controller_only_node_has_no_client_listener() {
+    let home = TestDir::new("roles");
     let refused = run(node(&home, 1, "controller", "PLAINTEXT://127.0.0.1:0", 1)).with_code(2);
     assert!(refused.err.contains("PLAINTEXT") && refused.err.contains("controller only"), "{}", refused.err);
 }

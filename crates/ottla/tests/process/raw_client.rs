@@ -9,22 +9,22 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{Message, Records, Request};
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::broker::PATIENCE;
+use crate::broker::TIMEOUT;
 
 pub const TOPIC: &str = "letters";
 
-pub struct Wire {
+pub struct RawClient {
     stream: TcpStream,
     sent: i32,
     answered: i32,
 }
 
-impl Wire {
-    pub fn connect(address: SocketAddr) -> Wire {
+impl RawClient {
+    pub fn connect(address: SocketAddr) -> RawClient {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        Wire { stream, sent: 0, answered: 0 }
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        RawClient { stream, sent: 0, answered: 0 }
     }
 
     /// Sends a request. An error means that the broker has closed the connection.

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Broker, Home, PATIENCE, Signal, client, free_port, ottla, run, until};
+use crate::broker::{Broker, TestDir, TIMEOUT, Signal, client, free_port, ottla, run, until};
 
 const MIB: u64 = 1 << 20;
 
 /// A command that runs `script` in a mount namespace, with `ottla` and these arguments as `"$0" "$@"`. `None` if this machine has
 /// no mount namespaces; the test then says that it was not run.
-fn among_mounts(home: &Home, script: &str, arguments: &[&str]) -> Option<Command> {
+fn among_mounts(home: &TestDir, script: &str, arguments: &[&str]) -> Option<Command> {
     let unshare = |program: &str| {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--mount", program]);
@@ -41,7 +41,7 @@ const SERVER: &[&str] = &[
 
 #[test]
 fn a_volume_of_100_mib_takes_a_fifth_of_it_and_more() {
-    let home = Home::new("small-volume");
+    let home = TestDir::new("small-volume");
     std::fs::create_dir(home.join("volume")).unwrap();
     let script = r#"mount -t tmpfs -o size=100m tmpfs volume; exec "$0" "$@""#;
     let arguments = [SERVER, &["listeners=PLAINTEXT://127.0.0.1:0"]].concat();
@@ -57,7 +57,7 @@ fn a_volume_of_100_mib_takes_a_fifth_of_it_and_more() {
 
 #[test]
 fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
-    let home = Home::new("full-disk");
+    let home = TestDir::new("full-disk");
     std::fs::create_dir(home.join("volume")).unwrap();
     // While no broker runs, the script fills the volume to the last byte.
     let script = r#"
@@ -92,7 +92,7 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
 /// Six producers of records of 100 KB and eight consumers use a broker in a container with this limit. The process must stay an
 /// eighth below the limit, since the kernel's memory counts too.
 fn stays_within(limit_mib: u64) {
-    let home = Home::new("container");
+    let home = TestDir::new("container");
     // Both versions of control groups have the same limit.
     let groups = home.join("groups");
     std::fs::create_dir_all(groups.join("memory")).unwrap();
@@ -135,7 +135,7 @@ fn stays_within(limit_mib: u64) {
 /// The greatest anonymous memory of the process in this time. The pages of the program itself do not count, as the kernel can drop them.
 fn watch(pid: u32, span: Duration) -> u64 {
     let status = PathBuf::from(format!("/proc/{pid}/status"));
-    let (until, mut peak) = (Instant::now() + span.min(PATIENCE), 0);
+    let (until, mut peak) = (Instant::now() + span.min(TIMEOUT), 0);
     while Instant::now() < until {
         let text = std::fs::read_to_string(&status).unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();

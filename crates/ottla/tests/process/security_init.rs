@@ -1,11 +1,11 @@
 //! `ottla security init`: a broker with its files lets in clients with the password, over TLS, and nobody else.
 use std::os::unix::fs::PermissionsExt;
 
-use crate::broker::{Broker, Home, Listened, client, free_port, ottla, run, server};
+use crate::broker::{Broker, TestDir, OutputCapture, client, free_port, ottla, run, server};
 
 #[test]
-fn who_follows_the_output_of_security_init_has_a_secured_broker() {
-    let home = Home::new("secured");
+fn following_the_output_of_security_init_gives_a_secured_broker() {
+    let home = TestDir::new("secured");
     let made = run(ottla(&home, &["security", "init", "keys"])).with_code(0);
     let keys = home.join("keys").canonicalize().unwrap();
     let lines = keys.join("localhost.properties");
@@ -44,7 +44,7 @@ fn who_follows_the_output_of_security_init_has_a_secured_broker() {
         quiet,
     ];
     let mut broker = ottla(&home, &arguments).spawn().unwrap();
-    let said = Listened::to(broker.stderr.take().unwrap());
+    let said = OutputCapture::to(broker.stderr.take().unwrap());
     said.wait_for("listening on CLIENTS://");
 
     let bootstrap = format!("localhost:{port}");
@@ -88,7 +88,7 @@ fn who_follows_the_output_of_security_init_has_a_secured_broker() {
 #[test]
 fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
     const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
-    let home = Home::new("secured-three");
+    let home = TestDir::new("secured-three");
     let hosts = HOSTS.into_iter().flat_map(|host| ["--host", host]);
     run(ottla(&home, &["security", "init", "keys"].into_iter().chain(hosts).collect::<Vec<_>>())).with_code(0);
     let [clients, brokers, controllers] = [free_port(), free_port(), free_port()];
@@ -129,7 +129,7 @@ fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
 
 #[test]
 fn nothing_that_is_there_is_overwritten() {
-    let home = Home::new("not-overwritten");
+    let home = TestDir::new("not-overwritten");
     let init = |arguments: &[&str]| run(ottla(&home, &[&["security", "init"], arguments].concat()));
     std::fs::create_dir(home.join("keys")).unwrap();
     std::fs::write(home.join("keys/mine"), "precious").unwrap();

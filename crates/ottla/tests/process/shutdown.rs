@@ -7,8 +7,8 @@ use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::metadata_request::MetadataRequest;
 use protocol::produce_request::ProduceRequest;
 
-use crate::broker::{Broker, Home, QUIET, STOP_MAX, Signal};
-use crate::wire::{TOPIC, Wire, fetch, produce};
+use crate::broker::{Broker, TestDir, QUIET, STOP_MAX, Signal};
+use crate::wire::{TOPIC, RawClient, fetch, produce};
 
 /// The greatest number of unanswered requests on a connection.
 const IN_FLIGHT: usize = 5;
@@ -21,7 +21,7 @@ struct Producer {
 impl Producer {
     /// Returns after the first acknowledgements.
     fn start(broker: &Broker, name: &'static str) -> Producer {
-        let mut wire = Wire::connect(broker.address);
+        let mut wire = RawClient::connect(broker.address);
         let (first, begun) = std::sync::mpsc::channel();
         let thread = std::thread::spawn(move || {
             let mut acknowledged: Vec<String> = Vec::new();
@@ -46,7 +46,7 @@ impl Producer {
                 }
             }
         });
-        begun.recv_timeout(crate::broker::PATIENCE).expect("the first acknowledgements");
+        begun.recv_timeout(crate::broker::TIMEOUT).expect("the first acknowledgements");
         Producer { thread }
     }
 
@@ -76,17 +76,17 @@ fn assert_all_there(read: &[String], name: &str, acknowledged: &[String]) {
 fn what_was_acknowledged_before_a_stop_is_there_after_it() {
     // SIGHUP comes when a terminal is closed.
     for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
-        let home = Home::new("stop");
+        let home = TestDir::new("stop");
         let broker = Broker::start(&home);
-        Wire::connect(broker.address).create_topic();
-        let idle: Vec<Wire> = (0..20).map(|_| Wire::connect(broker.address)).collect();
+        RawClient::connect(broker.address).create_topic();
+        let idle: Vec<RawClient> = (0..20).map(|_| RawClient::connect(broker.address)).collect();
         let producers = ["a", "b"].map(|name| (name, Producer::start(&broker, name)));
         broker.stop(signal);
         drop(idle);
 
         let broker = Broker::start(&home);
         broker.err.wait_for("started; nothing had to be recovered");
-        let read = Wire::connect(broker.address).read_all();
+        let read = RawClient::connect(broker.address).read_all();
         for (name, producer) in producers {
             assert_all_there(&read, name, &producer.acknowledged());
         }
@@ -95,16 +95,16 @@ fn what_was_acknowledged_before_a_stop_is_there_after_it() {
 
 #[test]
 fn what_was_acknowledged_before_a_kill_is_there_after_it() {
-    let home = Home::new("kill");
+    let home = TestDir::new("kill");
     let broker = Broker::start(&home);
-    Wire::connect(broker.address).create_topic();
+    RawClient::connect(broker.address).create_topic();
     let producers = ["a", "b"].map(|name| (name, Producer::start(&broker, name)));
     broker.kill();
     let acknowledged = producers.map(|(name, producer)| (name, producer.acknowledged()));
 
     let broker = Broker::start(&home);
     broker.err.wait_for("started; recovered");
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     let read = wire.read_all();
     for (name, acknowledged) in &acknowledged {
         assert_all_there(&read, name, acknowledged);
@@ -114,18 +114,18 @@ fn what_was_acknowledged_before_a_kill_is_there_after_it() {
     assert_eq!(offset, read.len() as i64);
     broker.kill();
     let broker = Broker::start(&home);
-    let again = Wire::connect(broker.address).read_all();
+    let again = RawClient::connect(broker.address).read_all();
     assert_eq!((&again[..read.len()], &again[read.len()..]), (&read[..], &["c 0".to_owned()][..]));
     broker.stop(Signal::TERM);
 }
 
 #[test]
 fn a_long_poll_does_not_hold_up_a_stop() {
-    let home = Home::new("poll");
+    let home = TestDir::new("poll");
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
-    let mut polling = Wire::connect(broker.address);
+    let mut polling = RawClient::connect(broker.address);
     polling.send(&fetch(0, 300_000), 12).unwrap();
     std::thread::sleep(Duration::from_millis(50)); // Gives the request time to wait. Without that the test would only be weaker.
     broker.stop(Signal::TERM);
@@ -134,11 +134,11 @@ fn a_long_poll_does_not_hold_up_a_stop() {
 
 #[test]
 fn a_join_that_waits_does_not_hold_up_a_stop() {
-    let home = Home::new("join");
+    let home = TestDir::new("join");
     // The first member waits this long for others.
     let arguments = [QUIET, &["--override", "group.initial.rebalance.delay.ms=300000"]].concat();
     let broker = Broker::start_with(&home, &arguments);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     let group = "readers".to_owned();
     let find = FindCoordinatorRequest { coordinator_keys: vec![group.clone()], ..Default::default() };
@@ -174,15 +174,15 @@ fn a_join_that_waits_does_not_hold_up_a_stop() {
 
 #[test]
 fn a_client_that_never_reads_does_not_hold_up_a_stop() {
-    let home = Home::new("deaf");
+    let home = TestDir::new("deaf");
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     let large = "x".repeat(900_000);
     for _ in 0..8 {
         wire.ask(&produce(&large), 9).unwrap();
     }
-    let mut deaf = Wire::connect(broker.address);
+    let mut deaf = RawClient::connect(broker.address);
     for _ in 0..20 {
         deaf.send(&fetch(0, 0), 12).unwrap();
     }
@@ -192,9 +192,9 @@ fn a_client_that_never_reads_does_not_hold_up_a_stop() {
 
 #[test]
 fn a_second_signal_ends_at_once_and_loses_nothing() {
-    let home = Home::new("twice");
+    let home = TestDir::new("twice");
     let broker = Broker::start(&home);
-    Wire::connect(broker.address).create_topic();
+    RawClient::connect(broker.address).create_topic();
     let producer = Producer::start(&broker, "a");
     let began = Instant::now();
     broker.signal(Signal::TERM);
@@ -210,12 +210,12 @@ fn a_second_signal_ends_at_once_and_loses_nothing() {
     }
     let acknowledged = producer.acknowledged();
     let broker = Broker::start(&home);
-    assert_all_there(&Wire::connect(broker.address).read_all(), "a", &acknowledged);
+    assert_all_there(&RawClient::connect(broker.address).read_all(), "a", &acknowledged);
 }
 
 #[test]
 fn a_signal_during_the_start_ends_it() {
-    let home = Home::new("early");
+    let home = TestDir::new("early");
     for delay_ms in [0, 5, 10, 20, 40, 80] {
         let mut command = crate::broker::ottla(&home, QUIET);
         let mut child = command.spawn().unwrap();
@@ -229,22 +229,22 @@ fn a_signal_during_the_start_ends_it() {
         assert!(began.elapsed() < STOP_MAX);
     }
     let broker = Broker::start(&home);
-    Wire::connect(broker.address).create_topic();
+    RawClient::connect(broker.address).create_topic();
     broker.stop(Signal::TERM);
 }
 
 #[test]
 fn topics_outlive_every_kind_of_end() {
-    let home = Home::new("topics");
+    let home = TestDir::new("topics");
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     wire.ask(&produce("hello"), 9).unwrap();
     broker.stop(Signal::TERM);
     let broker = Broker::start(&home);
     broker.kill();
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     let all = MetadataRequest { topics: None, ..Default::default() };
     let topics = wire.ask(&all, 12).unwrap().topics;
     let names: Vec<&str> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();

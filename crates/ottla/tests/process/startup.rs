@@ -4,22 +4,22 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 
 use crate::broker::{
-    Broker, Home, Listened, QUIET, Signal, address_after, ended, free_port, has_ipv6, http, ottla, run,
+    Broker, TestDir, OutputCapture, QUIET, Signal, address_after, ended, free_port, has_ipv6, http, ottla, run,
 };
-use crate::wire::{Wire, produce};
+use crate::wire::{RawClient, produce};
 
 const KAFKAS_OWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/tests/kafka/server.properties");
 
 #[test]
 fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
-    let home = Home::new("banner");
+    let home = TestDir::new("banner");
     let port = free_port();
     let listeners = format!("listeners=PLAINTEXT://localhost:{port}");
     let broker = Broker::start_with(&home, &["--override", &listeners, "--override", "ottla.http.listener="]);
     let banner = broker.err.wait_for(&format!("bootstrap.servers=localhost:{port}\n"));
     assert!(banner.contains(&format!("Ottla is ready on localhost:{port}. Data: ./ottla-data (kept).")), "{banner}");
     for ip in std::iter::once(Ipv4Addr::LOCALHOST.into()).chain(has_ipv6().then_some(Ipv6Addr::LOCALHOST.into())) {
-        let mut wire = Wire::connect(SocketAddr::new(ip, port));
+        let mut wire = RawClient::connect(SocketAddr::new(ip, port));
         let topics = protocol::metadata_request::MetadataRequest::default();
         assert_eq!(wire.ask(&topics, 12).unwrap().brokers[0].port, i32::from(port));
     }
@@ -29,7 +29,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
     run(typed(&home, produce)).with_code(0);
     // The command waits for more records until Ctrl-C.
     let mut consumer = typed(&home, &format!("exec {consume}")).spawn().unwrap();
-    let read = Listened::to(consumer.stdout.take().unwrap());
+    let read = OutputCapture::to(consumer.stdout.take().unwrap());
     read.wait_for("hello\n");
     assert!(consumer.try_wait().unwrap().is_none());
     rustix::process::kill_process(rustix::process::Pid::from_child(&consumer), Signal::INT).unwrap();
@@ -41,7 +41,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
 }
 
 /// A shell that runs this line.
-fn typed(home: &Home, line: &str) -> Command {
+fn typed(home: &TestDir, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home.path()).stdin(std::process::Stdio::null());
     shell.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
@@ -51,10 +51,10 @@ fn typed(home: &Home, line: &str) -> Command {
 #[test]
 fn ephemeral_leaves_nothing_behind() {
     for signals in [&[Signal::TERM][..], &[Signal::INT], &[Signal::HUP], &[Signal::TERM, Signal::TERM]] {
-        let home = Home::new("ephemeral");
+        let home = TestDir::new("ephemeral");
         let arguments = [&["--ephemeral"], QUIET].concat();
         let broker = Broker::start_with(&home, &arguments);
-        let mut wire = Wire::connect(broker.address);
+        let mut wire = RawClient::connect(broker.address);
         wire.create_topic();
         wire.ask(&produce("hello"), 9).unwrap();
         let [name] = &home.names()[..] else { panic!("one directory while it runs: {:?}", home.names()) };
@@ -69,7 +69,7 @@ fn ephemeral_leaves_nothing_behind() {
 
 #[test]
 fn ephemeral_touches_no_directory_that_is_named_elsewhere() {
-    let home = Home::new("ephemeral-named");
+    let home = TestDir::new("ephemeral-named");
     std::fs::create_dir(home.join("mine")).unwrap();
     let arguments = [&["--ephemeral", "--override", "log.dirs=mine"], QUIET].concat();
     Broker::start_with(&home, &arguments).stop(Signal::TERM);
@@ -79,7 +79,7 @@ fn ephemeral_touches_no_directory_that_is_named_elsewhere() {
 
 #[test]
 fn a_start_that_fails_leaves_no_ephemeral_directory() {
-    let home = Home::new("ephemeral-fails");
+    let home = TestDir::new("ephemeral-fails");
     let taken = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let listeners = format!("listeners=PLAINTEXT://{}", taken.local_addr().unwrap());
     run(ottla(&home, &["--ephemeral", "--override", &listeners])).with_code(1);
@@ -89,7 +89,7 @@ fn a_start_that_fails_leaves_no_ephemeral_directory() {
 
 #[test]
 fn kafkas_own_server_properties_starts() {
-    let home = Home::new("properties");
+    let home = TestDir::new("properties");
     // Only the ports and the directory change, since a broker of Kafka may use them on this machine.
     let (port, controller) = (free_port(), free_port());
     let quorum = format!("controller.quorum.bootstrap.servers=localhost:{controller}");
@@ -99,7 +99,7 @@ fn kafkas_own_server_properties_starts() {
     let moved = ["log.dirs=ottla-data", "ottla.http.listener=127.0.0.1:0", &listeners, &advertised, &quorum];
     let overrides = moved.into_iter().flat_map(|setting| ["--override", setting]);
     let broker = Broker::start_with(&home, &arguments.into_iter().chain(overrides).collect::<Vec<_>>());
-    let mut wire = Wire::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    let mut wire = RawClient::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     wire.create_topic();
     wire.ask(&produce("hello"), 9).unwrap();
     assert_eq!(wire.read_all(), ["hello"]);
@@ -111,7 +111,7 @@ fn kafkas_own_server_properties_starts() {
 
 #[test]
 fn a_default_http_port_that_is_taken_is_only_a_warning() {
-    let home = Home::new("http-taken");
+    let home = TestDir::new("http-taken");
     // If this fails, something else has the port.
     let _taken = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 9644));
     let arguments = ["server", "--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", "log.dirs=ottla-data"];
@@ -122,14 +122,14 @@ fn a_default_http_port_that_is_taken_is_only_a_warning() {
 
 #[test]
 fn health_and_metrics_are_served() {
-    let home = Home::new("health");
+    let home = TestDir::new("health");
     let listeners = "listeners=PLAINTEXT://127.0.0.1:0";
     let broker = Broker::start_with(&home, &["--override", listeners, "--override", "ottla.http.listener=127.0.0.1:0"]);
     let at = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
     assert_eq!(http(at, "/health/live").0, 200);
     assert_eq!(http(at, "/health/ready").0, 200);
     assert_eq!(http(at, "/no/such/page").0, 404);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     wire.ask(&produce("hello"), 9).unwrap();
     let (status, metrics) = http(at, "/metrics");
@@ -142,13 +142,13 @@ fn health_and_metrics_are_served() {
 
 #[test]
 fn a_broker_outlives_whoever_read_its_log() {
-    let home = Home::new("no-stderr");
+    let home = TestDir::new("no-stderr");
     let mut command = ottla(&home, QUIET);
     let (read, write) = std::io::pipe().unwrap();
     command.stderr(write);
     let mut child = command.spawn().unwrap();
     drop(command);
-    let listened = crate::broker::Listened::to_line(read, "listening on");
+    let listened = crate::broker::OutputCapture::to_line(read, "listening on");
     let address = address_after(&listened, "listening on PLAINTEXT://");
     // From now on nobody reads the log. Each frame without a request makes a line in it.
     for _ in 0..3 {
@@ -156,19 +156,19 @@ fn a_broker_outlives_whoever_read_its_log() {
         hostile.write_all(&[0xff; 64]).unwrap();
         let _ = std::io::Read::read(&mut hostile, &mut [0]);
     }
-    let mut wire = Wire::connect(address);
+    let mut wire = RawClient::connect(address);
     wire.create_topic();
     wire.ask(&produce("hello"), 9).unwrap();
     rustix::process::kill_process(rustix::process::Pid::from_child(&child), Signal::TERM).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(0));
     let broker = Broker::start(&home);
-    assert_eq!(Wire::connect(broker.address).read_all(), ["hello"]);
+    assert_eq!(RawClient::connect(broker.address).read_all(), ["hello"]);
     broker.err.wait_for("started; nothing had to be recovered");
 }
 
 #[test]
 fn version_and_help_read_well() {
-    let home = Home::new("help");
+    let home = TestDir::new("help");
     let version = run(ottla(&home, &["--version"])).with_code(0);
     assert_eq!(version.out, format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
     let help = run(ottla(&home, &["--help"])).with_code(0);

@@ -2,18 +2,18 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 
-use crate::broker::{Broker, Ended, Home, QUIET, Signal, ottla, run};
-use crate::wire::{Wire, produce};
+use crate::broker::{Broker, ExitResult, TestDir, QUIET, Signal, ottla, run};
+use crate::wire::{RawClient, produce};
 
 /// A start that is refused for what it finds has the code 1, and its reason is one line behind the log.
 #[track_caller]
-fn refused(home: &Home, arguments: &[&str]) -> String {
+fn refused(home: &TestDir, arguments: &[&str]) -> String {
     let ended = run(ottla(home, &[QUIET, arguments].concat())).with_code(1);
     reason(&ended)
 }
 
 #[track_caller]
-fn reason(ended: &Ended) -> String {
+fn reason(ended: &ExitResult) -> String {
     let reasons: Vec<&str> = ended.err.lines().filter(|line| line.starts_with("ottla: ")).collect();
     let [reason] = reasons[..] else { panic!("one line of reason: {}", ended.err) };
     assert_eq!(ended.err.lines().last(), Some(reason), "the reason comes last");
@@ -30,9 +30,9 @@ fn says(reason: &str, parts: &[&str]) {
 
 #[test]
 fn a_second_server_on_a_directory_is_refused() {
-    let home = Home::new("second");
+    let home = TestDir::new("second");
     let broker = Broker::start(&home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     wire.ask(&produce("hello"), 9).unwrap();
     says(&refused(&home, &[]), &["./ottla-data", "used by another process", "stop that process", "log.dirs"]);
@@ -46,7 +46,7 @@ fn a_second_server_on_a_directory_is_refused() {
 
 #[test]
 fn a_port_in_use_is_named() {
-    let home = Home::new("port");
+    let home = TestDir::new("port");
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let listeners = format!("listeners=PLAINTEXT://{address}");
@@ -62,7 +62,7 @@ fn a_port_in_use_is_named() {
 
 #[test]
 fn an_address_of_another_machine_is_named() {
-    let home = Home::new("address");
+    let home = TestDir::new("address");
     // No machine has an address of 192.0.2.0/24 (RFC 5737).
     let reason = refused(&home, &["--override", "listeners=PLAINTEXT://192.0.2.1:19092"]);
     says(&reason, &["PLAINTEXT://192.0.2.1:19092", "listeners"]);
@@ -70,7 +70,7 @@ fn an_address_of_another_machine_is_named() {
 
 #[test]
 fn a_file_in_place_of_the_directory_is_named() {
-    let home = Home::new("file");
+    let home = TestDir::new("file");
     std::fs::write(home.data(), "mine").unwrap();
     says(&refused(&home, &[]), &["./ottla-data", "ot a directory", "log.dirs"]);
     assert_eq!(std::fs::read_to_string(home.data()).unwrap(), "mine");
@@ -78,7 +78,7 @@ fn a_file_in_place_of_the_directory_is_named() {
 
 #[test]
 fn a_directory_that_cannot_be_written_is_named() {
-    let home = Home::new("readonly");
+    let home = TestDir::new("readonly");
     // Root may write everywhere except in /proc.
     if rustix::process::geteuid().is_root() {
         says(&refused(&home, &["--override", "log.dirs=/proc/ottla"]), &["/proc/ottla", "log.dirs"]);
@@ -92,7 +92,7 @@ fn a_directory_that_cannot_be_written_is_named() {
 
 #[test]
 fn a_directory_of_a_newer_format_is_left_alone() {
-    let home = Home::new("newer");
+    let home = TestDir::new("newer");
     Broker::start(&home).stop(Signal::TERM);
     let path = home.data().join("meta.properties");
     let text = std::fs::read_to_string(&path).unwrap();
@@ -104,7 +104,7 @@ fn a_directory_of_a_newer_format_is_left_alone() {
 
 #[test]
 fn a_directory_of_another_cluster_or_node_is_left_alone() {
-    let home = Home::new("foreign");
+    let home = TestDir::new("foreign");
     Broker::start(&home).stop(Signal::TERM);
     let reason = refused(&home, &["--override", "ottla.cluster.id=MkU3OEVBNTcwNTJENDM2Qg"]);
     says(&reason, &["ottla-data/meta.properties", "cluster.id", "MkU3OEVBNTcwNTJENDM2Qg", "log.dirs"]);
@@ -115,7 +115,7 @@ fn a_directory_of_another_cluster_or_node_is_left_alone() {
 
 #[test]
 fn a_directory_of_kafkas_is_left_alone() {
-    let home = Home::new("kafkas");
+    let home = TestDir::new("kafkas");
     std::fs::create_dir_all(home.data().join("letters-0")).unwrap();
     let meta = "#\nversion=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=1\ndirectory.id=dYX4nmfPQ9CnNFLtbTKK0g\n";
     std::fs::write(home.data().join("meta.properties"), meta).unwrap();
@@ -131,14 +131,14 @@ fn a_directory_of_kafkas_is_left_alone() {
 
 #[test]
 fn a_log_directory_within_another_is_refused() {
-    let home = Home::new("nested");
+    let home = TestDir::new("nested");
     let [line] = &misconfigured(&home, &["--override", "log.dirs=one,one/two"])[..] else { panic!("one line") };
     says(line, &["log.dirs", "one/two", "within one", "; "]);
 }
 
 /// A start that is refused for its configuration has the code 2, and a line for each mistake.
 #[track_caller]
-fn misconfigured(home: &Home, arguments: &[&str]) -> Vec<String> {
+fn misconfigured(home: &TestDir, arguments: &[&str]) -> Vec<String> {
     let ended = run(ottla(home, arguments)).with_code(2);
     assert_eq!(home.names().iter().filter(|name| *name != "server.properties").count(), 0, "nothing is made");
     ended.err.lines().map(str::to_owned).collect()
@@ -146,7 +146,7 @@ fn misconfigured(home: &Home, arguments: &[&str]) -> Vec<String> {
 
 #[test]
 fn every_wrong_value_is_named_with_its_line_rule_and_remedy() {
-    let home = Home::new("values");
+    let home = TestDir::new("values");
     let text = "node.id=1\nnum.partitions=many\n\nlog.segment.bytes=3\n";
     std::fs::write(home.join("server.properties"), text).unwrap();
     let lines = misconfigured(&home, &["server", "--config", "server.properties", "--override", "log.durability=soon"]);
@@ -158,7 +158,7 @@ fn every_wrong_value_is_named_with_its_line_rule_and_remedy() {
 
 #[test]
 fn a_variable_that_is_wrong_is_named() {
-    let home = Home::new("variable");
+    let home = TestDir::new("variable");
     let mut command = ottla(&home, &[]);
     command.env("KAFKA_NUM_PARTITIONS", "many");
     says(&run(command).with_code(2).err, &["num.partitions=many", "KAFKA_NUM_PARTITIONS"]);
@@ -166,7 +166,7 @@ fn a_variable_that_is_wrong_is_named() {
 
 #[test]
 fn an_override_without_a_value_and_a_missing_file_are_named() {
-    let home = Home::new("arguments");
+    let home = TestDir::new("arguments");
     let [line] = &misconfigured(&home, &["--override", "num.partitions"])[..] else { panic!("one line") };
     says(line, &["--override num.partitions", "=VALUE"]);
     let [line] = &misconfigured(&home, &["server", "--config", "missing.properties"])[..] else { panic!("one line") };
@@ -175,7 +175,7 @@ fn an_override_without_a_value_and_a_missing_file_are_named() {
 
 #[test]
 fn an_unknown_key_is_a_warning_and_with_strict_a_refusal() {
-    let home = Home::new("unknown");
+    let home = TestDir::new("unknown");
     let lines = misconfigured(&home, &["--strict", "--override", "num.partition=3"]);
     let [line] = &lines[..] else { panic!("one line: {lines:?}") };
     says(line, &["num.partition", "num.partitions"]);

@@ -1,7 +1,7 @@
 //! Kernels, file systems and sandboxes that answer system calls in other ways than this machine. strace injects their answers.
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, Home, QUIET, Signal, client, ottla, run};
+use crate::broker::{Broker, TestDir, QUIET, Signal, client, ottla, run};
 
 /// Writes, reads from the segments, stops, starts and reads again, while strace injects these answers.
 #[track_caller]
@@ -10,7 +10,7 @@ fn lives_with(name: &str, injected: &[&str]) {
         println!("not run: no strace on this machine (Debian: strace)");
         return;
     }
-    let home = Home::new(name);
+    let home = TestDir::new(name);
     let start = || {
         let plain = ottla(&home, QUIET);
         // The tracer is a grandchild, so that signals go to the broker.

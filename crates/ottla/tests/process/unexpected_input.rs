@@ -2,11 +2,11 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::broker::{Broker, Home, QUIET, Signal, address_after, http, http_accepting, ottla};
+use crate::broker::{Broker, TestDir, QUIET, Signal, address_after, http, http_accepting, ottla};
 
 #[test]
-fn who_speaks_something_else_is_told_of_once_with_what_it_speaks() {
-    let home = Home::new("strangers");
+fn a_client_of_another_protocol_is_logged_once_with_that_protocol() {
+    let home = TestDir::new("strangers");
     let broker = Broker::start(&home);
     let say = |bytes: &[u8]| {
         let mut stream = TcpStream::connect(broker.address).unwrap();
@@ -26,7 +26,7 @@ fn who_speaks_something_else_is_told_of_once_with_what_it_speaks() {
 
 #[test]
 fn variables_of_kubernetes_services_are_no_settings() {
-    let home = Home::new("services");
+    let home = TestDir::new("services");
     let mut command = ottla(&home, &[QUIET, &["--strict"]].concat());
     for (name, value) in [
         ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
@@ -47,8 +47,8 @@ fn variables_of_kubernetes_services_are_no_settings() {
 }
 
 #[test]
-fn the_numbers_of_a_broker_are_shown_to_who_knows_the_login() {
-    let home = Home::new("http-login");
+fn metrics_require_the_http_credentials() {
+    let home = TestDir::new("http-login");
     let with_http = ["--override", "ottla.http.listener=127.0.0.1:0", "--override", "ottla.http.login=ops:s3cret"];
     let broker = Broker::start_with(&home, &[QUIET, &with_http].concat());
     let address = address_after(&broker.err.wait_for("metrics on http://"), "metrics on http://");

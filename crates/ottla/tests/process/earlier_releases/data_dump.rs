@@ -15,7 +15,7 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup
 use record::{BatchView, Batches, Decompressor};
 
 use super::workload;
-use crate::wire::Wire;
+use crate::wire::RawClient;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -23,7 +23,7 @@ const BROKER: i8 = 4;
 const RECORDS_SHOWN_MAX: i32 = 4;
 const VALUE_SHOWN_MAX: usize = 40;
 
-pub fn of(wire: &mut Wire, groups: &[&str], times: &[i64]) -> String {
+pub fn of(wire: &mut RawClient, groups: &[&str], times: &[i64]) -> String {
     let mut out = String::new();
     let everything = MetadataRequest { topics: None, ..Default::default() };
     let metadata = wire.ask(&everything, 12).unwrap();
@@ -52,7 +52,7 @@ pub fn of(wire: &mut Wire, groups: &[&str], times: &[i64]) -> String {
     out
 }
 
-fn configs(out: &mut String, wire: &mut Wire, resource_type: i8, name: &str) {
+fn configs(out: &mut String, wire: &mut RawClient, resource_type: i8, name: &str) {
     let resource = DescribeConfigsResource { resource_type, resource_name: name.to_owned(), ..Default::default() };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let answer = wire.ask(&request, 4).unwrap();
@@ -67,7 +67,7 @@ fn configs(out: &mut String, wire: &mut Wire, resource_type: i8, name: &str) {
     }
 }
 
-fn list_offset(wire: &mut Wire, topic: &str, partition: i32, timestamp: i64) -> (i64, i64) {
+fn list_offset(wire: &mut RawClient, topic: &str, partition: i32, timestamp: i64) -> (i64, i64) {
     let partitions = vec![ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
     let answer = wire.ask(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 7).unwrap();
@@ -76,7 +76,7 @@ fn list_offset(wire: &mut Wire, topic: &str, partition: i32, timestamp: i64) -> 
     (found.offset, found.timestamp)
 }
 
-fn partition_of(out: &mut String, wire: &mut Wire, topic: &str, partition: i32, times: &[i64]) {
+fn partition_of(out: &mut String, wire: &mut RawClient, topic: &str, partition: i32, times: &[i64]) {
     let mut at = |timestamp| list_offset(wire, topic, partition, timestamp);
     let (start, end, greatest) = (at(-2).0, at(-1).0, at(-3));
     writeln!(out, "  partition {partition}: {start}..{end}, greatest timestamp {greatest:?}").unwrap();
@@ -101,7 +101,7 @@ fn partition_of(out: &mut String, wire: &mut Wire, topic: &str, partition: i32, 
     }
 }
 
-fn fetch(wire: &mut Wire, topic: &str, partition: i32, from: i64) -> Vec<u8> {
+fn fetch(wire: &mut RawClient, topic: &str, partition: i32, from: i64) -> Vec<u8> {
     let partition_max_bytes = 1 << 20;
     let partitions = vec![FetchPartition { partition, fetch_offset: from, partition_max_bytes, ..Default::default() }];
     let topics = vec![FetchTopic { topic: topic.to_owned(), partitions, ..Default::default() }];
@@ -152,7 +152,7 @@ fn shown(bytes: Option<&[u8]>) -> String {
     }
 }
 
-fn offsets(out: &mut String, wire: &mut Wire, group: &str) {
+fn offsets(out: &mut String, wire: &mut RawClient, group: &str) {
     writeln!(out, "\ngroup {group}").unwrap();
     let groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics: None, ..Default::default() }];
     let request = OffsetFetchRequest { groups, ..Default::default() };

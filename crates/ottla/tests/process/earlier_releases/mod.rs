@@ -9,8 +9,8 @@ mod workload;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, Home, QUIET, Signal, ottla, run};
-use crate::wire::Wire;
+use crate::broker::{Broker, TestDir, QUIET, Signal, ottla, run};
+use crate::wire::RawClient;
 use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 
 /// The commits from which the releases were built.
@@ -37,7 +37,7 @@ fn arguments(release: &str) -> Vec<&'static str> {
 }
 
 /// The log directories of deleted topics.
-fn logs_of_deleted_topics(home: &Home) -> Vec<PathBuf> {
+fn logs_of_deleted_topics(home: &TestDir) -> Vec<PathBuf> {
     let is_of_one = |path: &PathBuf| {
         let name = path.file_name().unwrap().to_string_lossy();
         name.starts_with("gone-") || name.starts_with("going-")
@@ -46,7 +46,7 @@ fn logs_of_deleted_topics(home: &Home) -> Vec<PathBuf> {
 }
 
 /// Everything in the log directories.
-fn logs(home: &Home) -> impl Iterator<Item = PathBuf> + use<> {
+fn logs(home: &TestDir) -> impl Iterator<Item = PathBuf> + use<> {
     let directories = [home.data(), home.data().join("one"), home.data().join("two")];
     let entries = directories.into_iter().filter_map(|directory| std::fs::read_dir(directory).ok()).flatten();
     entries.map(|entry| entry.unwrap().path())
@@ -56,7 +56,7 @@ fn kept(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(release).join(name)
 }
 
-fn account(wire: &mut Wire) -> String {
+fn account(wire: &mut RawClient) -> String {
     data_dump::of(wire, &GROUPS, &TIMES)
 }
 
@@ -68,13 +68,13 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
     }
     for release in RELEASES {
         for end in ["stopped", "killed"] {
-            let home = Home::new("past");
+            let home = TestDir::new("past");
             archive::unpack(&kept(release, &format!("{end}.tar.zst")), &home.data());
             let told = std::fs::read_to_string(kept(release, &format!("{end}.txt"))).unwrap();
             verify(&home);
             let broker = Broker::start_with(&home, &arguments(release));
             assert_eq!(broker.err.wait_for("started; ").contains("nothing had"), end == "stopped");
-            let mut wire = Wire::connect(broker.address);
+            let mut wire = RawClient::connect(broker.address);
             same(&account(&mut wire), &told, &format!("{release}, {end}"));
             goes_on(&mut wire, &told);
             let before = account(&mut wire);
@@ -82,7 +82,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
             broker.stop(Signal::TERM);
             // This release also opens the directory that it has changed.
             let broker = Broker::start_with(&home, &arguments(release));
-            same(&account(&mut Wire::connect(broker.address)), &before, &format!("{release}, {end}, again"));
+            same(&account(&mut RawClient::connect(broker.address)), &before, &format!("{release}, {end}, again"));
             broker.stop(Signal::TERM);
             verify(&home);
         }
@@ -90,7 +90,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
 }
 
 /// `ottla log verify` finds no damage.
-fn verify(home: &Home) {
+fn verify(home: &TestDir) {
     let one = home.data().join("one").is_dir();
     let directories = if one { &["ottla-data/one", "ottla-data/two"][..] } else { &["ottla-data"] };
     let ended = run(ottla(home, &[&["log", "verify"], directories].concat())).with_code(0);
@@ -98,7 +98,7 @@ fn verify(home: &Home) {
 }
 
 /// The broker knows the producer's newest batch, and takes only the next sequence.
-fn goes_on(wire: &mut Wire, told: &str) {
+fn goes_on(wire: &mut RawClient, told: &str) {
     let of = |name: &str| {
         let line = told.lines().find(|line| line.contains("ProducerState {")).expect("there is a producer");
         let behind = &line[line.find(&format!(" {name}: ")).expect("a field") + name.len() + 3..];
@@ -122,15 +122,15 @@ fn same(found: &str, expected: &str, what: &str) {
 }
 
 fn write(release: &str, binary: &Path, end: &str) {
-    let home = Home::new("written");
+    let home = TestDir::new("written");
     let broker = start(release, binary, &home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     let mut producer = workload::live(&mut wire);
     wait_for_compaction(&home);
     broker.stop(Signal::TERM);
 
     let broker = start(release, binary, &home);
-    let mut wire = Wire::connect(broker.address);
+    let mut wire = RawClient::connect(broker.address);
     workload::end(&mut wire, &mut producer);
     let archive = kept(release, &format!("{end}.tar.zst"));
     std::fs::create_dir_all(archive.parent().unwrap()).unwrap();
@@ -141,10 +141,10 @@ fn write(release: &str, binary: &Path, end: &str) {
     }
     archive::pack(&home.data(), &archive);
     let broker = start(release, binary, &home);
-    std::fs::write(kept(release, &format!("{end}.txt")), account(&mut Wire::connect(broker.address))).unwrap();
+    std::fs::write(kept(release, &format!("{end}.txt")), account(&mut RawClient::connect(broker.address))).unwrap();
 }
 
-fn start(release: &str, binary: &Path, home: &Home) -> Broker {
+fn start(release: &str, binary: &Path, home: &TestDir) -> Broker {
     let mut command = Command::new(binary);
     command.args(arguments(release)).current_dir(home.path()).env_clear();
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -152,7 +152,7 @@ fn start(release: &str, binary: &Path, home: &Home) -> Broker {
 }
 
 /// A segment of `compacted` has a generation in its name.
-fn wait_for_compaction(home: &Home) {
+fn wait_for_compaction(home: &TestDir) {
     let is_compacted = || {
         let log = logs(home).find(|path| path.to_string_lossy().contains("/compacted-0."));
         let names = std::fs::read_dir(log.expect("it was made")).unwrap();

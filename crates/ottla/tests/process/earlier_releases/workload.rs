@@ -17,8 +17,8 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::broker::PATIENCE;
-use crate::wire::Wire;
+use crate::broker::TIMEOUT;
+use crate::wire::RawClient;
 
 pub const GROUPS: [&str; 2] = ["readers", "others"];
 /// 2100-01-01
@@ -56,7 +56,7 @@ const TOPICS: &[(&str, i32, Configs)] = &[
 ];
 
 /// Makes all data except the part that is to stay in the journal.
-pub fn live(wire: &mut Wire) -> Producer {
+pub fn live(wire: &mut RawClient) -> Producer {
     TOPICS.iter().for_each(|(name, partitions, configs)| create(wire, name, *partitions, configs));
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let answer = wire.ask(&request, 4).unwrap();
@@ -80,7 +80,7 @@ pub fn live(wire: &mut Wire) -> Producer {
     configure(wire, 4, "1", "log.cleaner.threads", "1");
     configure(wire, 4, "", "log.cleaner.min.cleanable.ratio", "0.25");
     limit(wire);
-    let_in(wire);
+    add_scram_user(wire);
     delete(wire, "gone");
     GROUPS.iter().for_each(|group| find_coordinator(wire, group));
     for (group, offset) in [(GROUPS[0], 3), (GROUPS[1], 1), (GROUPS[0], 5)] {
@@ -90,7 +90,7 @@ pub fn live(wire: &mut Wire) -> Producer {
 }
 
 /// Comes just before the end. If the process is killed now, none of these records is in a segment yet.
-pub fn end(wire: &mut Wire, producer: &mut Producer) {
+pub fn end(wire: &mut RawClient, producer: &mut Producer) {
     create(wire, "late", 1, &[]);
     send(wire, "late", 0, plain(8, 2));
     // This batch is so large that it goes straight to its segment.
@@ -106,7 +106,7 @@ pub fn end(wire: &mut Wire, producer: &mut Producer) {
 }
 
 /// Produces a batch. Returns the error code and the offset of the answer.
-pub fn produce(wire: &mut Wire, topic: &str, partition: i32, batch: &BatchBuilder) -> (i16, i64) {
+pub fn produce(wire: &mut RawClient, topic: &str, partition: i32, batch: &BatchBuilder) -> (i16, i64) {
     let records = Some(Records::Here(batch.build().into()));
     let partition_data = vec![PartitionProduceData { index: partition, records, ..Default::default() }];
     let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
@@ -121,16 +121,16 @@ pub fn of_producer(producer: &Producer, sequence: i32) -> BatchBuilder {
     filled(batch, 0, 1)
 }
 
-fn send(wire: &mut Wire, topic: &str, partition: i32, batch: BatchBuilder) {
+fn send(wire: &mut RawClient, topic: &str, partition: i32, batch: BatchBuilder) {
     assert_eq!(produce(wire, topic, partition, &batch).0, 0, "{topic}");
 }
 
-fn send_once(wire: &mut Wire, producer: &mut Producer) {
+fn send_once(wire: &mut RawClient, producer: &mut Producer) {
     send(wire, "once", 0, of_producer(producer, producer.next));
     producer.next += 1;
 }
 
-fn some_of_each(wire: &mut Wire, hour: i64) {
+fn some_of_each(wire: &mut RawClient, hour: i64) {
     for partition in 0..2 {
         send(wire, "letters", partition, plain(hour, 2));
         send(wire, "relaxed", partition, plain(hour, 2));
@@ -173,7 +173,7 @@ fn keyed(round: i64) -> BatchBuilder {
     batch
 }
 
-fn create(wire: &mut Wire, name: &str, num_partitions: i32, configs: &[(&str, &str)]) {
+fn create(wire: &mut RawClient, name: &str, num_partitions: i32, configs: &[(&str, &str)]) {
     let always = [("retention.ms", "-1"), ("message.timestamp.after.max.ms", "9223372036854775807")];
     let configs = configs.iter().chain(&always).map(|(name, value)| CreatableTopicConfig {
         name: (*name).to_owned(),
@@ -192,7 +192,7 @@ fn create(wire: &mut Wire, name: &str, num_partitions: i32, configs: &[(&str, &s
     assert_eq!(answer.topics[0].error_code, 0, "{name}: {:?}", answer.topics[0].error_message);
 }
 
-fn configure(wire: &mut Wire, resource_type: i8, name: &str, key: &str, value: &str) {
+fn configure(wire: &mut RawClient, resource_type: i8, name: &str, key: &str, value: &str) {
     let configs = vec![AlterableConfig { name: key.to_owned(), value: Some(value.to_owned()), ..Default::default() }];
     let resources =
         vec![AlterConfigsResource { resource_type, resource_name: name.to_owned(), configs, ..Default::default() }];
@@ -201,7 +201,7 @@ fn configure(wire: &mut Wire, resource_type: i8, name: &str, key: &str, value: &
     assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
 }
 
-fn limit(wire: &mut Wire) {
+fn limit(wire: &mut RawClient) {
     let entity = vec![EntityData {
         entity_type: "client-id".to_owned(),
         entity_name: Some("slow".to_owned()),
@@ -216,7 +216,7 @@ fn limit(wire: &mut Wire) {
 }
 
 /// Makes a user with a password.
-fn let_in(wire: &mut Wire) {
+fn add_scram_user(wire: &mut RawClient) {
     let upsertions = vec![ScramCredentialUpsertion {
         name: "reader".to_owned(),
         mechanism: 1,
@@ -229,12 +229,12 @@ fn let_in(wire: &mut Wire) {
     assert_eq!(wire.ask(&request, 0).unwrap().results[0].error_code, 0);
 }
 
-fn delete(wire: &mut Wire, topic: &str) {
+fn delete(wire: &mut RawClient, topic: &str) {
     let request = DeleteTopicsRequest { topic_names: vec![topic.to_owned()], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(wire.ask(&request, 5).unwrap().responses[0].error_code, 0);
 }
 
-fn trim(wire: &mut Wire, topic: &str, offset: i64) {
+fn trim(wire: &mut RawClient, topic: &str, offset: i64) {
     let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: topic.to_owned(), partitions, ..Default::default() }];
     let answer = wire.ask(&DeleteRecordsRequest { topics, timeout_ms: 30_000, ..Default::default() }, 2).unwrap();
@@ -242,21 +242,21 @@ fn trim(wire: &mut Wire, topic: &str, offset: i64) {
 }
 
 /// Waits for the group's coordinator. The first request makes the topic of offsets.
-fn find_coordinator(wire: &mut Wire, group: &str) {
+fn find_coordinator(wire: &mut RawClient, group: &str) {
     let request = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
-    let is_found = |wire: &mut Wire| wire.ask(&request, 4).unwrap().coordinators[0].error_code == 0;
+    let is_found = |wire: &mut RawClient| wire.ask(&request, 4).unwrap().coordinators[0].error_code == 0;
     wait_until(|| is_found(wire));
 }
 
 pub fn wait_until(mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < deadline, "it does not come");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-fn commit(wire: &mut Wire, group: &str, offset: i64) {
+fn commit(wire: &mut RawClient, group: &str, offset: i64) {
     let at = |partition_index| OffsetCommitRequestPartition {
         partition_index,
         committed_offset: offset + i64::from(partition_index),

@@ -18,8 +18,8 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, Home, Signal, address_after, http, http_accepting, ottla, run};
-use crate::wire::{Wire, fetch};
+use crate::broker::{Broker, TestDir, Signal, address_after, http, http_accepting, ottla, run};
+use crate::wire::{RawClient, fetch};
 use exposition::{Scraped, read};
 
 const OPENMETRICS: &str = "application/openmetrics-text;version=1.0.0;q=0.8,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
@@ -29,13 +29,13 @@ const TOPICS: [&str; 2] = ["letters", "parcels.of_the-day"];
 const GROUP: &str = "readers \"of\\letters";
 const COMMITTED: i64 = 3;
 
-struct Watched {
+struct MonitoredBroker {
     broker: Broker,
     http: SocketAddr,
 }
 
-impl Watched {
-    fn start(home: &Home, more: &[&str]) -> Watched {
+impl MonitoredBroker {
+    fn start(home: &TestDir, more: &[&str]) -> MonitoredBroker {
         let mut arguments = vec!["--override", "listeners=PLAINTEXT://127.0.0.1:0"];
         arguments.extend(["--override", "ottla.http.listener=127.0.0.1:0"]);
         arguments.extend(["--override", "offsets.topic.num.partitions=3"]);
@@ -43,15 +43,15 @@ impl Watched {
         arguments.extend(more.iter().flat_map(|setting| ["--override", setting]));
         let broker = Broker::start_with(home, &arguments);
         let http = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
-        Watched { broker, http }
+        MonitoredBroker { broker, http }
     }
 
     /// Starts a broker that also has a TLS listener, and so has the metrics of certificates.
-    fn start_with_certificate(home: &Home) -> Watched {
+    fn start_with_certificate(home: &TestDir) -> MonitoredBroker {
         run(ottla(home, &["security", "init", "keys"])).with_code(0);
         let keystore = format!("ssl.keystore.location={}", home.join("keys/localhost.pem").display());
         let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0";
-        Watched::start(home, &[listeners, "ssl.keystore.type=PEM", &keystore])
+        MonitoredBroker::start(home, &[listeners, "ssl.keystore.type=PEM", &keystore])
     }
 
     fn scrape(&self, path: &str) -> Scraped {
@@ -73,7 +73,7 @@ fn batch(times: &[i64]) -> Option<Records> {
     Some(Records::Here(batch.build().into()))
 }
 
-fn produce(wire: &mut Wire, topic: &str, records: Option<Records>) -> ErrorCode {
+fn produce(wire: &mut RawClient, topic: &str, records: Option<Records>) -> ErrorCode {
     let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
     let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() };
@@ -81,7 +81,7 @@ fn produce(wire: &mut Wire, topic: &str, records: Option<Records>) -> ErrorCode 
     ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
 }
 
-fn create_topics(wire: &mut Wire, topics: &[(&str, i32)]) {
+fn create_topics(wire: &mut RawClient, topics: &[(&str, i32)]) {
     let topics = topics.iter().map(|(name, partitions)| CreatableTopic {
         name: (*name).to_owned(),
         num_partitions: *partitions,
@@ -93,7 +93,7 @@ fn create_topics(wire: &mut Wire, topics: &[(&str, i32)]) {
 }
 
 /// Makes topics with records, a group that lags, and a group with a member.
-fn make_traffic(wire: &mut Wire) {
+fn make_traffic(wire: &mut RawClient) {
     create_topics(wire, &TOPICS.map(|topic| (topic, 2)));
     let minute_ago = now_ms() - 60_000;
     for topic in TOPICS {
@@ -125,7 +125,7 @@ fn crc32c_of(bytes: &[u8]) -> u32 {
 }
 
 /// Repeats a request until there is a coordinator.
-fn patiently(mut ask: impl FnMut() -> i16) {
+fn with_retries(mut ask: impl FnMut() -> i16) {
     for _ in 0..2000 {
         match ErrorCode::from_code(ask()).unwrap() {
             ErrorCode::None => return,
@@ -138,9 +138,9 @@ fn patiently(mut ask: impl FnMut() -> i16) {
     panic!("there is no coordinator");
 }
 
-fn commit(wire: &mut Wire) {
+fn commit(wire: &mut RawClient) {
     let coordinator = FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() };
-    patiently(|| wire.ask(&coordinator, 2).unwrap().error_code);
+    with_retries(|| wire.ask(&coordinator, 2).unwrap().error_code);
     let partitions = vec![OffsetCommitRequestPartition {
         committed_offset: COMMITTED,
         committed_leader_epoch: -1,
@@ -157,11 +157,11 @@ fn commit(wire: &mut Wire) {
         topics: topics.to_vec(),
         ..Default::default()
     };
-    patiently(|| wire.ask(&request, 8).unwrap().topics[0].partitions[0].error_code);
+    with_retries(|| wire.ask(&request, 8).unwrap().topics[0].partitions[0].error_code);
 }
 
 /// Makes a group with one member, which waits for its assignment.
-fn join(wire: &mut Wire) {
+fn join(wire: &mut RawClient) {
     let mut request = JoinGroupRequest {
         group_id: "writers".to_owned(),
         session_timeout_ms: 30_000,
@@ -170,15 +170,15 @@ fn join(wire: &mut Wire) {
         protocols: vec![JoinGroupRequestProtocol { name: "range".to_owned(), ..Default::default() }],
         ..Default::default()
     };
-    patiently(|| wire.ask(&request, 3).unwrap().error_code);
+    with_retries(|| wire.ask(&request, 3).unwrap().error_code);
     request.group_id.clear();
 }
 
 #[test]
 fn dashboards_for_kafka_find_what_they_ask_for() {
-    let home = Home::new("dashboards");
-    let watched = Watched::start(&home, &[]);
-    let mut wire = Wire::connect(watched.broker.address);
+    let home = TestDir::new("dashboards");
+    let watched = MonitoredBroker::start(&home, &[]);
+    let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let mut scraped: Option<Scraped> = None;
     let (mut dashboard, mut queries, mut wrong) = ("", 0, Vec::new());
@@ -231,9 +231,9 @@ fn check(scraped: &Scraped, expected: &str, query: &str) -> Result<(), String> {
 
 #[test]
 fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
-    let home = Home::new("own-dashboard");
-    let watched = Watched::start_with_certificate(&home);
-    let mut wire = Wire::connect(watched.broker.address);
+    let home = TestDir::new("own-dashboard");
+    let watched = MonitoredBroker::start_with_certificate(&home);
+    let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let scraped = watched.scrape("/metrics");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/monitoring");
@@ -261,9 +261,9 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
 
 #[test]
 fn every_metric_is_documented_and_every_documented_one_is_there() {
-    let home = Home::new("documented");
-    let watched = Watched::start_with_certificate(&home);
-    let mut wire = Wire::connect(watched.broker.address);
+    let home = TestDir::new("documented");
+    let watched = MonitoredBroker::start_with_certificate(&home);
+    let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let all = "/metrics?dialect=kafka-exporter,kafka-lag-exporter,strimzi&dialect=confluent&detail=partition";
     let scraped = watched.scrape(all);
@@ -285,7 +285,7 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
         let labels: BTreeSet<&str> = cells[5].split('`').skip(1).step_by(2).collect();
         for name in names {
             // Metrics of share partitions need a member that fetches.
-            if name == replication::NOT_ALONE || name.starts_with("kafka_server_sharepartitionmetrics_") {
+            if name == replication::FETCHER_LAG || name.starts_with("kafka_server_sharepartitionmetrics_") {
                 continue;
             }
             documented.insert(name.to_owned());
@@ -325,9 +325,9 @@ fn lint(name: &str, family: &exposition::Family) {
 
 #[test]
 fn numbers_are_those_of_the_traffic() {
-    let home = Home::new("numbers");
-    let watched = Watched::start(&home, &[]);
-    let mut wire = Wire::connect(watched.broker.address);
+    let home = TestDir::new("numbers");
+    let watched = MonitoredBroker::start(&home, &[]);
+    let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let scraped = watched.scrape("/metrics");
     let value = |name: &str, labels: &[(&str, &str)]| {
@@ -378,9 +378,9 @@ fn numbers_are_those_of_the_traffic() {
 
 #[test]
 fn detail_is_what_was_asked_for() {
-    let home = Home::new("detail");
-    let watched = Watched::start(&home, &["ottla.metrics.shown.max=6", "ottla.metrics.dialects=kafka-exporter"]);
-    let mut wire = Wire::connect(watched.broker.address);
+    let home = TestDir::new("detail");
+    let watched = MonitoredBroker::start(&home, &["ottla.metrics.shown.max=6", "ottla.metrics.dialects=kafka-exporter"]);
+    let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let count = |path: &str, name: &str| watched.scrape(path).samples().filter(|sample| sample.name == name).count();
     let (partitions, topics) = ("kafka_topic_partition_current_offset", "kafka_topic_partitions");
@@ -394,9 +394,9 @@ fn detail_is_what_was_asked_for() {
     assert_eq!(count("/metrics?detail=cluster", topics) + count("/metrics?detail=cluster", partitions), 0);
     assert_eq!(count("/metrics", "kafka_server_replicamanager_leadercount"), 0, "no such dialect");
     assert_eq!(count("/metrics?dialect=strimzi", "kafka_server_replicamanager_leadercount"), 1);
-    let home = Home::new("few-metrics");
-    let few = Watched::start(&home, &["ottla.metrics.shown.max=1"]);
-    let mut wire = Wire::connect(few.broker.address);
+    let home = TestDir::new("few-metrics");
+    let few = MonitoredBroker::start(&home, &["ottla.metrics.shown.max=1"]);
+    let mut wire = RawClient::connect(few.broker.address);
     make_traffic(&mut wire);
     let scraped = few.scrape("/metrics");
     for (level, hidden) in [("topic", 3.0), ("partition", 7.0), ("group", 2.0), ("group_partition", 2.0)] {
@@ -415,10 +415,10 @@ fn detail_is_what_was_asked_for() {
 
 #[test]
 fn each_log_directory_speaks_for_itself() {
-    let home = Home::new("two-directories");
+    let home = TestDir::new("two-directories");
     let (one, other) = (home.join("one").display().to_string(), home.join("other").display().to_string());
-    let watched = Watched::start(&home, &[&format!("log.dirs={one},{other}")]);
-    let mut wire = Wire::connect(watched.broker.address);
+    let watched = MonitoredBroker::start(&home, &[&format!("log.dirs={one},{other}")]);
+    let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let scraped = watched.scrape("/metrics");
     let mut commits = 0.0;
@@ -436,9 +436,9 @@ fn each_log_directory_speaks_for_itself() {
 
 #[test]
 fn a_listener_of_two_sockets_has_each_series_once() {
-    let home = Home::new("two-sockets");
+    let home = TestDir::new("two-sockets");
     let listeners = format!("listeners=PLAINTEXT://localhost:{}", crate::broker::free_port());
-    let watched = Watched::start(&home, &[&listeners]);
+    let watched = MonitoredBroker::start(&home, &[&listeners]);
     let (_, text) = http(watched.http, "/metrics");
     let series: Vec<&str> = text
         .lines()
@@ -453,9 +453,9 @@ fn a_listener_of_two_sockets_has_each_series_once() {
 
 #[test]
 fn thousands_of_partitions_are_streamed_whole() {
-    let home = Home::new("many-metrics");
-    let watched = Watched::start(&home, &[]);
-    let mut wire = Wire::connect(watched.broker.address);
+    let home = TestDir::new("many-metrics");
+    let watched = MonitoredBroker::start(&home, &[]);
+    let mut wire = RawClient::connect(watched.broker.address);
     create_topics(&mut wire, &[("many", 3000)]);
     assert_eq!(watched.scrape("/metrics").value("ottla_metrics_hidden", &[("level", "partition")]), Some(3000.0));
     let scraped = watched.scrape("/metrics?detail=partition");

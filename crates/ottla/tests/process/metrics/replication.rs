@@ -1,20 +1,20 @@
 //! Metrics of the records that brokers fetch from each other.
-use super::Watched;
-use crate::broker::{Broker, Home, address_after, client, free_port, member, produce, run, server};
+use super::MonitoredBroker;
+use crate::broker::{Broker, TestDir, address_after, client, free_port, member, produce, run, server};
 
 /// A metric that only a follower has.
-pub const NOT_ALONE: &str = "kafka_server_fetcherlagmetrics_consumerlag";
+pub const FETCHER_LAG: &str = "kafka_server_fetcherlagmetrics_consumerlag";
 
-fn start(home: &Home, id: u8, controller: u16, first: u16) -> Watched {
+fn start(home: &TestDir, id: u8, controller: u16, first: u16) -> MonitoredBroker {
     let http = ["ottla.http.listener=127.0.0.1:0".to_owned()];
     let broker = Broker::spawn(server(home, &[&member(id, controller, first)[..], &http].concat()));
     let http = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
-    Watched { broker, http }
+    MonitoredBroker { broker, http }
 }
 
 #[test]
 fn what_followers_fetch_is_told_from_what_consumers_fetch() {
-    let home = Home::new("following");
+    let home = TestDir::new("following");
     let first = free_port();
     let brokers = [start(&home, 1, first, first), start(&home, 2, free_port(), first)];
     let bootstrap = brokers[0].broker.address;
@@ -35,6 +35,6 @@ fn what_followers_fetch_is_told_from_what_consumers_fetch() {
     assert_eq!((requests("FetchConsumer"), requests("Fetch")), (0.0, requests("FetchFollower")));
     assert_eq!(sum("kafka_server_replicafetchermanager_maxlag", &[("clientId", "Replica")]), 0.0);
     let followed =
-        |scraped: &&super::Scraped| scraped.value(NOT_ALONE, &[("topic", "letters"), ("partition", "0")]).is_some();
+        |scraped: &&super::Scraped| scraped.value(FETCHER_LAG, &[("topic", "letters"), ("partition", "0")]).is_some();
     assert_eq!(scraped.iter().filter(followed).count(), 1);
 }
