@@ -80,8 +80,8 @@ fn target_directory(root: &Path) -> PathBuf {
 fn command(root: &Path, program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root).stdin(Stdio::null());
-    // `cargo run` has described xtask in these variables. Some build scripts watch them, and would run again whenever
-    // cargo is started once by hand and once by xtask.
+    // `cargo run` sets these variables for xtask. Some build scripts watch them, and would run again whenever cargo is
+    // started once by hand and once by xtask.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);

@@ -17,8 +17,8 @@ fn harness(root: &Path) -> Command {
     harness
 }
 
-/// Fills the cache of a tier's suites while the earlier steps run. It is silent: a suite fetches what is still missing
-/// itself, and reports the error.
+/// Downloads what a tier's client suites need while the earlier steps run. It prints nothing: a suite fetches what is
+/// still missing itself, and reports the error.
 pub struct Prefetch(Child);
 
 impl Prefetch {
@@ -49,14 +49,14 @@ pub fn check_tiers(root: &Path) -> Result<String, String> {
     Ok(format!("{} client suites, each in one tier", list.lines().count()))
 }
 
-/// Runs the harness with these arguments. `suites` replaces their choice of suites.
+/// Runs `tests-clients/run.py` with these arguments. `suites`, if given, replaces the suites that they select.
 pub fn clients(root: &Path, arguments: &str, suites: Option<&str>, broker: &Path) -> Result<Outcome, String> {
     let file = target_directory(root).join(format!("clients-{}.json", std::process::id()));
     let mut harness = harness(root);
     harness.args(arguments.split(' ')).args(suites.into_iter().flat_map(|suites| ["--only", suites]));
     let ended = execute(harness.arg("--ottla-binary").arg(broker).arg("--summary").arg(&file));
     let summary = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let _ = fs::remove_file(&file); // It is missing if the harness has crashed.
+    let _ = fs::remove_file(&file); // The summary file is missing if the harness has crashed.
     let outcome = outcome_of(&summary.unwrap_or_default());
     match ended {
         Err(problem) if outcome.failed.is_empty() => Err(problem),

@@ -14,7 +14,7 @@ use crate::{USAGE, command, command_line, execute, target_directory};
 
 /// How often a step says that it is still running.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
-/// With a progress file the first seed must be the same in every run. The other tiers have the seeds below this one.
+/// The first seed of a resumable run, which must be the same each time. The other tiers use the seeds below it.
 const RESUMABLE_FROM: u64 = 1001;
 
 #[derive(Default)]
@@ -92,13 +92,13 @@ fn parse(tier: Tier, arguments: &[String]) -> Result<Options, String> {
     if let Some(unknown) = options.only.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(format!("there is no step {unknown}; the steps are {}", names.join(", ")));
     }
-    // A run takes longer than a millisecond for each seed, so no two runs have a seed in common.
+    // The clock gives the first seed. A seed takes longer than a millisecond, so no two runs share a seed.
     let new_seed = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     options.from = from.unwrap_or_else(|| if options.progress.is_some() { RESUMABLE_FROM } else { new_seed() });
     Ok(options)
 }
 
-/// Returns the seconds that `work` took, and says meanwhile that it is still running.
+/// Runs `work` with a periodic progress line, and returns the seconds that it took.
 fn timed(name: &str, work: impl FnOnce() -> Outcome) -> (u64, Outcome) {
     let began = Instant::now();
     std::thread::scope(|scope| {
@@ -178,11 +178,12 @@ impl Runner<'_> {
     }
 
     fn broker(&self) -> Result<PathBuf, String> {
-        // With the load generator in a command of its own, their common crates would be built twice.
+        // The broker and the load generator are built by one command, or their common crates would be built twice.
         self.binary("ottla", "release", "build --release --package ottla --package bench")
     }
 
-    /// The path of a program that is up to date. Only `long` pays for an optimised build, by these arguments of cargo.
+    /// Builds a binary if needed, and returns its path. Only the tier `long` uses the optimised profile and build
+    /// command.
     fn binary(&self, name: &str, optimised_profile: &str, optimised_build: &str) -> Result<PathBuf, String> {
         let profile = if self.tier == Tier::Long {
             self.cargo(optimised_build).map(|()| optimised_profile)?

@@ -19,14 +19,14 @@ const TESTS_PER_PROGRESS_LINE: usize = 100;
 const OUTPUT_LINES_MAX: usize = 60;
 
 pub struct Test {
-    /// `CRATE MODULE::FUNCTION`.
+    /// The test's name in the form `CRATE MODULE::FUNCTION`.
     pub name: String,
     pub group: Group,
     program: PathBuf,
     crate_directory: PathBuf,
 }
 
-/// Builds all tests, and lists them. `tidy` allows no tests in comments.
+/// Builds and lists all tests. There are no doctests, since `tidy` forbids them.
 pub fn build(root: &Path) -> Result<Vec<Test>, String> {
     let arguments = ["test", "--no-run", "--profile", PROFILE, "--workspace", "--tests"];
     println!("$ cargo {}", arguments.join(" "));
@@ -93,7 +93,7 @@ fn run_one(test: &Test, variable: Option<(&str, &str)>, log: &Path) -> Outcome {
         let end = lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..].join("\n    ");
         println!("FAILED {failure}\n    {end}\n  Its whole output is in {}.", log.display());
     } else {
-        let _ = fs::remove_file(log); // A log that stays does no harm.
+        let _ = fs::remove_file(log); // Failing to remove the log of a passed test does no harm.
     }
     let seconds = began.elapsed().as_secs();
     if seconds >= SLOW_SECONDS {

@@ -31,8 +31,8 @@ pub fn check(root: &Path, package: &serde_json::Value, findings: &mut String) ->
     Ok(())
 }
 
-/// The files in which the modules of this file may be. The flag says that a file has its own modules beside it, as
-/// `main.rs` and `mod.rs` have, and not in a directory of its name.
+/// Lists the files that the `mod` lines of this file may refer to. The flag is true for a file whose submodules lie
+/// beside it, as those of `main.rs` and `mod.rs` do.
 fn modules(file: &Path, is_root: bool, text: &str) -> Vec<(PathBuf, bool)> {
     let beside = file.parent().expect("a file is in a directory");
     let directory = if is_root { beside.to_owned() } else { file.with_extension("") };

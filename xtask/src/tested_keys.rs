@@ -1,5 +1,5 @@
-//! Checks that every configuration key that acts has a test. The tables in `crates/configs/keys/tested` name the tests. Whether
-//! a test really shows the effect of its key is for its reviewer to judge.
+//! Checks that every configuration key with an effect has a test. The tables in `crates/configs/keys/tested` name the
+//! tests. A reviewer has to judge whether a test really shows that effect.
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
@@ -45,7 +45,7 @@ fn claims() -> Vec<Claim> {
     configs::broker_keys().iter().map(|key| claim("broker", key)).chain(others).collect()
 }
 
-/// Returns one line for each wrong line of the tables, and for each line that they lack.
+/// Returns one finding for each wrong line of the tables, and for each missing line.
 fn compare(claims: &[Claim], tables: &[String], read: Read<'_>) -> String {
     let (mut findings, mut tested) = (String::new(), BTreeSet::new());
     for table in tables {

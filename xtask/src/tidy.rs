@@ -1,12 +1,12 @@
-//! The house rules that no compiler checks: imports go strictly downward between the floors, and nobody above `env`
-//! names the clock, the file system, a socket, a thread or chance. Each finding names the place and what to use instead.
+//! The project's rules that no compiler checks: crates import only lower layers, and only `env` uses the system's
+//! clock, files, sockets, threads and random numbers. Each finding names the place and what to use instead.
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::{cargo_metadata, test_modules, tested_keys};
 
-/// The floors, bottom up. A crate may use only crates of lower floors (ARCHITECTURE.md).
+/// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
     &["env", "tally"],
     &["configs", "protocol", "record", "security", "tls"],
@@ -19,12 +19,12 @@ const LAYERS: &[&[&str]] = &[
     &["ottla", "sim", "bench"],
 ];
 
-/// Crates on these floors are synchronous.
+/// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
-/// Crates on the synchronous floors that may be async all the same.
+/// Crates in the synchronous layers that may be async anyway.
 const ASYNC_ALLOWED: &[&str] = &["client", "oauth", "quorum", "tls"];
 
-/// Crates that may use banned names: the world itself, and the load generator that measures it.
+/// Crates that may use the banned names, since they wrap the operating system or measure it.
 const MAY_NAME_ANYTHING: &[&str] = &["env", "tls", "bench"];
 
 /// Names that are banned outside `env`, and what to use instead.
@@ -73,7 +73,7 @@ pub fn run(root: &Path) -> Result<String, String> {
     if findings.is_empty() { Ok(format!("{} crates, {files} files", packages.len())) } else { Err(findings) }
 }
 
-/// Returns the crates with their floors.
+/// Checks the dependencies between crates, and returns each crate with its layer.
 fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(String, usize)> {
     let layer_of = |name: &str| LAYERS.iter().position(|layer| layer.contains(&name));
     let mut packages = Vec::new();
@@ -83,20 +83,20 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
             continue;
         }
         let Some(layer) = layer_of(name) else {
-            let _ = writeln!(findings, "crates/{name}: has no floor; add it to FLOORS in xtask/src/tidy.rs");
+            let _ = writeln!(findings, "crates/{name}: has no layer; add it to LAYERS in xtask/src/tidy.rs");
             continue;
         };
         packages.push((name.to_owned(), layer));
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let used = dependency["name"].as_str().unwrap_or_default();
             if !dependency["kind"].is_null() {
-                continue; // Tests and build scripts may look upward.
+                continue; // Tests and build scripts may use higher layers.
             }
             if let Some(below) = layer_of(used).filter(|below| *below >= layer) {
                 let _ = writeln!(
                     findings,
-                    "crates/{name}/Cargo.toml: `{name}` (floor {layer}) may not use `{used}` (floor {below}); \
-                     move what both need to a lower floor"
+                    "crates/{name}/Cargo.toml: `{name}` (layer {layer}) may not use `{used}` (layer {below}); \
+                     move what both need to a lower layer"
                 );
             }
         }
@@ -106,7 +106,7 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
 }
 
 fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &mut String) {
-    // Unit tests may name anything.
+    // Unit tests may use the banned names.
     if place.file_name().is_some_and(|name| name == "tests.rs")
         || place.components().any(|part| part.as_os_str() == "tests")
     {
@@ -124,14 +124,14 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
                 find(what, instead);
             }
         }
-        // The sending half of a oneshot channel is no more async than a callback. Higher floors await the other half.
+        // The sending half of a oneshot channel is no more async than a callback. Higher layers await the other half.
         let sends_tickets = line.contains("tokio::sync::oneshot") || line.contains("tokio::sync::{Notify, oneshot}");
         let only_tells = sends_tickets || line.contains("tokio::sync::Notify");
         if !sees_async && (names(line, "async") || names(line, "await") || names(line, "tokio") && !only_tells) {
-            find("async", "a step, a callback or a state machine: floors 1 to 4 are synchronous");
+            find("async", "a step, a callback or a state machine: layers 1 to 4 are synchronous");
         }
         if line.contains("select!") && !lines[index..].iter().take(2).any(|line| line.contains("biased")) {
-            find("select!", "`select! { biased; …`: the order of its branches must not be chance");
+            find("select!", "`select! { biased; …`: the order of its branches must not be random");
         }
     }
     if lines.iter().any(|line| line.trim_start().starts_with("///") && line.contains("```")) {
@@ -140,7 +140,7 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
     if !text.starts_with("//!") {
         let _ = writeln!(
             findings,
-            "{}:1: lacks a header; begin with `//!` and say what the file is and what it refuses to know",
+            "{}:1: lacks a header; begin with `//!` and say what the file holds",
             place.display()
         );
     }

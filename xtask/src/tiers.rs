@@ -6,11 +6,11 @@ use crate::{licences, python, tidy};
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Tier {
-    /// The README's command. It needs only Rust, a C compiler and Python, and takes 15 minutes on two cores.
+    /// The README's test command. It needs only Rust, a C compiler and Python, and takes 15 minutes on two cores.
     Test,
-    /// The rest of the 40 minutes of `.ci/run`. It uses the build of `Test`.
+    /// What `.ci/run` runs after `Test`, with the same build. Both together take at most 40 minutes.
     Ci,
-    /// Everything else. It uses the optimised builds.
+    /// All slower tests. They use the optimised builds.
     Long,
 }
 
@@ -84,7 +84,7 @@ const CI: &[Step] = &[
         Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("operators --from 100 --count 40"),
-        // In these two, the controllers come back with less metadata than the brokers have.
+        // In these two seeds, the controllers come back with older metadata than the brokers have.
         Simulate("operators --from 431 --count 1"),
         Simulate("operators --from 618 --count 1"),
     ]),

@@ -1,4 +1,4 @@
-//! Clients that each wait for an answer before they ask again, on a thread each.
+//! Runs clients that each have one request in flight, on one thread per client.
 use std::time::Instant;
 
 use tally::Latencies;
@@ -8,15 +8,15 @@ use crate::connection::Error;
 
 /// One client, connected and ready.
 pub trait Client: Send {
-    /// Asks once and waits for the answer. Returns the work that this was: transactions, records or bytes.
+    /// Sends one request and waits for the response. Returns the work done: transactions, records or bytes.
     fn round_trip(&mut self) -> Result<u64, Error>;
 }
 
 pub struct RoundTrips {
     pub latencies: Latencies,
-    /// The work of the measured turns.
+    /// The work done after the warm-up.
     pub work: u64,
-    /// The work of all turns, those of the warm-up included.
+    /// All work done, including that of the warm-up.
     pub total_work: u64,
 }
 
@@ -26,7 +26,7 @@ impl RoundTrips {
     }
 }
 
-/// Lets all clients go on for the span, and reports their work and the latencies of their turns.
+/// Runs all clients for the duration, and reports their work and their round-trip latencies.
 pub fn report(span: &Span, clients: Vec<impl Client>) -> Result<serde_json::Value, Error> {
     let RoundTrips { latencies, work, .. } = run(span, clients)?;
     Ok(serde_json::json!({

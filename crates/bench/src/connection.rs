@@ -1,4 +1,4 @@
-//! A blocking connection: frames out, frames in, and the few requests that prepare a load.
+//! A blocking connection to a broker, and the few requests that prepare a benchmark.
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ pub struct Connection {
     frame: Vec<u8>,
 }
 
-/// A broker that does not answer for this long has failed.
+/// A broker that does not respond for this long has failed.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn without_error(what: &str, code: i16) -> Result<(), Error> {
@@ -56,7 +56,7 @@ impl Connection {
         self.response::<R>(version)
     }
 
-    /// Sends a request, and leaves its answer to [`Connection::response`].
+    /// Sends a request without waiting. [`Connection::response`] reads the response.
     pub fn request<R: Request>(&mut self, request: &R, version: i16) -> Result<(), Error> {
         self.send(&encode_request(request, version, 1, Some("bench"))?)
     }
@@ -80,7 +80,7 @@ impl Connection {
         self.wait_for_leaders(topic)
     }
 
-    /// Creates the topic, and returns the error code of the answer.
+    /// Creates the topic, and returns the error code of the response.
     pub fn create_topic(&mut self, topic: &Topic) -> Result<i16, Error> {
         let config = |config: &String| {
             let (name, value) = config.split_once('=').ok_or_else(|| format!("--config {config}: not KEY=VALUE"))?;

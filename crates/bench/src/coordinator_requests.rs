@@ -1,5 +1,5 @@
-//! Requests to a coordinator. They are repeated after errors that pass, since the broker may still have to make the
-//! coordinator.
+//! Requests to a group or transaction coordinator. They are retried after retriable errors, since the coordinator may
+//! still be loading.
 use std::time::{Duration, Instant};
 
 use protocol::find_coordinator_request::FindCoordinatorRequest;
@@ -13,7 +13,7 @@ pub enum CoordinatorOf {
     Transaction = 1,
 }
 
-/// The pause before a request is repeated. Real clients wait for longer, which would spoil the measurement.
+/// The backoff before a retry. Real clients wait longer, which would spoil the measurement.
 const BACKOFF: Duration = Duration::from_millis(1);
 
 const RETRIABLE: [ErrorCode; 7] = [
@@ -26,14 +26,14 @@ const RETRIABLE: [ErrorCode; 7] = [
     ErrorCode::UnknownTopicOrPartition,
 ];
 
-/// In the newer protocols members choose their ids.
+/// In the consumer and share group protocols, members choose their own ids.
 pub fn member_id(number: usize) -> String {
     Uuid((u128::from(std::process::id()) << 64 | number as u128).to_be_bytes()).to_string()
 }
 
 impl Connection {
-    /// Asks until the answer has no error code. Fails at once if an error code is not in `RETRIABLE`. `ask` returns the
-    /// error code and the answer.
+    /// Retries until the response has no error. Fails at once on an error that is not in `RETRIABLE`. `ask` returns the
+    /// error code and the response.
     pub fn until_accepted<T>(
         &mut self,
         what: &str,
@@ -51,7 +51,7 @@ impl Connection {
         }
     }
 
-    /// The first question for a coordinator makes the internal topic.
+    /// Waits until the key has a coordinator. The first FindCoordinator creates the internal topic.
     pub fn until_coordinated(&mut self, of: CoordinatorOf, key: &str) -> Result<(), Error> {
         let wanted =
             FindCoordinatorRequest { key_type: of as i8, coordinator_keys: vec![key.to_owned()], ..Default::default() };

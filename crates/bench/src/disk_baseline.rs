@@ -1,4 +1,5 @@
-//! Measures the disk alone: one write and its sync after the other, at a fixed rate. No broker that syncs can be faster.
+//! Measures the disk alone, with one write and fsync after the other at a fixed rate. No broker that syncs can be
+//! faster.
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

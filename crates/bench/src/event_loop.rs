@@ -1,5 +1,5 @@
-//! Holds many conversations with a broker on one thread, so that the load itself costs the machine little. With a thread for
-//! each connection, the broker would pay for waking them. Knows frames, but not their content.
+//! An event loop that drives many connections on one thread, so that the load generator itself uses little CPU. With a
+//! thread per connection, the broker would pay for waking them.
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,14 +12,15 @@ use crate::connection::{Error, TIMEOUT, dial};
 
 /// The client's side of one connection. It ends when nothing is in flight and there is no further request.
 pub trait Exchange {
-    /// The next request with its length. `None` if an answer must come first, or at the end.
+    /// Returns the next request frame with its length prefix, or `None` if a response must come first or the load has
+    /// ended.
     fn next_request(&mut self) -> Result<Option<Bytes>, Error>;
 
-    /// Takes the answer to the oldest unanswered request. `frame` lacks the length.
+    /// Handles the response to the oldest request in flight. `frame` lacks the length prefix.
     fn on_response(&mut self, frame: &[u8]) -> Result<(), Error>;
 }
 
-/// Holds all conversations until they have ended.
+/// Drives all connections until their exchanges have ended.
 pub fn run<C: Exchange>(address: SocketAddr, conversations: &mut [C]) -> Result<(), Error> {
     let waiting = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let mut lines = Vec::with_capacity(conversations.len());
@@ -65,7 +66,7 @@ struct Socket<'c, C> {
 }
 
 impl<C: Exchange> Socket<'_, C> {
-    /// Sends all requests that the socket takes now. False once the conversation has ended.
+    /// Sends as many requests as the socket accepts now. Returns false once the exchange has ended.
     fn speak(&mut self, waiting: &OwnedFd, number: usize) -> Result<bool, Error> {
         let was_stuck = !self.unsent.is_empty();
         while let Some(frame) = self.conversation.next_request()? {
@@ -139,7 +140,7 @@ impl Inbox {
         &mut self.bytes[self.filled..]
     }
 
-    /// The frame whose length is at `at`, once the frame is whole.
+    /// Returns the frame whose length prefix is at `at`, if all of it has arrived.
     fn frame(&self, at: usize) -> Option<&[u8]> {
         let (length, rest) = self.bytes[at..self.filled].split_first_chunk()?;
         rest.get(..u32::from_be_bytes(*length) as usize)

@@ -62,7 +62,7 @@ impl Reader {
 }
 
 impl Client for Reader {
-    /// Reads on in one partition. Returns how many bytes of records it got.
+    /// Fetches from the next partition, and returns the number of record bytes.
     fn round_trip(&mut self) -> Result<u64, Error> {
         let (partition, offset) = self.places.pop_front().ok_or("a reader has no partition")?;
         let want = FetchPosition { partition, offset, bytes_max: self.bytes_max, wait_ms: 0 };
@@ -75,7 +75,7 @@ impl Client for Reader {
     }
 }
 
-/// A wish for one partition's records from an offset on.
+/// The partition and offset to fetch from.
 #[derive(Clone, Copy)]
 pub struct FetchPosition {
     pub partition: i32,
@@ -108,7 +108,7 @@ pub struct Fetched<'f> {
     pub high_watermark: i64,
 }
 
-/// The one partition of an answer to [`request`].
+/// Decodes the only partition of a response to [`request`].
 pub fn fetched(frame: &[u8]) -> Result<Fetched<'_>, Error> {
     let (_, body) = decode_response_header(ApiKey::Fetch, VERSION, frame)?;
     let response = FetchResponseView::decode(VERSION, body)?;
@@ -121,7 +121,7 @@ pub fn fetched(frame: &[u8]) -> Result<Fetched<'_>, Error> {
     Ok(Fetched { records, high_watermark: partition.high_watermark })
 }
 
-/// The offset behind the last whole batch. Reads only the headers of batches.
+/// Returns the offset after the last complete batch. Only batch headers are read.
 pub fn next_offset(mut records: &[u8]) -> Option<i64> {
     let mut next = None;
     while let Ok(batch) = BatchView::parse(records) {

@@ -1,5 +1,5 @@
-//! Consumers with nothing to consume: each connection asks for records at the end of a log and gets none. Their cost for the
-//! broker is measured from outside, between the line with `waiting` and the end of standard input.
+//! Idle consumers: each connection has one long-polling fetch at the end of a log. A script measures their cost for the
+//! broker, between the printed line with `waiting` and the end of standard input.
 use std::io::Read;
 use std::net::SocketAddr;
 

@@ -57,7 +57,7 @@ enum Load {
     Kernel(socket_baseline::Options),
 }
 
-/// The topic that a load goes to; created if it is missing.
+/// The topic of a benchmark, which is created if it is missing.
 #[derive(Clone, clap::Args)]
 struct Topic {
     #[arg(long)]
@@ -70,7 +70,7 @@ struct Topic {
     config: Vec<String>,
 }
 
-/// How long a load goes on.
+/// How long a benchmark runs.
 #[derive(Clone, clap::Args)]
 struct Span {
     /// Seconds to measure; a warm-up of the same length, but at most two seconds, goes before
@@ -81,7 +81,7 @@ struct Span {
     requests: Option<u64>,
 }
 
-/// The length of a load with a given number of requests: it ends before this time is over.
+/// The duration that is assumed if a request count is given instead. It is never reached.
 const FAR: Duration = Duration::from_secs(3600);
 
 impl Span {

@@ -37,7 +37,7 @@ pub struct Options {
     keys: Option<u32>,
     #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
     acks: i16,
-    /// Requests per second over all connections, by a fixed schedule; without it, as fast as answers come
+    /// Requests per second over all connections, by a fixed schedule; without it, as fast as responses come
     #[arg(long)]
     rate: Option<f64>,
 }
@@ -107,7 +107,7 @@ pub struct Writer {
     due: Instant,
     warm: Instant,
     end: Instant,
-    /// When each unanswered request was sent, oldest first.
+    /// When each request in flight was sent, oldest first.
     sent: VecDeque<Instant>,
     pub latencies: Latencies,
     pub errors: u64,
@@ -163,7 +163,7 @@ impl Exchange for Writer {
     fn next_request(&mut self) -> Result<Option<Bytes>, Error> {
         let now = Instant::now();
         let at = match self.interval {
-            // A late request counts from when it was due: a stall of the broker must not hide its own cost.
+            // The latency of a late request is measured from when it was due, which avoids coordinated omission.
             Some(_) if self.due <= now => self.due,
             Some(_) => return Ok(None),
             None => now,

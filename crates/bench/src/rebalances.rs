@@ -1,6 +1,6 @@
-//! Measures how long a large group rebalances until each member has its new assignment. All members join again in the
-//! classic protocol, and one in the consumer protocol. They ask as soon as they can, so that the coordinator is
-//! measured, and not how often clients send heartbeats.
+//! Measures how long a large group rebalances until each member has its new assignment. All members rejoin in the
+//! classic protocol, and one in the consumer protocol. They send each request as soon as they can, so that the
+//! coordinator is measured, and not the clients' heartbeat interval.
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -56,7 +56,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     )
 }
 
-/// Sends all requests before it reads the first answer.
+/// Sends one request on each connection, and only then reads the responses.
 fn ask_all<'w, R: Request>(
     wires: impl Iterator<Item = &'w mut Connection>,
     requests: &[R],
@@ -92,7 +92,7 @@ impl Classic {
         Ok(group)
     }
 
-    /// Each round has other metadata, which makes the coordinator rebalance the group.
+    /// The protocol metadata changes with each round, which makes the coordinator rebalance the group.
     fn join_request(&self, member_id: &str, round: usize) -> JoinGroupRequest {
         let protocol = JoinGroupRequestProtocol {
             name: "range".to_owned(),

@@ -1,5 +1,5 @@
-//! Measures the kernel alone: the CPU time for sending the bytes of a load to sockets of this machine. No broker can be
-//! cheaper. Speaks no Kafka: every question is answered with zeros.
+//! Measures the kernel alone: the CPU time for sending responses to loopback sockets. No broker can be cheaper. It does
+//! not speak Kafka's protocol: every response consists of zeros.
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
@@ -18,18 +18,18 @@ pub struct Options {
     span: Span,
     #[arg(long, default_value_t = 4)]
     connections: usize,
-    /// Size of an answer
+    /// Size of a response
     #[arg(long, default_value_t = 1 << 20)]
     bytes: usize,
-    /// Answer from a file in this directory, with sendfile and as fast as possible; the file is removed at the end
+    /// Respond from a file in this directory, with sendfile and as fast as possible; the file is removed at the end
     #[arg(long, conflicts_with = "rate")]
     directory: Option<PathBuf>,
-    /// Answers per second on each connection, from memory
+    /// Responses per second on each connection, from memory
     #[arg(long, default_value_t = 500.0)]
     rate: f64,
 }
 
-/// A question is as large as a Fetch of one partition.
+/// A request is as large as a Fetch of one partition.
 const REQUEST_BYTES: usize = 100;
 
 pub fn run(options: &Options) -> Result<serde_json::Value, Error> {
@@ -90,7 +90,7 @@ fn readers_of(listener: &TcpListener, count: usize) -> io::Result<Vec<TcpStream>
     (0..count).map(accepted).collect()
 }
 
-/// Answers questions until the reader has gone. Returns the CPU time of the thread.
+/// Responds to requests until the reader disconnects. Returns the CPU time of the thread.
 fn send_file(mut stream: TcpStream, file: &std::fs::File, frame_bytes: usize) -> Result<Duration, Error> {
     let mut question = [0; REQUEST_BYTES];
     while is_asked(&mut stream, &mut question)? {
@@ -139,7 +139,7 @@ struct Reader {
 #[derive(Clone, Copy)]
 enum Until {
     Time(Instant),
-    /// All readers end after this many answers, since the one thread that answers them in turn waits for each.
+    /// All readers stop after this many responses, since the one thread that serves them in turn waits for each.
     Responses(u64),
 }
 

@@ -28,9 +28,9 @@ pub struct Options {
     record_bytes: usize,
 }
 
-/// Stands for the final end of the log until the writer has ended.
+/// The placeholder for the final log end offset while the writer is still producing.
 const NOT_ENDED: i64 = i64::MAX;
-/// A reader asks again after this time, and sees then whether the writer has ended.
+/// A reader's fetch returns after this time, so that the reader notices when the writer has finished.
 const WAIT_MS: i32 = 500;
 
 pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, Error> {
@@ -60,7 +60,7 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     }))
 }
 
-/// Reads up to the final end of the log, once that is known.
+/// A consumer that reads up to the final log end offset, once that is known.
 struct Reader<'t> {
     topic: &'t str,
     offset: i64,

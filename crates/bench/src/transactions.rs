@@ -27,7 +27,7 @@ pub struct Options {
     record_bytes: usize,
 }
 
-/// The first version by which a producer need not name its partitions to the coordinator.
+/// From this version on, a producer needs no AddPartitionsToTxn (KIP-890).
 const PRODUCE_VERSION: i16 = 12;
 /// From this version on, each transaction has its own producer epoch.
 const END_VERSION: i16 = 5;
@@ -101,7 +101,7 @@ impl Client for Producer {
             topic_data: vec![topic],
             ..Default::default()
         };
-        // The end of the last transaction may not have reached all partitions yet.
+        // The markers of the previous transaction may not have reached all partitions yet.
         self.wire.until_accepted("Produce", |wire| {
             let answer = wire.ask(&write, PRODUCE_VERSION)?;
             let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());

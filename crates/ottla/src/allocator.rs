@@ -1,4 +1,4 @@
-//! The allocator of the process. One call of it has no safe form, so this file allows unsafe code.
+//! Sets mimalloc as the global allocator. Its options have no safe API, so this file allows unsafe code.
 #![allow(unsafe_code)]
 
 #[global_allocator]
@@ -6,11 +6,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// `mi_option_purge_delay`, which the crate does not name.
 const PURGE_DELAY: i32 = 15;
-/// The allocator keeps freed memory for this time. By default it keeps it for a second, and under load a broker frees about as much in a
-/// second as it holds.
+/// How long mimalloc keeps freed memory. Its default is a second, in which a busy broker frees about as much as it
+/// holds.
 const KEPT_MS: i64 = 10;
 
-/// Gives free memory back to the system at once, or nearly so. That costs a little time, and is for small machines.
+/// Makes mimalloc return freed memory to the system almost at once. That costs a little CPU, and is for small machines.
 pub fn release_memory_eagerly() {
     // SAFETY: The call sets a number that the allocator reads atomically.
     unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, KEPT_MS) }
@@ -20,7 +20,7 @@ pub fn release_memory_eagerly() {
 mod tests {
     use super::*;
 
-    /// Another version of the allocator may have other numbers.
+    /// Another version of mimalloc may number its options differently.
     #[test]
     fn the_option_is_the_delay() {
         // SAFETY: The call reads a number.

@@ -27,7 +27,7 @@ Any Kafka client works too: bootstrap.servers={client_address}
 
 "
     );
-    // An error does not matter: perhaps nobody reads stderr.
+    // A write error is ignored, since stderr may be closed.
     let _ = std::io::stderr().write_all(text.as_bytes());
 }
 

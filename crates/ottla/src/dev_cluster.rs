@@ -1,5 +1,5 @@
-//! `ottla dev --brokers 3`: a cluster on this machine. Each broker is a process of its own, so that any of them can be
-//! killed, and one that was killed starts again. Knows no record and no metadata: each broker is `ottla server`.
+//! `ottla dev --brokers 3`: a development cluster on this machine. Each broker is an `ottla server` process of its own,
+//! so that the user can kill any of them. A killed broker is restarted.
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct Cluster {
 
 pub const DEFAULT_PORT: u16 = 9092;
 const DIRECTORY: &str = "./ottla-cluster";
-/// The distance from a broker's port to that of its metrics. It gives 9644 for 9092, the default of a single broker.
+/// The offset from a broker's Kafka port to its HTTP port. It gives 9644 for 9092, the default of a single broker.
 const TO_HTTP_PORT: u16 = 552;
 /// Each broker has values of its own for these keys, so an override cannot set them.
 const OWN_KEYS: [&str; 8] = [
@@ -38,9 +38,9 @@ const OWN_KEYS: [&str; 8] = [
     "ottla.http.listener",
     "process.roles",
 ];
-/// How long a killed broker stays away, so that the user can look at the others.
+/// How long a killed broker stays down, so that the user can watch the failover.
 const RESTART_DELAY: Duration = Duration::from_secs(10);
-/// The longest time that a stop waits for one broker.
+/// How long the shutdown of the cluster waits for one broker.
 const STOP_MAX: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How much of a broker's log is read to find its last line.
@@ -58,7 +58,7 @@ struct Broker {
 struct Brokers {
     env: Env,
     all: Vec<Broker>,
-    /// Gets the place in `all` of each broker that has ended, and how it ended.
+    /// Receives the index in `all` and the exit status of each broker process that has exited.
     ends: mpsc::Sender<(usize, Ended)>,
 }
 
@@ -130,7 +130,8 @@ async fn supervise(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), 
 }
 
 impl Cluster {
-    /// How many brokers are controllers too. Of three controllers one may be lost, and of two none.
+    /// How many brokers are also controllers. A quorum of three survives one failure, and a quorum of two survives
+    /// none.
     fn controllers(&self) -> u16 {
         if self.brokers < 3 { 1 } else { 3 }
     }
@@ -166,14 +167,14 @@ impl Broker {
         let settings = settings.into_iter().map(|(key, value)| format!("{key}={value}"));
         let mut arguments = vec!["server".to_owned(), "--ends-with-parent".to_owned()];
         arguments.extend(cluster.strict.then(|| "--strict".to_owned()));
-        // The user's overrides come last, so that they count.
+        // The user's overrides come last, so that they take precedence.
         for setting in settings.chain(cluster.overrides.iter().cloned()) {
             arguments.extend(["--override".to_owned(), setting]);
         }
         Broker { number, arguments, log: directory.join(format!("{name}.log")), process: None, starts_at: None }
     }
 
-    /// The last line of the log. If the broker has ended by itself, it says why.
+    /// Returns the last line of the broker's log, which gives the reason if the broker has exited by itself.
     fn log_tail(&self) -> String {
         let read = || {
             let file = env::real::Disk.open(&self.log, OpenOptions::READ)?;
@@ -200,7 +201,7 @@ impl Brokers {
         let ends = self.ends.clone();
         let wait = async move {
             let how = child.ended().await.unwrap_or(Ended::Killed);
-            let _ = ends.send((place, how)).await; // An error means that all brokers have been stopped.
+            let _ = ends.send((place, how)).await; // The receiver is gone only after all brokers have been stopped.
         };
         self.env.spawn.task("broker", Box::pin(wait));
         Ok(())
@@ -224,7 +225,8 @@ impl Brokers {
         Ok(())
     }
 
-    /// A killed broker will start again. A broker that has ended by itself ends the cluster, with its reason.
+    /// Handles the exit of a broker. A killed one is restarted later; one that has failed by itself ends the whole
+    /// cluster.
     fn ended(&mut self, place: usize, how: Ended) -> Result<(), String> {
         let broker = &mut self.all[place];
         broker.process = None;
@@ -252,7 +254,8 @@ impl Brokers {
         };
         let ids: Vec<i32> = self.all.iter().filter_map(|broker| Some(broker.process?.id())).collect();
         let processes = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
-        let victim = ids.last().copied().unwrap_or_default(); // The last broker, since the commands below ask the first one.
+        // Suggest killing the last broker, since the printed commands bootstrap from the first.
+        let victim = ids.last().copied().unwrap_or_default();
         format!(
             "
 Ottla is ready: {count} brokers on the ports {} of localhost. Data and logs: {} ({kept}). Ctrl-C stops them.

@@ -1,5 +1,5 @@
-//! Limits how often the log repeats itself, for every statement at INFO and above. Each statement has limits of its own,
-//! so a flood of one never hides another. Knows no clock: [`report_every_minute`] ends each minute.
+//! Rate-limits every log statement at INFO and above. Each statement has its own limits, so a flood of one never hides
+//! another. The limiter reads no clock: [`report_every_minute`] starts each new minute.
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,16 +13,16 @@ use tracing_subscriber::layer::{Context, Layer};
 
 /// How many lines a statement may log at once. A failover logs one for each partition or group.
 const BURST_LINES: u32 = 1_000;
-/// How much of its burst a statement gets back each minute.
+/// How many lines of its burst allowance a statement regains each minute.
 const LINES_PER_MINUTE: u32 = 60;
-/// How often a minute the very same line is logged. Further copies use up nothing of the burst.
+/// How often an identical line is logged in one minute. Further copies are dropped without using the burst allowance.
 const COPIES_PER_MINUTE: u32 = 5;
 /// How much of a suppressed line the report quotes.
 const SAMPLE_BYTES_MAX: usize = 300;
 
 #[derive(Clone, Default)]
 pub struct LogLimiter {
-    /// The statements by their place in the source.
+    /// The state of each log statement, by its location in the source.
     statements: Arc<Mutex<BTreeMap<&'static str, Statement>>>,
 }
 
@@ -37,7 +37,7 @@ struct Statement {
 struct Suppressed {
     count: u64,
     is_error: bool,
-    /// The first of the lines.
+    /// The first suppressed line, which the report quotes.
     sample: String,
 }
 
@@ -48,7 +48,7 @@ impl LogLimiter {
         let reports: Vec<Suppressed> = statements.values_mut().filter_map(Statement::end_minute).collect();
         drop(statements);
         for Suppressed { count, is_error, sample } in reports {
-            // A log that has only errors must have their report too.
+            // Suppressed errors are reported as errors, so that the report appears even at level ERROR.
             match is_error {
                 true => tracing::error!("suppressed {count} lines like this one: {sample}"),
                 false => tracing::warn!("suppressed {count} lines like this one: {sample}"),

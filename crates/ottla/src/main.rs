@@ -1,5 +1,4 @@
-//! The binary: reads the command line, opens the real world, and starts a broker or runs a command. Knows nothing of what
-//! these do.
+//! The `ottla` binary: parses the command line, and starts a node or runs a client command.
 mod allocator;
 mod banner;
 mod log_limiter;
@@ -78,7 +77,8 @@ fn main() -> ExitCode {
     match cli::completions::answer(Ottla::command, env::process::arguments()) {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,
-        Err(_) => return ExitCode::FAILURE, // Prints no error, since it would end up in the user's command line.
+        // Shell completion prints no error, since it would end up in the user's command line.
+        Err(_) => return ExitCode::FAILURE,
     }
     let ottla = match Ottla::try_parse_from(env::process::arguments()) {
         Ok(ottla) => ottla,

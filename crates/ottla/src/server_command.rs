@@ -1,4 +1,4 @@
-//! A broker's process from its start to its end: configuration, logs, exit code.
+//! Runs a node as a process, for `ottla server` and `ottla dev`: configuration, logging, shutdown and exit code.
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,22 +27,22 @@ pub struct ServerOptions {
     pub ends_with_parent: bool,
 }
 
-/// The limit on open files, if the system does not tell it.
+/// The limit on open files that is assumed if the system does not report one.
 const OPEN_FILES_AT_LEAST: u64 = 1024;
 /// With less memory than this, huge pages would waste too much.
 const LITTLE_MEMORY_BYTES: u64 = 1 << 30;
 /// A larger configuration file is refused.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// The process ends after this time even if its stop is not done. The next start then recovers the log.
+/// The process exits after this time even if its shutdown is unfinished. The next start then recovers the log.
 const STOP_MAX: Duration = Duration::from_millis(1900);
-/// How often the removal of a directory is tried, while workers may still make files in it.
+/// How often removing the temporary directory is attempted, since worker threads may still create files in it.
 const REMOVALS_MAX: usize = 100;
 
 /// Why the process ends with an error.
 enum Failure {
     Config(String),
     Start(String),
-    /// The node did not stop in order, so the next start recovers the log.
+    /// The node did not shut down cleanly, so the next start recovers the log.
     Unsealed,
 }
 
@@ -63,7 +63,7 @@ pub fn run(start: ServerOptions) -> ExitCode {
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        // The exit code is the usual one for wrong usage.
+        // Exit code 2 is the convention for wrong usage.
         Err(Failure::Config(reason)) => {
             eprintln!("{reason}");
             ExitCode::from(2)
@@ -78,7 +78,8 @@ pub fn run(start: ServerOptions) -> ExitCode {
 
 fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
     let config = load(start, ephemeral).map_err(Failure::Config)?;
-    // One core is left to the committer, since a commit mostly costs the hand-over between busy threads.
+    // One core is left to the thread that syncs the journal: most of a commit's latency is the hand-over between busy
+    // threads.
     let runtime =
         Runtime::new(env::real::cores() - 1).map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
     let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
@@ -96,7 +97,7 @@ pub fn with_tls(env: Env) -> Env {
     Env { tls: Some(tls::provider(env.disk.clone())), ..env }
 }
 
-/// The levels of the log in the syntax of OTTLA_LOG, and a function that changes them.
+/// The log levels in the syntax of OTTLA_LOG, and a function that changes them at runtime.
 struct Log {
     directives: String,
     change: Box<dyn Fn(&str) + Send>,
@@ -110,7 +111,7 @@ fn start_log() -> Log {
         .with_writer(std::io::stderr)
         .with_ansi(env::process::stderr_is_terminal())
         .with_target(false)
-        // An error would panic if stderr is closed, and a broker must outlive the reader of its log.
+        // Reporting a write error would panic if stderr is closed, and a broker must outlive the reader of its log.
         .log_internal_errors(false)
         .with_env_filter(filter)
         .with_filter_reloading();
@@ -138,7 +139,8 @@ pub fn load(start: ServerOptions, ephemeral: Option<&Path>) -> Result<Config, St
     };
     let mut overrides = start.overrides;
     if let Some(directory) = ephemeral {
-        overrides.push(format!("log.dirs={}", directory.display())); // Comes last, so that it counts.
+        // This override comes last, so that it takes precedence.
+        overrides.push(format!("log.dirs={}", directory.display()));
     }
     let sources = Sources {
         profile: start.profile,
@@ -167,7 +169,7 @@ fn resources() -> Resources {
     Resources { memory_bytes, open_files_max: open_files_max.unwrap_or(u64::MAX) }
 }
 
-/// Runs a node that is only a controller. A stop at any moment loses nothing of it.
+/// Runs a controller-only node. It needs no controlled shutdown, since all that it has acknowledged is on disk.
 async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     let started = MereController::start(env.clone(), config, resources()).await;
@@ -191,7 +193,8 @@ async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Fai
 async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     if config.ephemeral {
-        signals.enable_graceful_stop(); // The directory has to be removed, even after a signal during the start.
+        // An ephemeral node must remove its directory, so even a signal during startup leads to a graceful stop.
+        signals.enable_graceful_stop();
     }
     let began = env.clock.now();
     let started = Node::start(env.clone(), config, resources()).await;
@@ -226,7 +229,7 @@ async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
     stop_in_time(&env, &mut signals, node.stop()).await
 }
 
-/// Waits for `stop`. It fails after another signal, or after `STOP_MAX`.
+/// Waits for `stop` to finish. Fails on a second signal, or after `STOP_MAX`.
 async fn stop_in_time(env: &Env, signals: &mut Signals, stop: impl Future<Output = ()>) -> Result<(), Failure> {
     let deadline = env.clock.sleep_until(env.clock.now() + STOP_MAX);
     tokio::select! {
@@ -255,7 +258,7 @@ pub fn remove(directory: &Path) {
     let mut attempts = 0;
     while let Err(error) = env::disk::remove_dir_all(&env::real::Disk, directory) {
         attempts += 1;
-        // After a stop that was not in order, workers may still make files in the directory.
+        // After an unclean shutdown, worker threads may still create files in the directory.
         if attempts == REMOVALS_MAX {
             tracing::warn!(%error, "{} could not be removed", directory.display());
             return;

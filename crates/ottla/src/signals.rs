@@ -1,5 +1,4 @@
-//! SIGTERM and SIGINT in the life of a broker. A signal ends a start, asks a running broker to stop, or cuts a stop short.
-//! Knows nothing of how a node stops.
+//! Handles SIGTERM and SIGINT. A signal aborts the startup or begins a graceful shutdown, and a second one aborts that.
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +11,7 @@ pub struct Signals {
     is_graceful: Arc<AtomicBool>,
 }
 
-/// The first signal stops the node, the second one cuts the stop short.
+/// The first signal begins the shutdown, and the second aborts it.
 const SIGNALS_MAX: usize = 2;
 
 impl Signals {
@@ -26,7 +25,8 @@ impl Signals {
             async move {
                 loop {
                     termination.next().await;
-                    // A start can block its thread for seconds. It may be cut short, since nothing is acknowledged yet.
+                    // Startup can block its thread for seconds. Aborting it is safe, since nothing has been
+                    // acknowledged yet.
                     if !is_graceful.load(Ordering::Acquire) {
                         tracing::info!("ended before it was started");
                         env::process::exit(0);
@@ -39,7 +39,7 @@ impl Signals {
         Ok(Signals { arrived, is_graceful })
     }
 
-    /// From now on [`Signals::next`] gives the signals.
+    /// From now on a signal no longer ends the process, and is returned by [`Signals::next`] instead.
     pub fn enable_graceful_stop(&self) {
         self.is_graceful.store(true, Ordering::Release);
     }

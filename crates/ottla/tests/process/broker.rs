@@ -1,5 +1,5 @@
-//! Runs the built binary in a directory of its own, reads its output, sends signals, and waits for its end. Knows nothing of
-//! the broker's insides.
+//! Test support: runs the built binary in a temporary directory, captures its output, sends signals, and waits for its
+//! exit.
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt;
@@ -15,8 +15,8 @@ pub use rustix::process::Signal;
 
 /// After this time a process counts as hanging.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest time that a stop may take on a busy machine. It is below the timeouts that a stop must not wait for. The
-/// broker enforces a shorter limit itself, and tells by its exit code if it has missed it.
+/// The longest time that a shutdown may take on a busy machine. It is shorter than the timeouts that a shutdown must
+/// not wait for. The broker enforces a shorter limit itself, and reports a miss by its exit code.
 pub const STOP_MAX: Duration = Duration::from_secs(15);
 
 /// The directory of one test, which is removed after it.
@@ -61,7 +61,7 @@ impl Drop for TestDir {
     }
 }
 
-/// `ottla` with these arguments in `home`, without the environment variables of the test.
+/// Builds a command that runs `ottla` with these arguments in `home`, with an empty environment.
 pub fn ottla(home: &TestDir, arguments: &[&str]) -> Command {
     stop_ignoring_hangups();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
@@ -79,15 +79,15 @@ fn stop_ignoring_hangups() {
     });
 }
 
-/// `ottla server` with these settings.
+/// Builds an `ottla server` command with these settings.
 pub fn server(home: &TestDir, settings: &[String]) -> Command {
     let mut command = ottla(home, &["server"]);
     command.args(settings.iter().flat_map(|setting| ["--override", setting]));
     command
 }
 
-/// Settings of a node of a cluster that is broker and controller, with its data in `data-{id}`. `controller` is the port of its
-/// controller, and `first` that of the node by which all find each other.
+/// The settings of a combined broker and controller, with its data in `data-{id}`. `controller` is its own controller
+/// port, and `first` the controller port of the bootstrap node.
 pub fn member(id: u8, controller: u16, first: u16) -> Vec<String> {
     vec![
         format!("node.id={id}"),
@@ -98,7 +98,7 @@ pub fn member(id: u8, controller: u16, first: u16) -> Vec<String> {
     ]
 }
 
-/// A command of `ottla` for the cluster at `bootstrap`.
+/// Builds a client command of `ottla` for the cluster at `bootstrap`.
 pub fn client(home: &TestDir, bootstrap: impl ToString, arguments: &[&str]) -> Command {
     let mut command = ottla(home, arguments);
     command.env("KAFKA_BOOTSTRAP_SERVERS", bootstrap.to_string());
@@ -144,7 +144,7 @@ pub fn run(mut command: Command) -> ExitResult {
     ended(command.spawn().unwrap())
 }
 
-/// Waits for the end of a process. The output has the streams that the test has not taken.
+/// Waits for a process to exit, and collects the output streams that the test has not taken.
 #[track_caller]
 pub fn ended(mut child: Child) -> ExitResult {
     let out = child.stdout.take().map(OutputCapture::to);
@@ -170,7 +170,7 @@ fn wait(child: &mut Child, timeout: Duration) -> Option<ExitStatus> {
     None
 }
 
-/// A stream of a process, which a thread reads to its end.
+/// Captures the stdout or stderr of a process on a background thread.
 #[derive(Clone)]
 pub struct OutputCapture {
     heard: Arc<(Mutex<CapturedText>, Condvar)>,
@@ -203,7 +203,7 @@ impl OutputCapture {
         listened
     }
 
-    /// Reads until `what` has come, and not a byte further. Then closes the stream.
+    /// Reads the stream up to the text `what`, and not a byte further, and then closes it.
     pub fn to_line(mut stream: impl Read, what: &str) -> String {
         let mut text = Vec::new();
         let mut byte = [0];
@@ -221,7 +221,7 @@ impl OutputCapture {
         told.wait_timeout_while(heard, TIMEOUT, |heard| !heard.ended).unwrap().0.text.clone()
     }
 
-    /// Waits until `what` has come. Returns the text so far.
+    /// Waits until the output contains `what`, and returns the output so far.
     #[track_caller]
     pub fn wait_for(&self, what: &str) -> String {
         let (heard, told) = &*self.heard;
@@ -233,7 +233,7 @@ impl OutputCapture {
     }
 }
 
-/// A running broker that was ready. It is killed when dropped.
+/// A running broker process that has become ready. It is killed when dropped.
 pub struct Broker {
     child: Child,
     pub out: OutputCapture,
@@ -291,7 +291,7 @@ impl Broker {
         ExitResult { status, out, err }
     }
 
-    /// Sends a signal, and checks that the broker stops in order and in time.
+    /// Sends a signal, and checks that the broker shuts down cleanly and in time.
     #[track_caller]
     pub fn stop(self, signal: Signal) -> ExitResult {
         let began = Instant::now();
@@ -317,7 +317,7 @@ impl Drop for Broker {
     }
 }
 
-/// The address behind `what` in the text.
+/// Parses the socket address that follows `what` in the text.
 #[track_caller]
 pub fn address_after(text: &str, what: &str) -> SocketAddr {
     let behind = &text[text.find(what).unwrap_or_else(|| panic!("no {what:?} in:\n{text}")) + what.len()..];
@@ -342,7 +342,7 @@ pub fn free_port() -> u16 {
     panic!("no port is free on 127.0.0.1 and on [::1]");
 }
 
-/// The status and the body of a page.
+/// Sends an HTTP GET, and returns the status and the body.
 pub fn http(address: SocketAddr, path: &str) -> (u16, String) {
     let Page { status, body, .. } = http_accepting(address, path, "*/*");
     (status, body)

@@ -1,7 +1,7 @@
 //! One broker becomes a cluster of three, and keeps its data.
 use crate::broker::{Broker, ExitResult, TestDir, Signal, client, free_port, member, produce, run, server, until};
 
-/// A broker that is also a controller, and finds the others by the address of the first one.
+/// Starts a combined broker and controller that bootstraps from the controller port `first`.
 fn start(home: &TestDir, id: u8, controller: u16, first: u16) -> Broker {
     let more = ["controller.quorum.auto.join.enable=true", "ottla.http.listener="].map(str::to_owned);
     Broker::spawn(server(home, &[&member(id, controller, first)[..], &more].concat()))

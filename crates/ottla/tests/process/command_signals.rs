@@ -7,7 +7,7 @@ use rustix::process::{Pid, kill_process};
 
 use crate::broker::{Broker, TestDir, Signal, ended, ottla, produce};
 
-/// Far shorter than the time that a command waits for a cluster.
+/// A deadline far below the connection timeout of a command.
 const SOON: Duration = Duration::from_secs(10);
 
 #[test]

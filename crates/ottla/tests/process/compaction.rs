@@ -19,7 +19,7 @@ const COMPACTING: [&str; 6] = [
     "log.segment.bytes=1048576",
 ];
 
-/// A record for every key, of 800 bytes each.
+/// Produces one record of 800 bytes for every key.
 fn write_round(wire: &mut RawClient, round: usize) {
     let mut batch = BatchBuilder::new(Compression::None);
     for key in 0..KEYS {
@@ -31,7 +31,7 @@ fn write_round(wire: &mut RawClient, round: usize) {
     assert_eq!(wire.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code, 0);
 }
 
-/// The number of records, and the round of the newest record of each key.
+/// Consumes the topic. Returns the number of records, and for each key the round that wrote its newest record.
 fn read(wire: &mut RawClient) -> (usize, BTreeMap<String, usize>) {
     let end = (KEYS * ROUNDS) as i64;
     let (mut count, mut from, mut newest) = (0, 0, BTreeMap::new());
@@ -68,7 +68,7 @@ fn a_compacted_topic_keeps_the_newest_of_every_key_while_it_runs_and_after_a_kil
         let (count, newest) = read(&mut wire);
         assert_eq!(newest.len(), KEYS);
         assert!(newest.values().all(|round| *round == ROUNDS - 1), "{newest:?}");
-        // Two rounds fill a segment, and the last one is not compacted.
+        // Two rounds fill a segment, and the active segment is not compacted.
         if count <= 5 * KEYS {
             break count;
         }

@@ -1,10 +1,10 @@
-//! Completions in bash itself, by `ottla completions bash`, with the names of existing topics and groups.
+//! Runs `ottla completions bash` in a real bash, and checks that it offers the names of existing topics and groups.
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::broker::{Broker, TestDir, ottla, run};
 
-/// The completions that bash offers behind these words.
+/// Returns the completions that bash offers after these words.
 #[track_caller]
 fn offered(home: &TestDir, broker: &Broker, words: &str) -> Vec<String> {
     let folder = Path::new(env!("CARGO_BIN_EXE_ottla")).parent().unwrap();
@@ -34,7 +34,7 @@ fn bash_offers_commands_and_the_names_that_are_there() {
     assert!(["letters", "numbers"].iter().all(|name| topics.iter().any(|topic| topic == name)), "{topics:?}");
     let groups = offered(&home, &broker, "ottla group describe");
     assert!(groups.iter().any(|group| group == "readers") && !groups.iter().any(|group| group == "letters"));
-    // A cluster that the line itself names counts first.
+    // A `-b` option on the command line takes precedence over the environment variable.
     let elsewhere = offered(&home, &broker, "ottla topic describe -b 127.0.0.1:1");
     assert!(!elsewhere.iter().any(|topic| topic == "letters"), "{elsewhere:?}");
 }

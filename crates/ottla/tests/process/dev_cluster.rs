@@ -5,7 +5,7 @@ use rustix::process::{Pid, kill_process};
 
 use crate::broker::{ExitResult, TestDir, OutputCapture, TIMEOUT, Signal, client, ended, ottla, produce, run};
 
-/// Below the ports that the system assigns by itself. Each test process has its own ports.
+/// Chooses a port below the ephemeral range. Each test process gets ports of its own.
 fn first_port() -> u16 {
     20_000 + (std::process::id() % 1_000) as u16 * 10
 }
@@ -25,7 +25,7 @@ impl Cluster {
     }
 }
 
-/// The process of the first broker, by the printed greeting.
+/// Finds the process id of the first broker in the printed banner.
 fn first(said: &str) -> Pid {
     let behind = said.split("of the processes ").nth(1).expect("whom one may kill");
     Pid::from_raw(behind.split(',').next().unwrap().parse().unwrap()).unwrap()
@@ -36,7 +36,8 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     let home = TestDir::new("several");
     let port = first_port();
     let bootstrap = format!("localhost:{port},localhost:{},localhost:{}", port + 1, port + 2);
-    // The test would fail if the cluster waited for these. The others notice the end of a process at once.
+    // These timeouts are so long that the test fails if the failover waits for them instead of noticing the closed
+    // connection.
     let settings =
         ["--override", "broker.session.timeout.ms=600000", "--override", "controller.quorum.fetch.timeout.ms=600000"];
     let mut command = ottla(&home, &["dev", "--brokers", "3", "--port", &port.to_string()]);
@@ -47,7 +48,8 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     cluster.run(&["topic", "create", "letters", "-p", "6"]).with_code(0);
     cluster.produce("before\n");
     kill_process(first(&greeting), Signal::KILL).unwrap();
-    // The killed broker was the active controller too. The client waits until another controller has named new leaders.
+    // The killed broker was also the active controller. The client waits until a new controller has elected new
+    // leaders.
     cluster.produce("while it is away\n");
     said.wait_for("Broker 1 starts again");
     let in_sync = "1,2,3";

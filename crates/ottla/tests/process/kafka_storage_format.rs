@@ -1,5 +1,5 @@
-//! New directories that Kafka's `kafka-storage.sh format` has made. Those in `tests/formatted` have the names of the releases whose
-//! tools made them.
+//! Starts brokers on new directories that Kafka's `kafka-storage.sh format` has made. Each directory in
+//! `tests/formatted` is named after the Kafka release that made it.
 use std::path::Path;
 
 use protocol::MetadataRecord;
@@ -12,12 +12,12 @@ use record::{BatchBuilder, Timestamp};
 use crate::broker::{Broker, TestDir, QUIET, Signal, ottla, run};
 use crate::wire::{RawClient, produce};
 
-/// A release, levels of features, names of users.
+/// A Kafka release, the feature levels, and the names of the SCRAM users.
 type FormatOptions = (&'static str, &'static [(&'static str, i16)], &'static [&'static str]);
 
-/// The tool's arguments, with which the cluster must begin: levels of features, names of users.
+/// The feature levels and SCRAM users that were passed to `kafka-storage.sh`. The new cluster must have them.
 const CHOSEN: [FormatOptions; 2] = [
-    // --release-version 4.0 --feature share.version=0 --add-scram 'SCRAM-SHA-256=[name=milena,..]'
+    // Formatted with `--release-version 4.0 --feature share.version=0 --add-scram 'SCRAM-SHA-256=[name=milena,..]'`.
     (
         "4.4",
         &[("group.version", 1), ("kraft.version", 1), ("metadata.version", 25), ("transaction.version", 2)],

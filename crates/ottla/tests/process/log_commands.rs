@@ -9,7 +9,7 @@ fn log(home: &TestDir, arguments: &[&str]) -> ExitResult {
     run(ottla(home, &[&["log"], arguments].concat()))
 }
 
-/// A data directory with some records, after a clean stop.
+/// Creates a data directory with some records, and shuts its broker down cleanly.
 fn written(name: &str) -> TestDir {
     let home = TestDir::new(name);
     let broker = Broker::start(&home);
@@ -137,7 +137,8 @@ fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
     let found: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
     assert_eq!((&found[0]["sound"], &found[0]["findings"][0]["remedy"]), (&true.into(), &"stray".into()));
 
-    // The start names the log too. With a file `drop-strays`, `log verify` says in advance that the start will delete it.
+    // The broker reports the stray log at startup too. With a file `drop-strays`, `log verify` predicts that it will be
+    // deleted.
     let broker = Broker::start(&home);
     assert!(broker.stop(Signal::TERM).err.contains("a stray log is kept"));
     std::fs::write(home.data().join("drop-strays"), "").unwrap();
@@ -178,7 +179,7 @@ fn every_file_is_printed() {
         assert!(found >= count, "{found} lines with {field}: {}", ended.out);
     }
     assert!(lines.iter().any(|line| line["record"] == "create" && line["topic"] == "letters"), "{}", ended.out);
-    // The whole metadata log is printed: the first record of each leader, and Kafka's records.
+    // The whole metadata log is printed: each leader's first control record, and Kafka's metadata records.
     let ended = log(&home, &["dump", "ottla-data/metadata", "-o", "json"]).with_code(0);
     let lines: Vec<serde_json::Value> = ended.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(

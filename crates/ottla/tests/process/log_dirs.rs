@@ -29,7 +29,7 @@ fn produce_to(wire: &mut RawClient, topic: &str) -> i16 {
     wire.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code
 }
 
-/// The error of each directory, and the topics in it.
+/// Sends DescribeLogDirs, and returns the error code and the topics of each directory.
 fn described(wire: &mut RawClient) -> Vec<(i16, Vec<String>)> {
     let response = wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).unwrap();
     assert!(response.results[0].log_dir.ends_with("one") && response.results[1].log_dir.ends_with("two"));
@@ -39,7 +39,7 @@ fn described(wire: &mut RawClient) -> Vec<(i16, Vec<String>)> {
     response.results.into_iter().map(|result| (result.error_code, names(result.topics).collect())).collect()
 }
 
-/// The broker may make a file in the directory while it is emptied.
+/// Removes the directory with retries, since the broker may create a file in it meanwhile.
 fn remove(directory: &std::path::Path) {
     until("the directory is removed", || {
         let _ = std::fs::remove_dir_all(directory);
@@ -59,7 +59,7 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     assert_eq!(described(&mut wire), [(0, vec!["first".to_owned()]), (0, vec!["second".to_owned()])]);
     broker.stop(Signal::TERM);
 
-    // A file stands in the place of the second directory.
+    // Replace the second log directory by a regular file.
     std::fs::rename(home.join("two"), home.join("away")).unwrap();
     std::fs::write(home.join("two"), "not a directory").unwrap();
     let broker = Broker::start_with(&home, ARGUMENTS);
@@ -101,7 +101,8 @@ fn the_broker_ends_when_its_last_directory_does() {
     let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
     remove(&home.data());
-    // The record may be acknowledged, since the system still has the open journal file. The broker may also have noticed the loss.
+    // The produce may succeed, since the removed journal file is still open, or fail if the broker has noticed the
+    // removal.
     let _ = wire.ask(&produce("hello"), 9);
     let ended = broker.ended().with_code(1);
     assert!(ended.err.contains("has failed: the broker stops"), "{}", ended.err);

@@ -1,5 +1,5 @@
-//! Tests of the whole process: good and refused starts, stops, and the data afterwards. Each test runs the built binary with
-//! ports and directories of its own.
+//! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
+//! binary with ports and directories of its own.
 mod broker;
 mod command_signals;
 mod compaction;

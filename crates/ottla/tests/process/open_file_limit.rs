@@ -11,7 +11,7 @@ use crate::wire::{TOPIC, RawClient, fetch, produce};
 
 const DESCRIPTORS: usize = 200;
 const PARTITIONS: i32 = 600;
-/// Longer than the second after which tails go to their segments.
+/// Longer than the second after which the broker writes buffered records to their segments.
 const SETTLED: std::time::Duration = std::time::Duration::from_millis(1500);
 
 #[test]

@@ -3,7 +3,7 @@ use crate::broker::{
     Broker, TestDir, OutputCapture, TIMEOUT, Signal, address_after, client, ended, free_port, http, produce, run, server,
 };
 
-/// A node with the keys that both roles need.
+/// Builds the command of a node with the keys that brokers and controllers both need.
 fn node(home: &TestDir, id: u8, role: &str, listener: &str, controller: u16) -> std::process::Command {
     let settings = [
         format!("node.id={id}"),
@@ -25,7 +25,7 @@ fn a_controller_without_a_broker_serves_one_beside_it() {
     let said = OutputCapture::to(controller.stderr.take().unwrap());
     let health = address_after(&said.wait_for("health on"), "metrics on http://");
     let (status, body) = http(health, "/health/ready");
-    // A notice follows if this machine's disk is nearly full.
+    // The word `ready` is followed by a warning if this machine's disk is nearly full.
     assert!(status == 200 && body.starts_with("ready"), "{status} {body}");
     assert!(http(health, "/metrics").1.contains("kafka_controller_kafkacontroller_activecontrollercount 1"));
 

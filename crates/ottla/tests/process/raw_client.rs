@@ -1,4 +1,4 @@
-//! A plain socket that speaks Kafka's protocol. The test decides when to send requests and when to read answers.
+//! A minimal blocking Kafka client, with which a test decides when to send requests and when to read responses.
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
@@ -34,7 +34,7 @@ impl RawClient {
         self.stream.write_all(&frame)
     }
 
-    /// Reads the answer to the oldest request without one.
+    /// Reads the response to the oldest request in flight.
     pub fn receive<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;

@@ -1,4 +1,4 @@
-//! Small and full volumes, and small containers. Mounts in a namespace of the process imitate such machines.
+//! Runs brokers on small and full volumes, and under small cgroup memory limits. A mount namespace imitates both.
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -49,7 +49,7 @@ fn a_volume_of_100_mib_takes_a_fifth_of_it_and_more() {
     let broker = Broker::spawn(command);
     let fill = ["bench", "produce", "letters", "-n", "360", "-s", "50000"];
     run(client(&home, broker.address, &fill)).with_code(0);
-    // Long enough for the tails to reach their segments, and for the broker to check the space on the disk.
+    // Wait until the broker has written its buffered records to their segments, and has checked the free disk space.
     std::thread::sleep(Duration::from_secs(2));
     crate::broker::produce(&home, broker.address, "hello\n");
     broker.stop(Signal::TERM);
@@ -89,11 +89,11 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
     broker.stop(Signal::TERM);
 }
 
-/// Six producers of records of 100 KB and eight consumers use a broker in a container with this limit. The process must stay an
-/// eighth below the limit, since the kernel's memory counts too.
+/// Loads a broker in a container with this memory limit, with six producers of 100 KB records and eight consumers. The
+/// process must stay an eighth below the limit, since the kernel's memory counts too.
 fn stays_within(limit_mib: u64) {
     let home = TestDir::new("container");
-    // Both versions of control groups have the same limit.
+    // Write the same limit for cgroup v1 and cgroup v2.
     let groups = home.join("groups");
     std::fs::create_dir_all(groups.join("memory")).unwrap();
     let limit = (limit_mib * MIB).to_string();

@@ -1,4 +1,4 @@
-//! `ottla security init`: a broker with its files lets in clients with the password, over TLS, and nobody else.
+//! `ottla security init`: a broker with the generated files accepts only TLS clients that have the generated password.
 use std::os::unix::fs::PermissionsExt;
 
 use crate::broker::{Broker, TestDir, OutputCapture, client, free_port, ottla, run, server};
@@ -21,7 +21,7 @@ fn following_the_output_of_security_init_gives_a_secured_broker() {
     let password = password.lines().find_map(|line| line.strip_prefix("sasl.password=")).unwrap().to_owned();
     assert!(password.len() >= 32 && !format!("{}{}", made.out, made.err).contains(&password));
 
-    // The test adds a second user as the file says, and uses a port of its own.
+    // Add a second user as the generated file describes, and use a free port.
     let server = std::fs::read_to_string(&lines).unwrap();
     let users = format!("user_admin=\"{password}\"");
     assert!(server.contains(&users), "{server}");
@@ -84,7 +84,7 @@ fn following_the_output_of_security_init_gives_a_secured_broker() {
     broker.wait().unwrap();
 }
 
-/// Controllers vote before they can read any access control entry, so certificates and `super.users` have to be enough.
+/// Controllers vote before they can read any ACL, so certificates and `super.users` have to be enough.
 #[test]
 fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
     const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
@@ -107,7 +107,7 @@ fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
         command.arg("--config").arg(home.join("keys").join(format!("{host}.properties")));
         Broker::spawn_with(command, "CLIENTS")
     };
-    // No broker is ready before another one has started.
+    // All brokers are started before the test waits for any, since none becomes ready without a majority.
     let start_all = || {
         std::thread::scope(|scope| {
             let starting = HOSTS.map(|host| scope.spawn(move || start(host)));

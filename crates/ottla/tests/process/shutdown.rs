@@ -1,4 +1,4 @@
-//! Stops and kills, and the data after the next start.
+//! Graceful shutdowns and kills, and the data after the next start.
 use std::time::{Duration, Instant};
 
 use protocol::ErrorCode;
@@ -10,7 +10,7 @@ use protocol::produce_request::ProduceRequest;
 use crate::broker::{Broker, TestDir, QUIET, STOP_MAX, Signal};
 use crate::wire::{TOPIC, RawClient, fetch, produce};
 
-/// The greatest number of unanswered requests on a connection.
+/// The greatest number of requests in flight on a connection.
 const IN_FLIGHT: usize = 5;
 
 /// A producer in a thread of its own, which sends requests until the broker is gone.
@@ -28,14 +28,15 @@ impl Producer {
             let mut sent = 0;
             loop {
                 while sent < acknowledged.len() + IN_FLIGHT {
-                    // A failed send does not matter: there may still be answers to read.
+                    // A failed send is ignored, since there may still be responses to read.
                     let _ = wire.send(&produce(&format!("{name} {sent}")), 9);
                     sent += 1;
                 }
                 let Ok(answer) = wire.receive::<ProduceRequest>(9) else { return acknowledged };
                 match answer.responses[0].partition_responses[0].error_code {
                     0 => acknowledged.push(format!("{name} {}", acknowledged.len())),
-                    // The broker stops. Later records may be there or not, and no client relies on them.
+                    // The broker is shutting down. Later records were not acknowledged, so they may or may not be in
+                    // the log.
                     code => {
                         assert!(is_retriable(code), "{:?}", ErrorCode::from_code(code));
                         return acknowledged;
@@ -55,7 +56,7 @@ impl Producer {
     }
 }
 
-/// Whether a client asks for metadata after this error, and sends again.
+/// Whether a client refreshes its metadata and retries after this error.
 fn is_retriable(code: i16) -> bool {
     let retriable = [ErrorCode::NotLeaderOrFollower, ErrorCode::KafkaStorageError, ErrorCode::LeaderNotAvailable];
     ErrorCode::from_code(code).is_some_and(|code| retriable.contains(&code))
@@ -109,7 +110,7 @@ fn what_was_acknowledged_before_a_kill_is_there_after_it() {
     for (name, acknowledged) in &acknowledged {
         assert_all_there(&read, name, acknowledged);
     }
-    // The next recovery also reads the records that the last one has written.
+    // The next recovery must also find the records that were written after the previous recovery.
     let offset = wire.ask(&produce("c 0"), 9).unwrap().responses[0].partition_responses[0].base_offset;
     assert_eq!(offset, read.len() as i64);
     broker.kill();
@@ -127,7 +128,8 @@ fn a_long_poll_does_not_hold_up_a_stop() {
     wire.create_topic();
     let mut polling = RawClient::connect(broker.address);
     polling.send(&fetch(0, 300_000), 12).unwrap();
-    std::thread::sleep(Duration::from_millis(50)); // Gives the request time to wait. Without that the test would only be weaker.
+    // Give the fetch time to reach the broker and wait there. If it does not, the test is weaker but still passes.
+    std::thread::sleep(Duration::from_millis(50));
     broker.stop(Signal::TERM);
     Broker::start(&home).err.wait_for("started; nothing had to be recovered");
 }
@@ -135,7 +137,7 @@ fn a_long_poll_does_not_hold_up_a_stop() {
 #[test]
 fn a_join_that_waits_does_not_hold_up_a_stop() {
     let home = TestDir::new("join");
-    // The first member waits this long for others.
+    // This delay keeps the first member's JoinGroup waiting.
     let arguments = [QUIET, &["--override", "group.initial.rebalance.delay.ms=300000"]].concat();
     let broker = Broker::start_with(&home, &arguments);
     let mut wire = RawClient::connect(broker.address);
@@ -162,9 +164,10 @@ fn a_join_that_waits_does_not_hold_up_a_stop() {
         }
     }
     wire.send(&join, 5).unwrap();
-    std::thread::sleep(Duration::from_millis(50)); // Gives the request time to wait. Without that the test would only be weaker.
+    // Give the JoinGroup time to reach the broker and wait there. If it does not, the test is weaker but still passes.
+    std::thread::sleep(Duration::from_millis(50));
     broker.stop(Signal::TERM);
-    // Both answers make the member look for its coordinator again.
+    // Either outcome makes the member look for its coordinator again.
     match wire.receive::<JoinGroupRequest>(5) {
         Ok(answer) => assert_eq!(ErrorCode::from_code(answer.error_code), Some(ErrorCode::NotCoordinator)),
         Err(_closed) => {}
@@ -224,7 +227,7 @@ fn a_signal_during_the_start_ends_it() {
         rustix::process::kill_process(rustix::process::Pid::from_child(&child), Signal::TERM).unwrap();
         let status = child.wait().unwrap();
         let by_signal = std::os::unix::process::ExitStatusExt::signal(&status);
-        // The signal itself ends a process that does not listen for signals yet.
+        // A process that has not installed its signal handlers yet is ended by the signal itself.
         assert!(status.code() == Some(0) || by_signal == Some(Signal::TERM.as_raw()), "{status:?}");
         assert!(began.elapsed() < STOP_MAX);
     }

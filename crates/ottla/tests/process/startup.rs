@@ -1,4 +1,4 @@
-//! Good starts: the first commands of a new user, and the configuration of a broker of Kafka.
+//! Successful startups: the first commands of a new user, and an unchanged `server.properties` of Kafka.
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
@@ -40,7 +40,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
     assert_eq!(home.names(), ["ottla-data"]);
 }
 
-/// A shell that runs this line.
+/// Builds a command that runs this line in a shell.
 fn typed(home: &TestDir, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home.path()).stdin(std::process::Stdio::null());
@@ -90,7 +90,7 @@ fn a_start_that_fails_leaves_no_ephemeral_directory() {
 #[test]
 fn kafkas_own_server_properties_starts() {
     let home = TestDir::new("properties");
-    // Only the ports and the directory change, since a broker of Kafka may use them on this machine.
+    // Only the ports and the directory are changed, since a real Kafka may be using the defaults on this machine.
     let (port, controller) = (free_port(), free_port());
     let quorum = format!("controller.quorum.bootstrap.servers=localhost:{controller}");
     let listeners = format!("listeners=PLAINTEXT://:{port},CONTROLLER://:{controller}");
@@ -112,7 +112,7 @@ fn kafkas_own_server_properties_starts() {
 #[test]
 fn a_default_http_port_that_is_taken_is_only_a_warning() {
     let home = TestDir::new("http-taken");
-    // If this fails, something else has the port.
+    // If this bind fails, another process has the port, which serves the test just as well.
     let _taken = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 9644));
     let arguments = ["server", "--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", "log.dirs=ottla-data"];
     let broker = Broker::start_with(&home, &arguments);
@@ -150,7 +150,7 @@ fn a_broker_outlives_whoever_read_its_log() {
     drop(command);
     let listened = crate::broker::OutputCapture::to_line(read, "listening on");
     let address = address_after(&listened, "listening on PLAINTEXT://");
-    // From now on nobody reads the log. Each frame without a request makes a line in it.
+    // The broker's stderr is closed now. Each invalid request frame makes it try to log a line.
     for _ in 0..3 {
         let mut hostile = std::net::TcpStream::connect(address).unwrap();
         hostile.write_all(&[0xff; 64]).unwrap();

@@ -1,11 +1,11 @@
-//! Refused starts: each ends soon, with an exit code and a line that names the fault and the remedy.
+//! Failed startups: each exits promptly, with an exit code and a line that names the fault and the remedy.
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 
 use crate::broker::{Broker, ExitResult, TestDir, QUIET, Signal, ottla, run};
 use crate::wire::{RawClient, produce};
 
-/// A start that is refused for what it finds has the code 1, and its reason is one line behind the log.
+/// Runs a startup that must fail with exit code 1 because of a directory or a port, and returns its last line.
 #[track_caller]
 fn refused(home: &TestDir, arguments: &[&str]) -> String {
     let ended = run(ottla(home, &[QUIET, arguments].concat())).with_code(1);
@@ -56,7 +56,7 @@ fn a_port_in_use_is_named() {
     );
     let http = format!("ottla.http.listener={address}");
     says(&refused(&home, &["--override", &http]), &[&address, "in use", "ottla.http.listener"]);
-    // After neither refusal does anything need recovery.
+    // Neither failed startup has left the log in need of recovery.
     Broker::start(&home).err.wait_for("started; nothing had to be recovered");
 }
 
@@ -136,7 +136,7 @@ fn a_log_directory_within_another_is_refused() {
     says(line, &["log.dirs", "one/two", "within one", "; "]);
 }
 
-/// A start that is refused for its configuration has the code 2, and a line for each mistake.
+/// Runs a startup that must fail with exit code 2 because of its configuration, and returns its line for each mistake.
 #[track_caller]
 fn misconfigured(home: &TestDir, arguments: &[&str]) -> Vec<String> {
     let ended = run(ottla(home, arguments)).with_code(2);

@@ -1,9 +1,9 @@
-//! Kernels, file systems and sandboxes that answer system calls in other ways than this machine. strace injects their answers.
+//! Uses strace to inject the system call results of other kernels, file systems and sandboxes.
 use std::process::{Command, Stdio};
 
 use crate::broker::{Broker, TestDir, QUIET, Signal, client, ottla, run};
 
-/// Writes, reads from the segments, stops, starts and reads again, while strace injects these answers.
+/// Produces, consumes from the segments, restarts and consumes again, while strace injects these faults.
 #[track_caller]
 fn lives_with(name: &str, injected: &[&str]) {
     if !Command::new("strace").arg("-V").stdout(Stdio::null()).status().is_ok_and(|status| status.success()) {
@@ -13,7 +13,7 @@ fn lives_with(name: &str, injected: &[&str]) {
     let home = TestDir::new(name);
     let start = || {
         let plain = ottla(&home, QUIET);
-        // The tracer is a grandchild, so that signals go to the broker.
+        // strace runs as a grandchild of the test, so that signals go to the broker.
         let mut command = Command::new("strace");
         command.args(["-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null"]);
         let calls: Vec<&str> = injected.iter().filter_map(|how| how.split(':').next()).collect();
@@ -29,7 +29,8 @@ fn lives_with(name: &str, injected: &[&str]) {
     };
     let broker = start();
     run(client(&home, broker.address, &["bench", "produce", "letters", "-n", "200", "-s", "50000"])).with_code(0);
-    std::thread::sleep(std::time::Duration::from_millis(1500)); // Tails go to their segments after a second.
+    // The broker writes buffered records to their segments after a second.
+    std::thread::sleep(std::time::Duration::from_millis(1500));
     assert_eq!(all(&broker), 200);
     broker.stop(Signal::TERM);
     let broker = start();
@@ -44,6 +45,6 @@ fn a_sandbox_that_forbids_what_is_only_a_hint_costs_nothing_but_speed() {
 
 #[test]
 fn a_cached_read_that_ends_early_is_not_taken_for_the_end_of_the_file() {
-    // The first answer is that of Linux 5.9 and 5.10, the second one that of some full file systems.
+    // Linux 5.9 and 5.10 return the first result, and some full file systems the second.
     lives_with("early", &["preadv2:retval=0", "sync_file_range:error=ENOSPC"]);
 }

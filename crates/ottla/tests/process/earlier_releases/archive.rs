@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 const BLOCK: usize = 512;
-/// A block of zeros of this length becomes a hole.
+/// A block of zeros of this length is unpacked as a hole in a sparse file.
 const HOLE: usize = 4096;
 
 pub fn unpack(archive: &Path, to: &Path) {

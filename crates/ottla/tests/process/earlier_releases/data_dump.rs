@@ -1,5 +1,5 @@
-//! All kept data of a broker as text, by its answers: topics and their configurations, every batch and record, producers,
-//! offsets of groups, quotas. Values that change with each start (leader epochs, ports) are left out.
+//! Dumps a broker's data as text through the Kafka protocol: topics and their configs, every batch and record,
+//! producers, committed offsets and quotas. Values that change with each start (leader epochs, ports) are left out.
 use std::fmt::Write;
 
 use protocol::Records;
@@ -19,7 +19,7 @@ use crate::wire::RawClient;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// A batch with more records has one line for all of them.
+/// A batch with more records than this is summarized in one line.
 const RECORDS_SHOWN_MAX: i32 = 4;
 const VALUE_SHOWN_MAX: usize = 40;
 
@@ -56,8 +56,8 @@ fn configs(out: &mut String, wire: &mut RawClient, resource_type: i8, name: &str
     let resource = DescribeConfigsResource { resource_type, resource_name: name.to_owned(), ..Default::default() };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let answer = wire.ask(&request, 4).unwrap();
-    // Only dynamic configs of the topic, of the broker and of all brokers count. One of all brokers came with KIP-966, and has the
-    // default value.
+    // Only dynamic configs are dumped. The cluster-wide `min.insync.replicas` is left out: it came with KIP-966, and
+    // has the default value.
     let is_new = |config: &&DescribeConfigsResourceResult| {
         (config.name.as_str(), config.value.as_deref(), config.config_source) == ("min.insync.replicas", Some("1"), 3)
     };
@@ -131,7 +131,7 @@ fn batch_of(out: &mut String, batch: &BatchView<'_>) {
     )
     .unwrap();
     if batch.record_count() > RECORDS_SHOWN_MAX {
-        return; // The checksum is enough for these records.
+        return; // The batch's checksum stands for its records.
     }
     let mut decompressor = Decompressor::default();
     let body = decompressor.body(batch, 16 << 20).unwrap();

@@ -1,5 +1,5 @@
-//! Opens directories that earlier releases have written, after a clean stop and after a kill. All data must be the same as by
-//! the answers of the release that wrote them.
+//! Opens data directories that earlier releases have written, after a clean shutdown and after a kill. The current
+//! build must serve the same data as the release that wrote them.
 //!
 //! `OTTLA_WRITE_PAST=<release>=<binary>` makes the directories of one more release with its binary (docs/format.md).
 mod data_dump;
@@ -16,7 +16,7 @@ use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 /// The commits from which the releases were built.
 const RELEASES: [&str; 3] = ["5e9f589", "9153469", "4d88a18"];
 const TIMES: [i64; 3] = [YEAR_2100, YEAR_2100 + 3 * HOUR, YEAR_2100 + 9 * HOUR];
-/// A small offsets topic, and groups without members that last.
+/// Settings for a small `__consumer_offsets`, in which the offsets of empty groups do not expire.
 const SMALL: [&str; 8] = [
     "--override",
     "offsets.topic.num.partitions=2",
@@ -28,7 +28,7 @@ const SMALL: [&str; 8] = [
     "node.id=1",
 ];
 
-/// The log directories of all releases but the first, which has one.
+/// Every release but the first was run with two log directories.
 const DIRECTORIES: [&str; 2] = ["--override", "log.dirs=ottla-data/one,ottla-data/two"];
 
 fn arguments(release: &str) -> Vec<&'static str> {
@@ -45,7 +45,7 @@ fn logs_of_deleted_topics(home: &TestDir) -> Vec<PathBuf> {
     logs(home).filter(is_of_one).collect()
 }
 
-/// Everything in the log directories.
+/// Lists every entry of the log directories.
 fn logs(home: &TestDir) -> impl Iterator<Item = PathBuf> + use<> {
     let directories = [home.data(), home.data().join("one"), home.data().join("two")];
     let entries = directories.into_iter().filter_map(|directory| std::fs::read_dir(directory).ok()).flatten();
@@ -80,7 +80,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
             let before = account(&mut wire);
             workload::wait_until(|| logs_of_deleted_topics(&home).is_empty());
             broker.stop(Signal::TERM);
-            // This release also opens the directory that it has changed.
+            // The current build must also reopen the directory after it has migrated it.
             let broker = Broker::start_with(&home, &arguments(release));
             same(&account(&mut RawClient::connect(broker.address)), &before, &format!("{release}, {end}, again"));
             broker.stop(Signal::TERM);
@@ -89,7 +89,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
     }
 }
 
-/// `ottla log verify` finds no damage.
+/// Checks that `ottla log verify` finds no damage.
 fn verify(home: &TestDir) {
     let one = home.data().join("one").is_dir();
     let directories = if one { &["ottla-data/one", "ottla-data/two"][..] } else { &["ottla-data"] };
@@ -97,7 +97,8 @@ fn verify(home: &TestDir) {
     assert!(ended.out.ends_with("no damage\n"), "{}", ended.out);
 }
 
-/// The broker knows the producer's newest batch, and takes only the next sequence.
+/// Checks that the producer state has survived: the last batch is a known duplicate, and only the next sequence is
+/// accepted.
 fn goes_on(wire: &mut RawClient, told: &str) {
     let of = |name: &str| {
         let line = told.lines().find(|line| line.contains("ProducerState {")).expect("there is a producer");
@@ -136,7 +137,7 @@ fn write(release: &str, binary: &Path, end: &str) {
     std::fs::create_dir_all(archive.parent().unwrap()).unwrap();
     match end {
         "stopped" => drop(broker.stop(Signal::TERM)),
-        // The kill comes before any of these records is in a segment.
+        // The broker is killed while the last records are only in its write-ahead journal, and not yet in a segment.
         _ => broker.kill(),
     }
     archive::pack(&home.data(), &archive);
@@ -151,7 +152,7 @@ fn start(release: &str, binary: &Path, home: &TestDir) -> Broker {
     Broker::spawn(command)
 }
 
-/// A segment of `compacted` has a generation in its name.
+/// Waits until the topic `compacted` has a cleaned segment, which has a generation number in its file name.
 fn wait_for_compaction(home: &TestDir) {
     let is_compacted = || {
         let log = logs(home).find(|path| path.to_string_lossy().contains("/compacted-0."));

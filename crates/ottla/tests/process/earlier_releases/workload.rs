@@ -1,5 +1,5 @@
-//! The requests that fill a directory that is to be kept: every kind of topic, batch and change that the release knows. Times
-//! lie in the year 2100, so that nothing ever expires.
+//! The workload that fills a release's archived data directory with every kind of topic, batch and config change.
+//! Timestamps lie in the year 2100, so that nothing ever expires.
 use protocol::Records;
 use std::time::{Duration, Instant};
 
@@ -21,11 +21,11 @@ use crate::broker::TIMEOUT;
 use crate::wire::RawClient;
 
 pub const GROUPS: [&str; 2] = ["readers", "others"];
-/// 2100-01-01
+/// 2100-01-01 in milliseconds since 1970.
 pub const YEAR_2100: i64 = 4_102_444_800_000;
 pub const HOUR: i64 = 3_600_000;
 
-/// An idempotent producer, and the sequence of its next record in `once`.
+/// An idempotent producer, and the sequence number of its next record in the topic `once`.
 pub struct Producer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
@@ -55,7 +55,7 @@ const TOPICS: &[(&str, i32, Configs)] = &[
     ("going", 2, &[]),
 ];
 
-/// Makes all data except the part that is to stay in the journal.
+/// Writes all data except the last records, which `end` writes.
 pub fn live(wire: &mut RawClient) -> Producer {
     TOPICS.iter().for_each(|(name, partitions, configs)| create(wire, name, *partitions, configs));
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
@@ -89,11 +89,11 @@ pub fn live(wire: &mut RawClient) -> Producer {
     producer
 }
 
-/// Comes just before the end. If the process is killed now, none of these records is in a segment yet.
+/// Writes the last records. If the broker is killed right afterwards, they are only in its write-ahead journal.
 pub fn end(wire: &mut RawClient, producer: &mut Producer) {
     create(wire, "late", 1, &[]);
     send(wire, "late", 0, plain(8, 2));
-    // This batch is so large that it goes straight to its segment.
+    // This batch is so large that it bypasses the journal, and is written directly to its segment.
     let mut large = BatchBuilder::new(Compression::None);
     large.append(Timestamp(YEAR_2100), None, Some(&[b'x'; 300_000]));
     send(wire, "letters", 2, large);
@@ -101,11 +101,11 @@ pub fn end(wire: &mut RawClient, producer: &mut Producer) {
     commit(wire, GROUPS[0], 7);
     trim(wire, "rolled", 4);
     send_once(wire, producer);
-    // A kill comes before the logs of this topic are removed.
+    // The broker is killed before it has removed the logs of this deleted topic.
     delete(wire, "going");
 }
 
-/// Produces a batch. Returns the error code and the offset of the answer.
+/// Produces a batch, and returns the error code and the base offset of the response.
 pub fn produce(wire: &mut RawClient, topic: &str, partition: i32, batch: &BatchBuilder) -> (i16, i64) {
     let records = Some(Records::Here(batch.build().into()));
     let partition_data = vec![PartitionProduceData { index: partition, records, ..Default::default() }];
@@ -162,7 +162,7 @@ fn filled(mut batch: BatchBuilder, hour: i64, records: i64) -> BatchBuilder {
     batch
 }
 
-/// A batch of 300 records of 1 KiB. In some rounds a fifth of the keys is deleted.
+/// Builds a batch of 300 records of 1 KiB. In some rounds a fifth of the keys get tombstones.
 fn keyed(round: i64) -> BatchBuilder {
     let mut batch = BatchBuilder::default();
     for key in 0..300 {
@@ -215,7 +215,7 @@ fn limit(wire: &mut RawClient) {
     assert_eq!(wire.ask(&request, 1).unwrap().entries[0].error_code, 0);
 }
 
-/// Makes a user with a password.
+/// Creates a SCRAM credential.
 fn add_scram_user(wire: &mut RawClient) {
     let upsertions = vec![ScramCredentialUpsertion {
         name: "reader".to_owned(),
@@ -241,7 +241,7 @@ fn trim(wire: &mut RawClient, topic: &str, offset: i64) {
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }
 
-/// Waits for the group's coordinator. The first request makes the topic of offsets.
+/// Waits for the group's coordinator. The first FindCoordinator creates `__consumer_offsets`.
 fn find_coordinator(wire: &mut RawClient, group: &str) {
     let request = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
     let is_found = |wire: &mut RawClient| wire.ask(&request, 4).unwrap().coordinators[0].error_code == 0;

@@ -124,7 +124,7 @@ fn quoted(text: &str) -> (String, &str) {
     panic!("no end of {text}");
 }
 
-/// The counts of buckets grow, and the last bucket has all values.
+/// Checks that a histogram's buckets are cumulative, and that the last one counts all values.
 fn check_histogram(name: &str, family: &Family) {
     let mut of_each: BTreeMap<Labels, Vec<(f64, f64)>> = BTreeMap::new();
     let mut counts: BTreeMap<Labels, f64> = BTreeMap::new();

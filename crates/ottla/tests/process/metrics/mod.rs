@@ -105,7 +105,7 @@ fn make_traffic(wire: &mut RawClient) {
         asked.topics = vec![FetchTopic { topic: topic.to_owned(), partitions: vec![partition], ..Default::default() }];
         assert_eq!(wire.ask(&asked, 12).unwrap().responses[0].partitions[0].error_code, 0);
     }
-    // The broker must count a batch that is wrong.
+    // The broker must count an invalid batch in its metrics.
     let Some(Records::Here(bytes)) = batch(&[1, 2]) else { unreachable!() };
     let mut wrong = bytes.to_vec();
     wrong[23..27].copy_from_slice(&7_i32.to_be_bytes()); // The batch claims more offsets than it has records.
@@ -198,7 +198,7 @@ fn dashboards_for_kafka_find_what_they_ask_for() {
     watched.broker.stop(Signal::TERM);
 }
 
-/// Whether each metric of a query has series, with the labels that it groups by.
+/// Checks that each metric of a PromQL query has series, with the labels that the query groups by.
 fn check(scraped: &Scraped, expected: &str, query: &str) -> Result<(), String> {
     for selector in promql_selectors::selectors(query) {
         let series = selector.series(scraped);
@@ -249,7 +249,7 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
     assert!(in_dashboard > 20 && queries.len() > in_dashboard + 10, "{queries:?}");
     let wrong: Vec<String> = queries
         .iter()
-        // A healthy broker has no series for the exception of an alert.
+        // Leave out the `unless` part of an alert, for which a healthy broker has no series.
         .map(|query| query.split_once(" unless ").map_or(query.as_str(), |(rule, _)| rule))
         .filter_map(|query| check(&scraped, "any", query).err().map(|why| format!("{why}: {query}")))
         .collect();
@@ -358,7 +358,8 @@ fn numbers_are_those_of_the_traffic() {
     assert_eq!(value("kafka_consumergroup_members", &[("consumergroup", "writers")]), 1.0);
     assert_eq!(value("kafka_consumergroup_lag", &[group, topic, ("partition", "0")]), 7.0);
     assert_eq!(value("kafka_consumergroup_current_offset_sum", &[group, topic]), COMMITTED as f64);
-    // The group goes on with the fourth of ten records. They are a second apart, and the first one was a minute old.
+    // The group has committed three of ten records. They are a second apart, and the first was a minute old when
+    // produced.
     let samples: Vec<_> =
         scraped.samples().filter(|sample| sample.name == "kafka_consumergroup_group_lag_seconds").collect();
     assert_eq!(samples.len(), 2);
@@ -366,7 +367,7 @@ fn numbers_are_those_of_the_traffic() {
         assert!((57.0..117.0).contains(&sample.value), "{sample:?}");
         assert_eq!((&*sample.labels["group"], &*sample.labels["partition"]), (GROUP, "0"));
     }
-    // The second scrape uses remembered timestamps, and time goes on.
+    // The second scrape takes the record's timestamp from a cache, and the lag must still grow.
     let again = watched.scrape("/metrics");
     let most = |scraped: &Scraped| {
         let samples = scraped.samples().filter(|sample| sample.name == "kafka_consumergroup_group_max_lag_seconds");

@@ -1,5 +1,5 @@
-//! Finds the metrics that a query of PromQL asks for, and their series. Knows only the part of PromQL that dashboards use;
-//! anything else makes a test fail.
+//! Extracts the selectors of a PromQL query, and finds their series. It supports only the part of PromQL that
+//! dashboards use; anything else fails the test.
 use super::exposition::{Sample, Scraped};
 
 #[derive(Debug)]
@@ -15,7 +15,7 @@ struct Matcher {
     value: String,
 }
 
-/// Labels that Prometheus or Kubernetes gives to a target, and not the broker.
+/// Target labels, which Prometheus or Kubernetes adds. The broker does not export them.
 const OF_TARGETS: &[&str] = &[
     "container",
     "env",
