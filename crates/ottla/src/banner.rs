@@ -12,7 +12,8 @@ pub fn print(node: &Node, config: &Config) {
     }
     let Some((_, address)) = node.addresses().first() else { return };
     let client_address = client_address(*address);
-    let bootstrap = if client_address == "localhost:9092" { String::new() } else { format!(" --bootstrap {client_address}") };
+    let bootstrap =
+        if client_address == "localhost:9092" { String::new() } else { format!(" --bootstrap {client_address}") };
     let program = program();
     let data = config.log_dirs.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     let kept = if config.ephemeral { "removed at the end" } else { "kept" };

@@ -94,7 +94,8 @@ fn run_in(directory: &Path, cluster: &Cluster) -> Result<(), String> {
 
 /// Starts the brokers, starts killed ones again, and stops all at the end.
 async fn supervise(env: Env, directory: &Path, cluster: &Cluster) -> Result<(), String> {
-    let mut wish = env::process::termination().map_err(|error| format!("signal handlers cannot be installed: {error}"))?;
+    let mut wish =
+        env::process::termination().map_err(|error| format!("signal handlers cannot be installed: {error}"))?;
     let (ends, mut ended) = mpsc::channel(usize::from(cluster.brokers));
     let all = (1..=cluster.brokers).map(|number| Broker::new(number, directory, cluster)).collect();
     let mut brokers = Brokers { env: env.clone(), all, ends };

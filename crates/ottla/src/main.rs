@@ -1,10 +1,10 @@
 //! The `ottla` binary: parses the command line, and starts a node or runs a client command.
 mod allocator;
 mod banner;
+mod dev_cluster;
 mod log_limiter;
 mod quorum_command;
 mod server_command;
-mod dev_cluster;
 mod signals;
 
 use std::path::PathBuf;
@@ -109,9 +109,9 @@ fn main() -> ExitCode {
                 ends_with_parent,
             })
         }
-        Command::Quorum(command) => {
-            run_command(async |env, mut console| cli::finish(quorum_command::run(command, env, &mut console).await, console))
-        }
+        Command::Quorum(command) => run_command(async |env, mut console| {
+            cli::finish(quorum_command::run(command, env, &mut console).await, console)
+        }),
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
 }

@@ -112,7 +112,14 @@ impl NodeConfig {
     fn load(self) -> Result<Config, Failure> {
         let NodeConfig { config: file, overrides } = self;
         let (strict, ephemeral, ends_with_parent) = (false, false, false);
-        let start = server_command::ServerOptions { profile: Profile::Server, file, overrides, strict, ephemeral, ends_with_parent };
+        let start = server_command::ServerOptions {
+            profile: Profile::Server,
+            file,
+            overrides,
+            strict,
+            ephemeral,
+            ends_with_parent,
+        };
         server_command::load(start, None).map_err(Failure::usage)
     }
 }

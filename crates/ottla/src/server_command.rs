@@ -80,8 +80,8 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
     let config = load(start, ephemeral).map_err(Failure::Config)?;
     // One core is left to the thread that syncs the journal: most of a commit's latency is the hand-over between busy
     // threads.
-    let runtime =
-        Runtime::new(env::real::cores() - 1).map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
+    let runtime = Runtime::new(env::real::cores() - 1)
+        .map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))?;
     let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
     env.spawn.task("log limiter", Box::pin(log_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     let ended = match config.cluster.is_broker {
@@ -171,7 +171,8 @@ fn resources() -> Resources {
 
 /// Runs a controller-only node. It needs no controlled shutdown, since all that it has acknowledged is on disk.
 async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
-    let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
+    let mut signals = Signals::listen(&env)
+        .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     let started = MereController::start(env.clone(), config, resources()).await;
     signals.enable_graceful_stop();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
@@ -191,7 +192,8 @@ async fn serve_controller(env: Env, config: &Config, log: Log) -> Result<(), Fai
 }
 
 async fn serve(env: Env, config: &Config, log: Log) -> Result<(), Failure> {
-    let mut signals = Signals::listen(&env).map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
+    let mut signals = Signals::listen(&env)
+        .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     if config.ephemeral {
         // An ephemeral node must remove its directory, so even a signal during startup leads to a graceful stop.
         signals.enable_graceful_stop();

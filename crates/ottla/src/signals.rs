@@ -15,7 +15,7 @@ pub struct Signals {
 const SIGNALS_MAX: usize = 2;
 
 impl Signals {
-    /// From now on signals end the process at once, until [`Signals::enable_graceful_stop`]. Must be called in a task.
+    /// Installs the handlers, in a task. Until [`Signals::enable_graceful_stop`], a signal ends the process at once.
     pub fn listen(env: &Env) -> io::Result<Signals> {
         let mut termination = env::process::termination()?;
         let is_graceful = Arc::new(AtomicBool::new(false));

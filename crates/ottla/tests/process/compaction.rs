@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use protocol::Records;
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::broker::{Broker, TestDir, TIMEOUT, QUIET};
-use crate::wire::{RawClient, fetch, produce};
+use crate::broker::{Broker, QUIET, TIMEOUT, TestDir};
+use crate::raw_client::{RawClient, fetch, produce};
 
 const KEYS: usize = 500;
 const ROUNDS: usize = 12;

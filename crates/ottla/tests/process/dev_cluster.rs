@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{ExitResult, TestDir, OutputCapture, TIMEOUT, Signal, client, ended, ottla, produce, run};
+use crate::broker::{ExitResult, OutputCapture, Signal, TIMEOUT, TestDir, client, ended, ottla, produce, run};
 
 /// Chooses a port below the ephemeral range. Each test process gets ports of its own.
 fn first_port() -> u16 {

@@ -9,8 +9,8 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::metadata_request::MetadataRequest;
 use record::{BatchBuilder, Timestamp};
 
-use crate::broker::{Broker, TestDir, QUIET, Signal, ottla, run};
-use crate::wire::{RawClient, produce};
+use crate::broker::{Broker, QUIET, Signal, TestDir, ottla, run};
+use crate::raw_client::{RawClient, produce};
 
 /// A Kafka release, the feature levels, and the names of the SCRAM users.
 type FormatOptions = (&'static str, &'static [(&'static str, i16)], &'static [&'static str]);

@@ -2,8 +2,8 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::broker::{Broker, ExitResult, TestDir, Signal, client, ottla, run};
-use crate::wire::{RawClient, produce};
+use crate::broker::{Broker, ExitResult, Signal, TestDir, client, ottla, run};
+use crate::raw_client::{RawClient, produce};
 
 fn log(home: &TestDir, arguments: &[&str]) -> ExitResult {
     run(ottla(home, &[&["log"], arguments].concat()))

@@ -4,8 +4,8 @@ use std::time::Instant;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
-use crate::broker::{Broker, TestDir, TIMEOUT, Signal, address_after, http, until};
-use crate::wire::{RawClient, produce};
+use crate::broker::{Broker, Signal, TIMEOUT, TestDir, address_after, http, until};
+use crate::raw_client::{RawClient, produce};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const ARGUMENTS: &[&str] = &[

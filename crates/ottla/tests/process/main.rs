@@ -1,24 +1,25 @@
 //! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
 //! binary with ports and directories of its own.
+mod apis_page;
 mod broker;
+mod cluster_expansion;
 mod command_signals;
 mod compaction;
 mod completions;
-mod open_file_limit;
+mod dev_cluster;
+mod duplicate_broker_id;
+mod earlier_releases;
 mod kafka_storage_format;
-mod cluster_expansion;
 mod log_commands;
 mod log_dirs;
 mod metrics;
-mod syscall_faults;
-mod duplicate_broker_id;
-mod earlier_releases;
-mod startup_errors;
+mod open_file_limit;
 mod process_roles;
-mod security_init;
-mod dev_cluster;
-mod resource_limits;
-mod startup;
-mod shutdown;
-mod unexpected_input;
 mod raw_client;
+mod resource_limits;
+mod security_init;
+mod shutdown;
+mod startup;
+mod startup_errors;
+mod syscall_faults;
+mod unexpected_input;

@@ -6,8 +6,8 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::produce_request::PartitionProduceData;
 use record::Batches;
 
-use crate::broker::{Broker, TestDir, QUIET, Signal, ottla};
-use crate::wire::{TOPIC, RawClient, fetch, produce};
+use crate::broker::{Broker, QUIET, Signal, TestDir, ottla};
+use crate::raw_client::{RawClient, TOPIC, fetch, produce};
 
 const DESCRIPTORS: usize = 200;
 const PARTITIONS: i32 = 600;

@@ -1,6 +1,7 @@
 //! A controller and a broker as processes of their own.
 use crate::broker::{
-    Broker, TestDir, OutputCapture, TIMEOUT, Signal, address_after, client, ended, free_port, http, produce, run, server,
+    Broker, OutputCapture, Signal, TIMEOUT, TestDir, address_after, client, ended, free_port, http, produce, run,
+    server,
 };
 
 /// Builds the command of a node with the keys that brokers and controllers both need.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Broker, TestDir, TIMEOUT, Signal, client, free_port, ottla, run, until};
+use crate::broker::{Broker, Signal, TIMEOUT, TestDir, client, free_port, ottla, run, until};
 
 const MIB: u64 = 1 << 20;
 

@@ -7,8 +7,8 @@ use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::metadata_request::MetadataRequest;
 use protocol::produce_request::ProduceRequest;
 
-use crate::broker::{Broker, TestDir, QUIET, STOP_MAX, Signal};
-use crate::wire::{TOPIC, RawClient, fetch, produce};
+use crate::broker::{Broker, QUIET, STOP_MAX, Signal, TestDir};
+use crate::raw_client::{RawClient, TOPIC, fetch, produce};
 
 /// The greatest number of requests in flight on a connection.
 const IN_FLIGHT: usize = 5;

@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 
 use crate::broker::{
-    Broker, TestDir, OutputCapture, QUIET, Signal, address_after, ended, free_port, has_ipv6, http, ottla, run,
+    Broker, OutputCapture, QUIET, Signal, TestDir, address_after, ended, free_port, has_ipv6, http, ottla, run,
 };
-use crate::wire::{RawClient, produce};
+use crate::raw_client::{RawClient, produce};
 
 const KAFKAS_OWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/tests/kafka/server.properties");
 

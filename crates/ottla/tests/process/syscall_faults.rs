@@ -1,7 +1,7 @@
 //! Uses strace to inject the system call results of other kernels, file systems and sandboxes.
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, TestDir, QUIET, Signal, client, ottla, run};
+use crate::broker::{Broker, QUIET, Signal, TestDir, client, ottla, run};
 
 /// Produces, consumes from the segments, restarts and consumes again, while strace injects these faults.
 #[track_caller]

@@ -15,7 +15,7 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup
 use record::{BatchView, Batches, Decompressor};
 
 use super::workload;
-use crate::wire::RawClient;
+use crate::raw_client::RawClient;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

@@ -2,15 +2,15 @@
 //! build must serve the same data as the release that wrote them.
 //!
 //! `OTTLA_WRITE_PAST=<release>=<binary>` makes the directories of one more release with its binary (docs/format.md).
-mod data_dump;
 mod archive;
+mod data_dump;
 mod workload;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, TestDir, QUIET, Signal, ottla, run};
-use crate::wire::RawClient;
+use crate::broker::{Broker, QUIET, Signal, TestDir, ottla, run};
+use crate::raw_client::RawClient;
 use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 
 /// The commits from which the releases were built.

@@ -18,7 +18,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::broker::TIMEOUT;
-use crate::wire::RawClient;
+use crate::raw_client::RawClient;
 
 pub const GROUPS: [&str; 2] = ["readers", "others"];
 /// 2100-01-01 in milliseconds since 1970.

@@ -1,8 +1,8 @@
 //! `/metrics` of a broker with traffic. Each query of public dashboards and of our own finds a series with a sane value. Every
 //! metric is documented, and every documented one is there.
 mod exposition;
-mod replication;
 mod promql_selectors;
+mod replication;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,8 +18,8 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, TestDir, Signal, address_after, http, http_accepting, ottla, run};
-use crate::wire::{RawClient, fetch};
+use crate::broker::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, run};
+use crate::raw_client::{RawClient, fetch};
 use exposition::{Scraped, read};
 
 const OPENMETRICS: &str = "application/openmetrics-text;version=1.0.0;q=0.8,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
@@ -380,7 +380,8 @@ fn numbers_are_those_of_the_traffic() {
 #[test]
 fn detail_is_what_was_asked_for() {
     let home = TestDir::new("detail");
-    let watched = MonitoredBroker::start(&home, &["ottla.metrics.shown.max=6", "ottla.metrics.dialects=kafka-exporter"]);
+    let watched =
+        MonitoredBroker::start(&home, &["ottla.metrics.shown.max=6", "ottla.metrics.dialects=kafka-exporter"]);
     let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     let count = |path: &str, name: &str| watched.scrape(path).samples().filter(|sample| sample.name == name).count();
