@@ -160,7 +160,7 @@ def listeners_and_sasl_are_set_up_by_hand(cluster):
     """Adds the lines of docs/security.md to the file of docs/cluster.md. Only the certificates come from `ottla security init`."""
     client, *nodes = hosts(cluster, *NAMES)
     directory, _ = init_security(client, nodes)
-    logins = Section("security.md", "Logins")
+    logins = Section("security.md", "SASL")
     listeners = Section("security.md", "Listeners").block("listeners=").replace(":SSL", ":SASL_SSL")
     file = (without(MACHINES.block("node.id="), "listeners", "advertised.listeners") + listeners
             + Section("security.md", "Between nodes").block("sasl.mechanism.controller.protocol")

@@ -5,13 +5,13 @@ use std::process::{Command, ExitCode, Stdio};
 
 use tiers::Tier;
 
-mod test_modules;
 mod licences;
-mod test_results;
 mod python;
 mod runner;
 mod rust_tests;
 mod schema;
+mod test_modules;
+mod test_results;
 mod tested_keys;
 mod tidy;
 mod tiers;

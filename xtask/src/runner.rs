@@ -6,9 +6,9 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::test_results::Outcome;
 use crate::python::{self, Prefetch};
 use crate::rust_tests::{self, Test};
+use crate::test_results::Outcome;
 use crate::tiers::{Action, Step, Tier};
 use crate::{USAGE, command, command_line, execute, target_directory};
 

@@ -138,11 +138,8 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
         let _ = writeln!(findings, "{}: tests in comments are not run; write a test", place.display());
     }
     if !text.starts_with("//!") {
-        let _ = writeln!(
-            findings,
-            "{}:1: lacks a header; begin with `//!` and say what the file holds",
-            place.display()
-        );
+        let _ =
+            writeln!(findings, "{}:1: lacks a header; begin with `//!` and say what the file holds", place.display());
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::{ErrorCode, Uuid};
 
-use crate::connection::{Error, TIMEOUT, Connection};
+use crate::connection::{Connection, Error, TIMEOUT};
 
 #[derive(Clone, Copy)]
 pub enum CoordinatorOf {

@@ -5,7 +5,7 @@ use std::time::Instant;
 use protocol::ErrorCode;
 
 use crate::Topic;
-use crate::connection::{Error, Connection};
+use crate::connection::{Connection, Error};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {

@@ -8,7 +8,7 @@ use protocol::{ApiKey, View, decode_response_header, encode_request};
 use record::BatchView;
 
 use crate::blocking_clients::{self, Client, RoundTrips};
-use crate::connection::{Error, Connection};
+use crate::connection::{Connection, Error};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -30,7 +30,8 @@ pub fn run(address: SocketAddr, options: &Options) -> Result<serde_json::Value, 
     // A connection without a partition would have nothing to read.
     let readers = options.connections.min(options.topic.partitions as usize);
     let readers = (0..readers).map(|connection| Reader::new(address, options, connection));
-    let RoundTrips { latencies, work, total_work } = blocking_clients::run(&options.span, readers.collect::<Result<_, _>>()?)?;
+    let RoundTrips { latencies, work, total_work } =
+        blocking_clients::run(&options.span, readers.collect::<Result<_, _>>()?)?;
     let seconds = options.span.measured().as_secs_f64();
     Ok(serde_json::json!({
         "requests": latencies.count(),

@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::net::SocketAddr;
 
+use crate::connection::{Connection, Error};
 use crate::fetch::{self, FetchPosition};
-use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-mod offset_commits;
+mod blocking_clients;
+mod connection;
 mod coordinator_requests;
 mod create_topic;
 mod disk_baseline;
-mod fetch;
 mod event_loop;
+mod fetch;
 mod idle_consumers;
-mod socket_baseline;
+mod offset_commits;
 mod produce;
 mod rebalances;
 mod share_groups;
+mod socket_baseline;
 mod tailing_consumers;
 mod transactions;
-mod blocking_clients;
-mod connection;
 
 #[derive(Parser)]
 #[command(name = "bench", about = "Raw load for any Kafka broker on this machine")]

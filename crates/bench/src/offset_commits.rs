@@ -3,9 +3,9 @@ use std::net::SocketAddr;
 
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
-use crate::coordinator_requests::CoordinatorOf;
 use crate::blocking_clients::{self, Client};
-use crate::connection::{Error, Connection};
+use crate::connection::{Connection, Error};
+use crate::coordinator_requests::CoordinatorOf;
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]

@@ -11,8 +11,8 @@ use protocol::{ApiKey, Records, View, decode_response_header, encode_request};
 use record::{BatchBuilder, Compression, Timestamp};
 use tally::Latencies;
 
+use crate::connection::{Connection, Error};
 use crate::event_loop::{self, Exchange};
-use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]

@@ -12,8 +12,8 @@ use protocol::{ErrorCode, Request};
 use tally::Latencies;
 
 use crate::Topic;
+use crate::connection::{Connection, Error, TIMEOUT, without_error};
 use crate::coordinator_requests::{CoordinatorOf, member_id};
-use crate::connection::{Error, TIMEOUT, Connection, without_error};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {

@@ -8,9 +8,9 @@ use protocol::incremental_alter_configs_request::{
 use protocol::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 
-use crate::coordinator_requests::{CoordinatorOf, member_id};
 use crate::blocking_clients::{self, Client};
-use crate::connection::{Error, TIMEOUT, Connection, without_error};
+use crate::connection::{Connection, Error, TIMEOUT, without_error};
+use crate::coordinator_requests::{CoordinatorOf, member_id};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
@@ -144,7 +144,8 @@ impl Client for Consumer {
             let of_partition = format!("ShareFetch of partition {}", on_response.partition_index);
             without_error(&of_partition, on_response.error_code)?;
             without_error(&of_partition, on_response.acknowledge_error_code)?;
-            let wanted = self.wanted.partitions.iter_mut().find(|one| one.partition_index == on_response.partition_index);
+            let wanted =
+                self.wanted.partitions.iter_mut().find(|one| one.partition_index == on_response.partition_index);
             let wanted = wanted.ok_or("ShareFetch responded with a partition that was not asked for")?;
             for records in &on_response.acquired_records {
                 taken += (records.last_offset - records.first_offset + 1) as u64;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::Span;
-use crate::event_loop::{self, Exchange};
 use crate::connection::{Error, TIMEOUT};
+use crate::event_loop::{self, Exchange};
 
 #[derive(Clone, clap::Args)]
 pub struct Options {

@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use crate::fetch::{self, FetchPosition};
+use crate::connection::{Connection, Error};
 use crate::event_loop::{self, Exchange};
+use crate::fetch::{self, FetchPosition};
 use crate::produce::{self, Writer};
-use crate::connection::{Error, Connection};
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]

@@ -7,9 +7,9 @@ use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::coordinator_requests::CoordinatorOf;
 use crate::blocking_clients::{self, Client};
-use crate::connection::{Error, Connection};
+use crate::connection::{Connection, Error};
+use crate::coordinator_requests::CoordinatorOf;
 use crate::{Span, Topic};
 
 #[derive(Clone, clap::Args)]
