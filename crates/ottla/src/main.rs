@@ -3,6 +3,7 @@ mod allocator;
 mod banner;
 mod dev_cluster;
 mod log_limiter;
+mod logger_names;
 mod quorum_command;
 mod server_command;
 mod signals;

@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::log_limiter::{self, LogLimiter};
 use crate::signals::Signals;
-use crate::{allocator, banner};
+use crate::{allocator, banner, logger_names};
 
 /// The options of the command line.
 pub struct ServerOptions {
@@ -113,14 +113,14 @@ fn start_log() -> Log {
         .with_target(false)
         // Reporting a write error would panic if stderr is closed, and a broker must outlive the reader of its log.
         .log_internal_errors(false)
-        .with_env_filter(filter)
+        .with_env_filter(EnvFilter::new(logger_names::with_crates(&directives)))
         .with_filter_reloading();
     let handle = log.reload_handle();
     let limiter = LogLimiter::default();
     log.finish().with(limiter.clone()).init();
     let change = move |directives: &str| {
         // This cannot fail: the broker itself makes the directives, and the handle lives as long as the process.
-        let changed = EnvFilter::try_new(directives).map(|filter| handle.reload(filter));
+        let changed = EnvFilter::try_new(logger_names::with_crates(directives)).map(|filter| handle.reload(filter));
         if !matches!(changed, Ok(Ok(()))) {
             tracing::error!(directives, "the log levels could not be changed");
         }

@@ -12,6 +12,7 @@ mod earlier_releases;
 mod kafka_storage_format;
 mod log_commands;
 mod log_dirs;
+mod log_levels;
 mod metrics;
 mod open_file_limit;
 mod process_roles;

@@ -1,0 +1,29 @@
+//! The logger `server` sets the level of the crates `network`, `broker` and `handlers`, at startup and at runtime.
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use crate::broker::{Broker, QUIET, Signal, TestDir, client, ottla, run};
+
+#[test]
+fn the_logger_server_sets_the_level_of_the_network_crate() {
+    let home = TestDir::new("log-levels");
+    let mut command = ottla(&home, QUIET);
+    command.env("OTTLA_LOG", "info,server=error");
+    let broker = Broker::spawn(command);
+    let send = |bytes: &[u8]| {
+        let mut stream = TcpStream::connect(broker.address).unwrap();
+        stream.write_all(bytes).unwrap();
+        // The broker closes the connection, perhaps with a reset.
+        let _ = stream.read(&mut [0; 1]);
+    };
+    send(b"GET / HTTP/1.1\r\n\r\n");
+    let set = |levels: &[&str]| {
+        run(client(&home, broker.address, &[&["config", "set", "broker-logger", "1"], levels].concat())).with_code(0)
+    };
+    set(&["root=ERROR", "server=WARN"]);
+    send(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03");
+    let log = broker.err.wait_for("speaks TLS");
+    assert!(!log.contains("speaks HTTP"), "{log}");
+    set(&["root=INFO"]);
+    broker.stop(Signal::TERM);
+}
