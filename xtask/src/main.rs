@@ -5,6 +5,7 @@ use std::process::{Command, ExitCode, Stdio};
 
 use tiers::Tier;
 
+mod cycles;
 mod licences;
 mod python;
 mod runner;
@@ -23,7 +24,7 @@ cargo xtask COMMAND
   ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
   long           everything else: the optimised builds, new seeds, the clients' own test suites
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
-  tidy           check layers, banned names, file headers, that every test file is compiled, and that every key has a test
+  tidy           check layers, import cycles, banned names, file headers, that every test file is compiled, and that every key has a test
   licences       check the licences of all dependencies
 
 Options of test, ci and long:

@@ -1,10 +1,11 @@
 //! The project's rules that no compiler checks: crates import only lower layers, and only `env` uses the system's
 //! clock, files, sockets, threads and random numbers. Each finding names the place and what to use instead.
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, test_modules, tested_keys};
+use crate::{cargo_metadata, cycles, test_modules, tested_keys};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
@@ -26,6 +27,9 @@ const ASYNC_ALLOWED: &[&str] = &["client", "oauth", "quorum", "tls"];
 
 /// Crates that may use the banned names, since they wrap the operating system or measure it.
 const MAY_NAME_ANYTHING: &[&str] = &["env", "tls", "bench"];
+
+/// Crates whose files may not import each other in a cycle.
+const ACYCLIC: &[&str] = &["network", "broker", "handlers", "node-config", "metrics", "node"];
 
 /// Names that are banned outside `env`, and what to use instead.
 const BANNED: &[(&str, &str)] = &[
@@ -63,11 +67,21 @@ pub fn run(root: &Path) -> Result<String, String> {
     tested_keys::check(root, &mut findings)?;
     let mut files = 0;
     for (name, layer) in &packages {
-        for path in rust_files(&root.join("crates").join(name).join("src"))? {
+        let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
+        for path in rust_files(&src)? {
             let text = fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
             let place = path.strip_prefix(root).unwrap_or(&path);
             check_file(place, name, *layer, &text, &mut findings);
             files += 1;
+            if ACYCLIC.contains(&name.as_str()) && !is_unit_test(place) {
+                let lines = without_tests(&text).into_iter().filter_map(|line| line.split("//").next());
+                let file = path.strip_prefix(&src).unwrap_or(&path).display().to_string();
+                code.insert(file, lines.collect::<Vec<_>>().join("\n"));
+            }
+        }
+        for cycle in cycles::find(&code) {
+            let _ =
+                writeln!(findings, "crates/{name}: has the import cycle {cycle}; move what both need to a new file");
         }
     }
     if findings.is_empty() { Ok(format!("{} crates, {files} files", packages.len())) } else { Err(findings) }
@@ -105,11 +119,13 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
     packages
 }
 
+fn is_unit_test(place: &Path) -> bool {
+    place.iter().any(|part| part == "tests" || part.to_string_lossy().ends_with("tests.rs"))
+}
+
 fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &mut String) {
     // Unit tests may use the banned names.
-    if place.file_name().is_some_and(|name| name == "tests.rs")
-        || place.components().any(|part| part.as_os_str() == "tests")
-    {
+    if is_unit_test(place) {
         return;
     }
     let sees_async = !SYNCHRONOUS_LAYERS.contains(&layer) || ASYNC_ALLOWED.contains(&package);
