@@ -7,7 +7,7 @@ pub mod builder;
 pub mod compression;
 pub mod control;
 pub mod ids;
-pub mod outline;
+pub mod partial_record;
 pub mod record;
 mod varint;
 
@@ -18,5 +18,5 @@ pub use ids::{
     BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType,
     TopicId, TopicPartition,
 };
-pub use outline::{OutlineWalk, Outlined, RecordOutline};
+pub use partial_record::{OutlineWalk, Outlined, RecordOutline};
 pub use record::{Record, RecordError, Records};

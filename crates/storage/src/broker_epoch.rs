@@ -5,7 +5,7 @@ use std::io;
 
 use env::disk::{read_file, replace_file};
 
-use crate::shared::Ticket;
+use crate::context::Ticket;
 use crate::{LogDir, layout};
 
 const FILE_BYTES_MAX: u64 = 256;

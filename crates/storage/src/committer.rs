@@ -9,16 +9,16 @@ use std::sync::atomic::Ordering;
 use env::{Instant, Next, Worker};
 use record::{LeaderEpoch, Offset};
 
-use crate::direct::DirectPiece;
+use crate::context::Shared;
+use crate::direct_write::DirectPiece;
 use crate::flusher::{FULL_RETRY, FlusherJob};
+use crate::fsync_pool::Owner;
 use crate::journal::record::{Body, SegmentPlace};
 use crate::journal::{BLOCK, GroupBuilder, GroupKind, Lane, Room};
 use crate::log::state::{Control, Gate, LogState};
 use crate::log::{Log, LogListener};
-use crate::rare::Rare;
+use crate::rare_states::Rare;
 use crate::settings::{Durability, Mutant};
-use crate::shared::Shared;
-use crate::syncers::Owner;
 
 pub(crate) struct Committer {
     pub(crate) shared: Arc<Shared>,

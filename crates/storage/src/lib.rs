@@ -26,16 +26,18 @@
 //! 11. What a log's lock protects is checked each time it is given back (`log::state`). A log's lock is taken before that of
 //!     a queue, and no call of the disk is made under either.
 //! 12. A worker makes at most one write or sync in a step, so that a simulated power loss may come between any two.
-mod activity;
 mod broker_epoch;
-mod budget;
 mod checkpoint;
+mod cleaner;
 mod committer;
 mod compaction;
-mod compactor;
-mod copies;
-mod direct;
+mod context;
+mod direct_write;
+mod disk_activity;
+mod disk_reader;
 mod flusher;
+mod fsync_pool;
+mod future_logs;
 pub mod inspect;
 mod journal;
 mod layout;
@@ -43,36 +45,34 @@ pub mod leader_epochs;
 mod log;
 mod log_dir;
 mod log_dirs;
-mod meta;
-mod producer_files;
+mod log_registry;
+mod log_tail;
+mod memory_budget;
+mod meta_properties;
+mod producer_snapshots;
 pub mod producer_state;
 mod ranges;
-mod rare;
-mod reader;
+mod rare_states;
 mod recovery;
-mod registry;
 pub mod retention;
 pub mod roll;
 pub mod segment;
 pub mod set_aside;
 mod settings;
-mod shared;
-mod syncers;
-mod tail;
 pub mod validate;
 
-pub use activity::Activity;
 pub use broker_epoch::BrokerEpoch;
+pub use context::{CommitTimes, Counters, Offline, Ticket};
+pub use disk_activity::Activity;
 pub use log::{
     AppendError, AppendedBatch, Ends, FileSlice, Guard, Log, LogListener, LogStartError, Read, ReadError, Slice,
     TruncateError,
 };
 pub use log_dir::{CreateError, Held, LogDir, claim_without_logs};
 pub use log_dirs::{ConfiguredDir, LogDirs};
-pub use meta::{MetaError, MetaProperties};
+pub use meta_properties::{MetaError, MetaProperties};
 #[cfg(feature = "mutants")]
-pub use rare::{Rare, Reached};
+pub use rare_states::{Rare, Reached};
 pub use recovery::OpenError;
 pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};
-pub use shared::{CommitTimes, Counters, Offline, Ticket};

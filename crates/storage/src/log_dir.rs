@@ -12,22 +12,22 @@ use record::{Offset, Timestamp, TopicId, TopicPartition};
 use tokio::sync::{Notify, oneshot};
 
 use crate::checkpoint::{CheckpointBuilder, CheckpointHeader};
+use crate::cleaner::Compactor;
 use crate::committer::Committer;
-use crate::compactor::Compactor;
+use crate::context::{CommitTimes, Counters, Handles, Offline, Shared, Ticket, TicketAnswer};
+use crate::disk_reader::Reader;
 use crate::flusher::Flusher;
+use crate::fsync_pool::Syncer;
 use crate::journal::{JournalPlace, LanePoint, LaneSpace};
 use crate::layout;
 use crate::log::state::{Control, LogState, index_settings};
 use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, answer_now};
-use crate::meta::{self, MetaError, MetaProperties};
-use crate::rare::Rare;
-use crate::reader::Reader;
+use crate::log_registry::Registry;
+use crate::meta_properties::{self, MetaError, MetaProperties};
+use crate::rare_states::Rare;
 use crate::recovery::{OpenError, extra_slot, io_error, recover, sync_dir};
-use crate::registry::Registry;
 use crate::segment::{Segment, Summary};
 use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
-use crate::shared::{CommitTimes, Counters, Handles, Offline, Shared, Ticket, TicketAnswer};
-use crate::syncers::Syncer;
 
 /// A clone is the same directory.
 #[derive(Clone)]
@@ -103,9 +103,9 @@ impl LogDir {
     /// What a directory says of itself, if it was ever formatted. Changes nothing. After an error the caller must not
     /// change anything either: Kafka does not start on a directory of its own that has more in it.
     pub fn identify(env: &Env, path: &Path, identity: &Identity) -> Result<Option<MetaProperties>, MetaError> {
-        let facts = meta::read(&*env.disk, path, Some(identity))?;
+        let facts = meta_properties::read(&*env.disk, path, Some(identity))?;
         if facts.is_none() {
-            meta::check_not_used(&*env.disk, path)?;
+            meta_properties::check_not_used(&*env.disk, path)?;
         }
         Ok(facts)
     }
@@ -116,7 +116,7 @@ impl LogDir {
 
     /// Gives the directory today's format, if it has an older one. From then on older builds refuse it.
     pub fn raise_format(&self) -> Result<(), MetaError> {
-        meta::raise_format(&*self.inner.shared.env.disk, self.path(), self.facts())
+        meta_properties::raise_format(&*self.inner.shared.env.disk, self.path(), self.facts())
     }
 
     /// Makes a directory that a later [`Self::open`] finds empty. Blocks.
@@ -453,12 +453,12 @@ pub struct Held {
 impl Held {
     /// `None` if the directory was never formatted by Ottla. Blocks.
     pub fn take(env: &Env, path: &Path, identity: &Identity) -> Result<Option<Held>, OpenError> {
-        if meta::read(&*env.disk, path, Some(identity))?.is_none_or(|facts| facts.is_prepared()) {
+        if meta_properties::read(&*env.disk, path, Some(identity))?.is_none_or(|facts| facts.is_prepared()) {
             return Ok(None);
         }
         let lock = lock(env, path)?;
         // Whoever had the lock before may have changed `meta.properties`.
-        let Some(facts) = meta::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
+        let Some(facts) = meta_properties::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
         Ok(Some(Held { env: env.clone(), path: path.to_owned(), facts, _lock: lock }))
     }
 
@@ -472,7 +472,7 @@ impl Held {
 
     /// As [`LogDir::raise_format`].
     pub fn raise_format(&self) -> Result<(), MetaError> {
-        meta::raise_format(&*self.env.disk, &self.path, &self.facts)
+        meta_properties::raise_format(&*self.env.disk, &self.path, &self.facts)
     }
 }
 
@@ -502,11 +502,11 @@ fn claim(
 ) -> Result<(MetaProperties, Box<dyn Lock>), OpenError> {
     env::disk::create_dir_all(&*env.disk, path).map_err(|error| io_error(path, &error))?;
     let lock = lock(env, path)?;
-    let facts = match meta::read(&*env.disk, path, Some(identity))? {
+    let facts = match meta_properties::read(&*env.disk, path, Some(identity))? {
         Some(facts) if !facts.is_prepared() => facts,
         prepared => {
             format()?;
-            meta::write(env, path, identity, prepared.as_ref())?
+            meta_properties::write(env, path, identity, prepared.as_ref())?
         }
     };
     Ok((facts, lock))
@@ -535,7 +535,7 @@ impl Worker for Opening {
 /// that they are there. Whatever an interrupted attempt has left is made anew.
 fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> {
     let disk = &*env.disk;
-    meta::check_not_used(disk, path)?;
+    meta_properties::check_not_used(disk, path)?;
     let lane = path.join(layout::LANE);
     match disk.create_dir(&lane) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&lane, &error)),

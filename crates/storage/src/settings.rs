@@ -2,9 +2,9 @@
 //! (`max.message.bytes`, timestamps, codecs) are `validate::Rules`; they are looked at before the engine is.
 use std::time::Duration;
 
-use crate::rare::Rare;
+use crate::rare_states::Rare;
 #[cfg(feature = "mutants")]
-use crate::rare::Reached;
+use crate::rare_states::Reached;
 
 /// Settings of one log directory. Only those of compaction can change while it is open.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use env::Disk as _;
 use env::sim::{Chance, Disk};
 use storage::Settings;
 
-use crate::rig::{self, Rig, append, batch, contents, settings};
+use crate::harness::{self, Rig, append, batch, contents, settings};
 
 /// A journal without a file to spare: recycled files are written over at once.
 fn small_lane() -> Settings {
@@ -38,7 +38,7 @@ fn lose_one_checkpoint(seed: u64, settings: &Settings) {
 }
 
 fn destroy(disk: &Disk, which: usize) {
-    let path = format!("{}/checkpoint-{which}", rig::ROOT);
+    let path = format!("{}/checkpoint-{which}", harness::ROOT);
     let file = disk.open(path.as_ref(), env::OpenOptions::WRITE).unwrap();
     file.write_all_at(&[std::io::IoSlice::new(&[0x55; 40])], 8).unwrap();
     file.sync_data().unwrap();

@@ -8,7 +8,7 @@ use storage::producer_state::TransactionVersion;
 use storage::{Log, LogConfig, Settings};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
-use crate::rig::{self, NOW, Rig, contents, idempotent_batch, settings};
+use crate::harness::{self, NOW, Rig, contents, idempotent_batch, settings};
 use crate::transaction_model::{DELETE_RETENTION_MS, Found, Model, config};
 
 fn quick() -> Settings {
@@ -135,7 +135,7 @@ fn a_truncation_finds_no_transaction_open_whose_marker_was_compacted() {
     for pass in 0..8 {
         rig.world.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
         // One producer is always known, or else a truncation would have nothing to read.
-        rig::append(&log, &idempotent_batch(0, 9, pass as i32)).unwrap();
+        harness::append(&log, &idempotent_batch(0, 9, pass as i32)).unwrap();
         fill(&rig, &log);
     }
     assert!(Batches::new(&contents(&log)).all(|batch| !batch.unwrap().is_control()), "the marker stays for ever");

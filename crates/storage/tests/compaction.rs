@@ -9,7 +9,7 @@ use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset, Records};
 use storage::{Log, LogConfig, LogListener, Settings, TruncateError};
 
-use crate::rig::{self, NOW, Rig, append, checked, contents, contents_from, keyed_batch, settings};
+use crate::harness::{self, NOW, Rig, append, checked, contents, contents_from, keyed_batch, settings};
 
 const SEGMENT_BYTES: u32 = 4000;
 
@@ -53,7 +53,7 @@ fn fill(rig: &Rig, log: &Log, tags: std::ops::Range<u64>) {
 }
 
 fn names(rig: &Rig, log: &Log) -> Vec<String> {
-    let directory = format!("{}/{}-0.{:x}", rig::ROOT, log.name().topic, log.log_id());
+    let directory = format!("{}/{}-0.{:x}", harness::ROOT, log.name().topic, log.log_id());
     let entries = env::Disk::read_dir(&rig.disk, std::path::Path::new(&directory)).unwrap();
     entries.into_iter().map(|entry| entry.name).filter(|name| name.ends_with(".log")).collect()
 }

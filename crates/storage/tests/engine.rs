@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use record::{LeaderEpoch, Offset, Timestamp};
 use storage::{AppendError, Durability, LogConfig, LogListener, OpenError, ReadError, Settings, Slice, TruncateError};
 
-use crate::rig::{self, Rig, append, batch, contents, idempotent_batch, settings};
+use crate::harness::{self, Rig, append, batch, contents, idempotent_batch, settings};
 
 // Linux's numbers of errors.
 const EBUSY: i32 = 16;
@@ -254,7 +254,7 @@ fn a_deleted_topic_may_be_made_again_at_once() {
     rig.run_for(Duration::from_secs(2));
     let ticket = rig.dir.delete_log(&log);
     let name = log.name().clone();
-    let new = rig.dir.create_log(name, rig::topic_id("a2"), LogConfig::default(), None).unwrap();
+    let new = rig.dir.create_log(name, harness::topic_id("a2"), LogConfig::default(), None).unwrap();
     append(&new, &batch(2, 1, 10)).unwrap();
     assert_eq!(rig.wait(ticket), Ok(()));
     assert!(matches!(append(&log, &batch(1, 1, 1)), Err(AppendError::Deleted)));
@@ -421,10 +421,10 @@ fn two_processes_on_one_directory_and_strangers_are_told() {
     let rig = Rig::new(settings());
     assert!(matches!(Rig::on(rig.disk.clone(), settings()), Err(OpenError::Locked { .. })));
     let disk = rig.disk.kill();
-    let world = rig::World::new(1);
-    let env = rig::env_on(&disk, &world);
+    let world = harness::World::new(1);
+    let env = harness::env_on(&disk, &world);
     let other = storage::Identity { cluster_id: None, node_id: 2 };
-    let opened = storage::LogDir::open(&env, std::path::Path::new(rig::ROOT), &other, settings());
+    let opened = storage::LogDir::open(&env, std::path::Path::new(harness::ROOT), &other, settings());
     assert!(matches!(opened, Err(OpenError::Meta(storage::MetaError::Foreign { key: "node.id", .. }))));
 }
 
@@ -492,7 +492,7 @@ fn files_that_somebody_holds_are_left_to_the_next_start() {
     assert_eq!((other.ends().durable_end, rig.dir.memory_in_use()), (Offset(1), 0), "the flusher goes on");
     rig.close();
     let left = |disk: &env::sim::Disk| {
-        let names = env::Disk::read_dir(disk, std::path::Path::new(rig::ROOT)).unwrap();
+        let names = env::Disk::read_dir(disk, std::path::Path::new(harness::ROOT)).unwrap();
         names.iter().filter(|entry| entry.name.starts_with("held-0")).count()
     };
     let disk = rig.disk.kill();

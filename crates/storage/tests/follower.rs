@@ -9,7 +9,7 @@ use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset};
 use storage::{AppendError, Log, LogConfig, TruncateError};
 
-use crate::rig::{self, NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
+use crate::harness::{self, NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
 
 /// A log with small segments, so that a cut takes whole ones.
 fn filled(rig: &Rig, topic: &str, batches: u64) -> Arc<Log> {
@@ -95,7 +95,7 @@ fn records_above_the_high_watermark_are_set_aside_on_request_and_counted_until_t
         let again = Rig::on(rig.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
         let kept = |topic| {
             let partition = record::TopicPartition::new(topic, 0);
-            storage::set_aside::batches(&again.disk, rig::ROOT.as_ref(), &partition).unwrap()
+            storage::set_aside::batches(&again.disk, harness::ROOT.as_ref(), &partition).unwrap()
         };
         assert!(kept("a") == before[to as usize..9] && kept("b").is_empty());
         again.run_for(Duration::from_secs(5));

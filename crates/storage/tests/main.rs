@@ -2,26 +2,26 @@
 
 // Helpers.
 mod consumer;
-mod damaged;
-mod enumeration_model;
+mod corruption_harness;
+mod crash_model;
+mod harness;
 mod java;
-mod rig;
 mod transaction_model;
 
 // Tests.
 mod checkpoints;
 mod compacted_transactions;
 mod compaction;
-mod damage;
+mod concurrency;
+mod corruption;
+mod crash_enumeration;
 mod dump_log_segments;
 mod engine;
-mod enumeration;
 mod follower;
 mod fuzz;
 mod kafka_append;
-mod kafka_clean;
-mod links;
+mod kafka_cleaner;
 mod mutants;
-mod threads;
+mod symlinks;
 mod transactions;
 mod truncation;

@@ -8,7 +8,7 @@ use std::thread;
 
 use storage::Mutant;
 
-use crate::enumeration_model::{Bounds, Op, Report, enumerate, sample, set_mutant};
+use crate::crash_model::{Bounds, Op, Report, enumerate, sample, set_mutant};
 
 /// How many sequences of each length are tried.
 const SAMPLES: [(usize, u64); 3] = [(3, 400), (4, 300), (5, 200)];

@@ -10,7 +10,7 @@ use storage::validate::Origin;
 use storage::{AppendError, AppendedBatch, Guard, Log, LogConfig, Settings};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
-use crate::rig::{NOW, Rig, settings};
+use crate::harness::{NOW, Rig, settings};
 
 fn data(id: i64, epoch: i16, sequence: i32, value: u64, value_bytes: usize) -> Vec<u8> {
     let mut bytes = value.to_be_bytes().to_vec();

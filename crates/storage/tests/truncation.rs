@@ -7,7 +7,7 @@ use env::sim::Chance;
 use record::{LeaderEpoch, Offset};
 use storage::{Log, LogConfig, Settings};
 
-use crate::rig::{Rig, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
+use crate::harness::{Rig, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
 
 fn small_snapshots() -> Settings {
     Settings { snapshot_bytes: 4 << 10, ..settings() }

@@ -2,13 +2,13 @@
 //! Never allocates and never looks into the records; `record` and `compression` do that.
 
 mod batches;
-mod patch;
+mod header_patch;
 
 use std::fmt;
 
 pub use batches::Batches;
-pub use patch::{BatchHeader, BatchMut};
-pub(crate) use patch::{Header, finish};
+pub use header_patch::{BatchHeader, BatchMut};
+pub(crate) use header_patch::{Header, finish};
 
 use crate::compression::{Compression, UnknownCompression};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType};

@@ -8,22 +8,22 @@
 //! marker goes when nothing else is left of its transaction: no batch, and no entry in the log's list of aborted
 //! transactions, nor in an older list that a start may bring back.
 
-mod choice;
-mod groups;
-mod keys;
-mod markers;
-mod rewrite;
-mod run;
+mod batch_filter;
+mod cleanable_range;
+mod cleaner_run;
+mod offset_map;
+mod segment_groups;
 #[cfg(test)]
 mod tests;
+mod transaction_markers;
 mod transactions;
 
 use std::collections::BTreeMap;
 
-pub use choice::{Choice, ChoiceRules, Cleanable, by_dirt, choose};
-pub use keys::KeyMap;
+pub use cleanable_range::{Choice, ChoiceRules, Cleanable, by_dirt, choose};
+pub use cleaner_run::{CompactionError, Finished, Make, Part, Progress, Run};
+pub use offset_map::KeyMap;
 use record::{Offset, ProducerEpoch, ProducerId};
-pub use run::{CompactionError, Finished, Make, Part, Progress, Run};
 pub use transactions::Ended;
 
 /// What the configuration says of a compaction.

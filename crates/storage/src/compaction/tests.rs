@@ -13,7 +13,7 @@ use record::{
     Sequence, Timestamp,
 };
 
-use super::rewrite::{Rewritten, Survival, rewrite};
+use super::batch_filter::{Rewritten, Survival, rewrite};
 use super::*;
 use crate::segment::{BatchPlace, FileKind, IndexSettings, OpenFiles, Segment, Summary, Written};
 

@@ -1,15 +1,15 @@
 //! The flusher: writes tails to segments in pieces, cuts and removes files, makes journal files, and takes checkpoints.
 //! It is one thread that does one thing after the other, at most one write or sync in a step, so its parts need no lock
 //! against each other.
-mod changes;
-mod checkpointing;
-mod closing;
-mod cutting;
-mod keeping;
-mod lane_files;
-mod pieces;
-mod retaining;
-mod snapshots;
+mod checkpoint_writer;
+mod file_operations;
+mod journal_files;
+mod producer_snapshots;
+mod retention;
+mod segment_writes;
+mod shutdown;
+mod truncation;
+mod truncation_backup;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -19,18 +19,18 @@ use std::time::Duration;
 use env::{Instant, Next, Worker};
 use record::Offset;
 
+use crate::context::{Offline, Shared, TicketAnswer};
+use crate::fsync_pool::{Owner, SyncProgress};
 use crate::log::Log;
-use crate::rare::Rare;
-use crate::registry::Registry;
+use crate::log_registry::Registry;
+use crate::rare_states::Rare;
 use crate::segment::{Segment, SegmentError};
-use crate::shared::{Offline, Shared, TicketAnswer};
-use crate::syncers::{Owner, SyncProgress};
-use changes::Change;
-pub(crate) use checkpointing::Checkpoints;
-use checkpointing::{Checkpointing, Covered};
-use closing::Closing;
-pub(crate) use cutting::{CutAnswer, CutGoal};
-use lane_files::NewLaneFile;
+pub(crate) use checkpoint_writer::Checkpoints;
+use checkpoint_writer::{Checkpointing, Covered};
+use file_operations::Change;
+use journal_files::NewLaneFile;
+use shutdown::Closing;
+pub(crate) use truncation::{CutAnswer, CutGoal};
 
 /// What the flusher is asked to do.
 #[derive(Default)]
@@ -107,10 +107,10 @@ pub(crate) struct Flusher {
     writing: Option<Arc<Log>>,
     change: Option<Change>,
     /// Truncations that are being planned.
-    plans: VecDeque<cutting::Plan>,
+    plans: VecDeque<truncation::Plan>,
     /// Truncations that wait for their record, by the log's identity.
-    planned: BTreeMap<u64, cutting::Planned>,
-    unlinks: VecDeque<changes::Unlink>,
+    planned: BTreeMap<u64, truncation::Planned>,
+    unlinks: VecDeque<file_operations::Unlink>,
     unlink_checkpoint_at: Option<Instant>,
     lane_file: Option<NewLaneFile>,
     checkpoints: Checkpoints,
@@ -165,11 +165,11 @@ impl Flusher {
         let retention_at = now + shared.settings.retention_check;
         let producer_expiration_at = now + shared.settings.producer_expiration_check;
         let has_dropped = |log: &Arc<Log>| !log.state().files().dropped.is_empty();
-        let unlinks: VecDeque<changes::Unlink> = registry
+        let unlinks: VecDeque<file_operations::Unlink> = registry
             .after(None, usize::MAX)
             .into_iter()
             .filter(has_dropped)
-            .map(|log| changes::Unlink::new(log, checkpoints.sequence + 2))
+            .map(|log| file_operations::Unlink::new(log, checkpoints.sequence + 2))
             .collect();
         let mut dirty = BTreeMap::new();
         let mut dirty_directories = BTreeSet::new();

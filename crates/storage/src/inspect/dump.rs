@@ -6,10 +6,10 @@ use env::{Disk, File, OpenOptions};
 use record::control::{ControlKind, EndTxnMarker};
 use record::{BatchHeader, BatchView, Decompressor, HEADER_BYTES, Record, Records, TimestampType};
 
-use super::line::{Line, Value};
-use super::own;
+use super::dump_line::{Line, Value};
+use super::internal_file_dump;
 use crate::OpenError;
-use crate::journal::lane::parse_slot;
+use crate::journal::writer::parse_slot;
 use crate::layout;
 use crate::producer_state::Snapshot;
 use crate::recovery::io_error;
@@ -56,7 +56,7 @@ pub fn dump(
             }
             FileKind::ProducerSnapshot => {
                 match Snapshot::decode(&whole(&*file).map_err(io)?) {
-                    Ok(snapshot) => own::producers(&snapshot, false).into_iter().all(out),
+                    Ok(snapshot) => internal_file_dump::producers(&snapshot, false).into_iter().all(out),
                     Err(error) => out(Line::new().text("damaged", error)),
                 };
             }
@@ -66,11 +66,11 @@ pub fn dump(
     }
     if let Some(slot) = parse_slot(&name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
-        return own::lane(&*file, slot, out).map(|()| true).map_err(io);
+        return internal_file_dump::lane(&*file, slot, out).map(|()| true).map_err(io);
     }
     if layout::CHECKPOINTS.contains(&&*name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
-        own::checkpoint(&whole(&*file).map_err(io)?, out);
+        internal_file_dump::checkpoint(&whole(&*file).map_err(io)?, out);
         return Ok(true);
     }
     Ok(false)

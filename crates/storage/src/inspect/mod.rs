@@ -2,35 +2,35 @@
 //! checkpoints, the journal and the map of every log. Then comes what a start leaves for later: every byte that has a
 //! checksum, every index against its segment, the journal against the segments.
 mod dump;
+mod dump_line;
 mod finding;
-mod indexes;
-mod line;
-mod logs;
-mod names;
-mod own;
+mod index_check;
+mod internal_file_dump;
+mod log_check;
+mod unknown_files;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use dump::{Decode, Depth, dump};
+pub use dump_line::{Line, Value};
 use env::disk::Lock;
 use env::{Disk, OpenOptions};
 pub use finding::{Finding, Remedy};
-pub use line::{Line, Value};
-pub use names::is_own;
 use record::{Offset, TopicId, TopicPartition};
+pub use unknown_files::is_own;
 
 use crate::OpenError;
 use crate::checkpoint::{self, CheckpointEntry, CheckpointHeader};
 use crate::journal::BLOCK;
-use crate::journal::lane::{Slot, slot_path};
-use crate::journal::walk::{Walked, Walker};
+use crate::journal::scan::{Walked, Walker};
+use crate::journal::writer::{Slot, slot_path};
 use crate::layout;
-use crate::meta::{self, MetaProperties};
-use crate::recovery::found::{open_lane, read_checkpoint};
-use crate::recovery::map::{Maps, Source};
-use crate::recovery::pieces::end_at_torn_piece;
+use crate::meta_properties::{self, MetaProperties};
+use crate::recovery::checkpoint_loader::{open_lane, read_checkpoint};
+use crate::recovery::direct_writes::end_at_torn_piece;
+use crate::recovery::plan::{Maps, Source};
 use crate::recovery::{io_error, lane_error};
 use crate::settings::{Durability, Settings};
 
@@ -97,7 +97,7 @@ pub fn hold(disk: &dyn Disk, path: &Path) -> Result<Held, OpenError> {
 /// Checks everything in a directory, which must be held. Damage is a finding; an error is one of the disk's.
 pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &Held) -> Result<Report, OpenError> {
     let mut findings = Vec::new();
-    let facts = match meta::read(&**disk, path, None) {
+    let facts = match meta_properties::read(&**disk, path, None) {
         Ok(Some(facts)) if !facts.is_prepared() => Some(facts),
         Ok(_) => {
             let why = "the directory was never formatted, or the file is lost";
@@ -124,10 +124,10 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &Held) -> Result<Report,
         let walked = walk(&**disk, path, &slots, &mut walker, &header, &mut report)?;
         let mut maps = Maps::new(entries, header.next_log_id);
         match maps.replay(walked.records.iter(), &walked.damage) {
-            Ok(()) => logs::verify(disk, path, &mut maps, &walked, &mut walker, &mut report)?,
+            Ok(()) => log_check::verify(disk, path, &mut maps, &walked, &mut walker, &mut report)?,
             Err(error) => report.findings.push(Finding::of(path.join(layout::LANE), error, Remedy::Refused)),
         }
-        names::verify(&**disk, path, &maps, header.next_log_id, &mut report.findings)?;
+        unknown_files::verify(&**disk, path, &maps, header.next_log_id, &mut report.findings)?;
         report.was_clean = header.is_clean && walked.damage.is_empty();
     }
     Ok(report)
@@ -150,7 +150,7 @@ pub fn read_log(
     let mut maps = Maps::new(entries, header.next_log_id);
     maps.replay(walked.records.iter(), &walked.damage).map_err(|error| lane_error(path, &error))?;
     let newest = maps.logs.values().filter(|map| map.topic_id == topic_id).max_by_key(|map| map.log_id);
-    newest.map_or(Ok(()), |map| logs::read(disk, path, map, &mut walker, out))
+    newest.map_or(Ok(()), |map| log_check::read(disk, path, map, &mut walker, out))
 }
 
 fn newest_checkpoint(

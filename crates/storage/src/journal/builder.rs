@@ -4,7 +4,7 @@ use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
 
-use super::group::{GroupHeader, SECTOR};
+use super::header::{GroupHeader, SECTOR};
 use super::record::{self, ALIGN, Body, DATA_BYTES, HEAD_BYTES};
 use super::{BLOCK, JournalPlace};
 

@@ -2,15 +2,15 @@
 //! used again. The files are called `lane/lane-<number>`, which is why names in the code say `lane`. Only bytes, places
 //! and the chain from group to group are known here, not what a record means for a log.
 pub(crate) mod builder;
-pub(crate) mod group;
-pub(crate) mod lane;
+pub(crate) mod header;
 pub(crate) mod record;
 mod salvage;
-pub(crate) mod walk;
+pub(crate) mod scan;
+pub(crate) mod writer;
 
 pub(crate) use builder::GroupBuilder;
-pub(crate) use group::{GoesOn, GroupKind, JournalPlace};
-pub(crate) use lane::{Lane, LanePoint, LaneSpace, Room};
+pub(crate) use header::{GoesOn, GroupKind, JournalPlace};
+pub(crate) use writer::{Lane, LanePoint, LaneSpace, Room};
 
 /// A group begins on a fresh block of this size.
 pub(crate) const BLOCK: usize = env::buffer::BLOCK;

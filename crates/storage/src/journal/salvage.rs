@@ -3,10 +3,10 @@
 use ::record::{BatchHeader, Offset};
 
 use super::BLOCK;
-use super::group::{GroupHeader, JournalPlace, SECTOR};
-use super::lane::LanePoint;
+use super::header::{GroupHeader, JournalPlace, SECTOR};
 use super::record::{ALIGN, DATA_BYTES, HEAD_BYTES, JournalRecord};
-use super::walk::{WalkedBody, WalkedRecord, Walker};
+use super::scan::{WalkedBody, WalkedRecord, Walker};
+use super::writer::LanePoint;
 use crate::recovery::OpenError;
 
 /// The records of a damaged group, in their order.

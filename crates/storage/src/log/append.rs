@@ -9,7 +9,7 @@ use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 use super::state::{LockedLogState, index_settings};
 use super::{Gate, Log, LogState};
 use crate::producer_state::{Checked, ProducerError, TransactionVersion};
-use crate::rare::Rare;
+use crate::rare_states::Rare;
 use crate::roll::Incoming;
 use crate::segment::{Fault, Segment, Summary, check_next};
 use crate::settings::Mutant;

@@ -1,13 +1,13 @@
 //! One replica's log: segments, and a tail in memory behind them. Every change happens under one short lock, and no
 //! disk call is made under that lock. The ends of other replicas are not known here.
 mod append;
-mod control;
-pub(crate) mod damage;
-mod lookup;
+pub(crate) mod faulty_ranges;
+mod operations;
 mod read;
-mod replace;
+mod segment_replacement;
 pub(crate) mod state;
-mod verifying;
+mod timestamp_lookup;
+mod transaction_verification;
 
 use std::ops::Range;
 use std::path::Path;
@@ -15,20 +15,20 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use append::{AppendError, AppendedBatch};
-pub(crate) use control::answer_now;
-pub use control::{LogStartError, TruncateError};
+pub(crate) use operations::answer_now;
+pub use operations::{LogStartError, TruncateError};
 use parking_lot::Mutex;
 pub use read::{FileSlice, Read, ReadError, Slice};
 use record::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 pub(crate) use state::{Control, Gate, LockedLogState, LogState};
-pub use verifying::Guard;
-pub(crate) use verifying::Verifications;
+pub use transaction_verification::Guard;
+pub(crate) use transaction_verification::Verifications;
 
+use crate::context::Shared;
 use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
 use crate::settings::{LogConfig, Mutant};
-use crate::shared::Shared;
 
 /// The committer and the flusher call a listener with no lock of the engine held.
 pub trait LogListener: Send + Sync {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use env::File;
 use record::{BatchHeader, Batches, HEADER_BYTES, Offset, TopicPartition};
 
-use super::damage::is_damage;
+use super::faulty_ranges::is_damage;
 use super::{Ends, Gate, Log, LogState};
 use crate::leader_epochs::LeaderEpochs;
 use crate::segment::{Access, Located, ReadRequest, Segment, SegmentError, Written, fault_of};

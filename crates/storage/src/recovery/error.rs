@@ -2,8 +2,8 @@
 use std::fmt;
 use std::path::Path;
 
-use super::map::MapError;
-use crate::meta::MetaError;
+use super::plan::MapError;
+use crate::meta_properties::MetaError;
 
 /// Why a directory is not opened. Nothing in it was changed for the worse.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -1,38 +1,38 @@
 //! Recovery: reads the newest sound checkpoint and the journal behind it, maps every log, and repairs the logs. Then an
 //! opening group of a new run is written, and only then is anything said to be durable. After a crash anywhere in here
 //! the next recovery comes to the same state.
+pub(crate) mod checkpoint_loader;
+pub(crate) mod direct_writes;
 mod error;
-pub(crate) mod found;
-mod logs;
-pub(crate) mod map;
-mod orphans;
-pub(crate) mod pieces;
+mod journal_restart;
+mod log_replay;
+mod orphan_directories;
+pub(crate) mod plan;
 mod repair;
-mod run;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use checkpoint_loader::{open_lane, read_checkpoints};
+use direct_writes::end_at_torn_piece;
 use env::{Disk, OpenOptions};
 pub use error::OpenError;
 pub(crate) use error::{io_error, lane_error};
-use found::{open_lane, read_checkpoints};
-use logs::repair_all;
-use map::Maps;
-use orphans::set_orphans_aside;
-use pieces::end_at_torn_piece;
-pub(crate) use run::extra_slot;
-use run::{make_durable, open_run};
+pub(crate) use journal_restart::extra_slot;
+use journal_restart::{make_durable, open_run};
+use log_replay::repair_all;
+use orphan_directories::set_orphans_aside;
+use plan::Maps;
 
+use crate::context::Shared;
 use crate::flusher::Checkpoints;
 use crate::journal::Lane;
-use crate::journal::walk::{LaneDamage, WalkedBody, WalkedRecord, Walker};
+use crate::journal::scan::{LaneDamage, WalkedBody, WalkedRecord, Walker};
 use crate::layout;
-use crate::rare::Rare;
-use crate::registry::Registry;
+use crate::log_registry::Registry;
+use crate::rare_states::Rare;
 use crate::settings::Mutant;
-use crate::shared::Shared;
 
 pub(crate) struct RecoveredDirectory {
     pub lane: Lane,

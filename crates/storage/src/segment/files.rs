@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use env::{File, OpenOptions};
 
-use super::entry::IndexEntry;
 use super::index::{self, SparseIndex, Stored};
+use super::index_entry::IndexEntry;
 use super::{FileKind, Segment, SegmentError, SegmentState, Written, file_name};
 
 /// This many entries are worth a write: 4 KiB apart, they cover 256 KiB.

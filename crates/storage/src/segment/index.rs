@@ -8,8 +8,8 @@ use env::File;
 use record::Offset;
 
 use super::Access;
-use super::entry::IndexEntry;
-use super::place::Written;
+use super::index_entry::IndexEntry;
+use super::summary::Written;
 
 #[derive(Clone)]
 pub(super) struct SparseIndex<E> {

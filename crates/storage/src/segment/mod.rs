@@ -3,45 +3,45 @@
 //! in any order. The indexes are derived: read when needed, checked before they are believed, rebuilt on any doubt.
 //! Knows no tail, no journal, no partition; does not decide when to roll, sync or delete.
 
-mod cut;
-mod damage;
-mod entry;
+mod damage_scan;
 mod error;
+mod file_names;
 mod files;
+mod header_scan;
 mod index;
-mod load;
-mod names;
+mod index_entry;
+mod index_loader;
 mod open_files;
-mod place;
-mod proven;
 mod read;
 mod scan;
-mod search;
+mod summary;
 #[cfg(test)]
 mod tests;
-mod walk;
+mod timestamp_search;
+mod truncation;
+mod verified_ranges;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-pub use damage::Damage;
-pub(crate) use damage::fault_of;
-use entry::{Indexer, OffsetEntry, TimeEntry};
-pub(crate) use entry::{entries_of_offsets, entries_of_times};
+pub use damage_scan::Damage;
+pub(crate) use damage_scan::fault_of;
 use env::File;
 pub use error::{Fault, SegmentError};
+pub use file_names::{FileKind, file_name, parse_file_name};
 use index::SparseIndex;
-pub use names::{FileKind, file_name, parse_file_name};
+use index_entry::{Indexer, OffsetEntry, TimeEntry};
+pub(crate) use index_entry::{entries_of_offsets, entries_of_times};
 pub use open_files::OpenFiles;
 use parking_lot::Mutex;
-pub use place::{BatchPlace, Summary, Written};
-pub use proven::Proven;
 pub use read::{FileRange, Located, ReadRequest};
 use record::{Offset, Timestamp};
 pub(crate) use scan::check_next;
 pub use scan::{Scanned, Stop};
-pub use search::TimestampOffset;
+pub use summary::{BatchPlace, Summary, Written};
+pub use timestamp_search::TimestampOffset;
+pub use verified_ranges::Proven;
 
 use crate::roll::RollState;
 

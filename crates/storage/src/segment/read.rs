@@ -6,9 +6,9 @@ use std::sync::Arc;
 use env::File;
 use record::Offset;
 
-use super::entry::OffsetEntry;
+use super::header_scan::{LOOKUP_STEP_BYTES, REBUILD_STEP_BYTES, Step};
 use super::index::EntryPlace;
-use super::walk::{LOOKUP_STEP_BYTES, REBUILD_STEP_BYTES, Step};
+use super::index_entry::OffsetEntry;
 use super::{Access, BatchPlace, Segment, SegmentError, Written};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

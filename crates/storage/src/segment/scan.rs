@@ -7,7 +7,7 @@ use env::File;
 use record::{BatchHeader, BatchView, HEADER_BYTES, Offset, Timestamp};
 
 use super::error::Fault;
-use super::walk::{REBUILD_STEP_BYTES, Step};
+use super::header_scan::{REBUILD_STEP_BYTES, Step};
 use super::{Access, BatchPlace, Segment, SegmentError, Summary, Written};
 
 /// What a scan has come to.

@@ -1,11 +1,11 @@
 //! Holds a segment against a list of batches, on a simulated disk: both must say the same, whatever has become of the
 //! index files.
 
-mod damage;
-mod dirty;
+mod index_corruption;
 mod model;
 mod reads;
-mod times;
+mod timestamp_search;
+mod unsynced_writes;
 
 use std::io::IoSlice;
 use std::ops::ControlFlow;

@@ -3,11 +3,11 @@
 //! do is `Validated::header_at`. Sequences and epochs of producers are `producer_state`'s.
 
 mod error;
-mod rebuild;
-mod steps;
+mod recompression;
+mod record_checks;
 #[cfg(test)]
 mod tests;
-mod walk;
+mod validation;
 
 pub use error::{RECORD_FAULTS_MAX, RecordFault, RecordFaults, ValidateError};
 use record::batch::{BatchHeader, MAGIC};
@@ -16,7 +16,7 @@ use record::{
     BatchError, BatchView, Compression, Decompressor, HEADER_BYTES, LeaderEpoch, Offset, Timestamp, TimestampType,
 };
 
-pub use steps::{Step, Validation};
+pub use validation::{Step, Validation};
 
 use crate::log::Guard;
 use crate::producer_state::{ProducerBatch, TransactionVersion};

@@ -9,7 +9,7 @@ use storage::producer_state::TransactionVersion;
 use storage::validate::{Origin, Rules, validate};
 use storage::{AppendError, AppendedBatch, Log, Slice};
 
-use super::rig::NOW;
+use super::harness::NOW;
 
 pub const CLIENT: Origin = Origin::Client { produce_version: 12 };
 pub const MARKER: Origin = Origin::Marker(TransactionVersion::V2);

@@ -12,7 +12,7 @@ use storage::validate::Origin;
 use storage::{Log, LogConfig, Settings};
 
 use super::consumer::{CLIENT, Delivered, append, end, fetch, plain, transactional};
-use super::rig::{NOW, Rig, contents, contents_from, topic_id};
+use super::harness::{NOW, Rig, contents, contents_from, topic_id};
 
 pub const DELETE_RETENTION_MS: i64 = 1000;
 const KEYS: u64 = 12;

@@ -3,37 +3,37 @@
 //! state is checked when the lock is given back (`LogState::check`). Nothing here calls the disk, or puts a log into a
 //! worker's queue.
 mod compaction;
-mod control;
-mod ends;
 mod files;
-mod held;
+mod lock_guard;
+mod offsets;
+mod operation;
+mod producer_snapshots;
 mod queues;
-mod snapshots;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 pub(crate) use compaction::Compaction;
-pub(crate) use control::{Control, Replacement};
-pub(crate) use ends::{LogEnds, Reach};
 pub(crate) use files::{DirectoryState, Files};
-pub(crate) use held::LockedLogState;
+pub(crate) use lock_guard::LockedLogState;
+pub(crate) use offsets::{LogEnds, Reach};
+pub(crate) use operation::{Control, Replacement};
+use producer_snapshots::Snapshots;
 pub(crate) use queues::Queues;
 use record::{Offset, Timestamp};
-use snapshots::Snapshots;
 
 use super::append::NewBatch;
 use super::{LogListener, LogStartError, Verifications, answer_now};
-use crate::budget::Budget;
+use crate::context::TicketAnswer;
 use crate::journal::record::SegmentPlace;
 use crate::leader_epochs::LeaderEpochs;
+use crate::log_tail::Tail;
+use crate::memory_budget::Budget;
 use crate::producer_state::ProducerState;
 use crate::roll::{Incoming, RollRules, should_roll};
 use crate::segment::{BatchPlace, IndexSettings, Segment, Summary, Written};
 use crate::settings::{Durability, LogConfig};
-use crate::shared::TicketAnswer;
-use crate::tail::Tail;
 
 pub(crate) struct LogState {
     gate: Gate,

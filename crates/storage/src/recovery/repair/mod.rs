@@ -1,8 +1,8 @@
 //! Makes a log's files fit its map: what the journal has is written into the segments again, what lies beyond the end
 //! is cut, everything is synced. A repair may be repeated, so a crash anywhere in it does no harm.
 mod files;
-mod lost;
-mod reading;
+mod lost_ranges;
+mod segment_scan;
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice};
@@ -14,18 +14,18 @@ use env::Env;
 use record::{BatchView, Batches, Offset, Timestamp};
 
 use super::OpenError;
-use super::map::{LogMap, Piece, Source};
-use crate::budget::Budget;
+use super::plan::{LogMap, Piece, Source};
+use crate::context::Shared;
 use crate::journal::record::SegmentPlace;
-use crate::journal::walk::Walker;
+use crate::journal::scan::Walker;
 use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::Reach;
+use crate::log_tail::Tail;
+use crate::memory_budget::Budget;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPlace, IndexSettings, OpenFiles, Segment, Summary, Written};
 use crate::settings::Durability;
-use crate::shared::Shared;
-use crate::tail::Tail;
 
 /// A log as it is after its repair.
 pub(crate) struct Repaired {

@@ -1,0 +1,218 @@
+//! The thread that compacts. It looks for the filthiest log, lets a run write new segments beside the old ones, makes
+//! their names durable, has the journal record them, and goes on with the next group of segments only when the old ones
+//! are replaced. A step makes at most one write or one sync. The flusher removes the old segments.
+mod log_selection;
+mod orphan_files;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Instant, Next, Worker};
+use record::Offset;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use crate::compaction::{CompactionError, Ended, Finished, Progress, Run};
+use crate::context::{Shared, Ticket};
+use crate::log::Log;
+use crate::log_registry::Registry;
+use crate::producer_snapshots;
+use crate::segment::Segment;
+use crate::settings::{CompactionSettings, Mutant};
+
+pub(crate) struct Compactor {
+    shared: Arc<Shared>,
+    registry: Arc<Registry>,
+    stage: Stage,
+    /// When the backoff before the next look began. `None` if the compactor is to look at once.
+    backoff_since: Option<Instant>,
+    /// Logs whose directories have been looked through for what a crash has left.
+    swept: BTreeSet<u64>,
+    /// Logs that cannot be compacted as they are: not tried again before the next start, as in Kafka.
+    given_up: BTreeSet<u64>,
+    /// Where a log ended when it last forgot an aborted transaction, or when this process first compacted it. A checkpoint or
+    /// a snapshot of producers from before may still list the transaction. Nothing begins with one of these any more once
+    /// everything up to here has been compacted: both checkpoints are younger then, and no truncation goes back so far.
+    forgotten_at: BTreeMap<u64, Offset>,
+    /// How many looks in a row found segments that were due and that no checkpoint had covered.
+    held_looks: u32,
+}
+
+enum Stage {
+    Idle,
+    Sweep { orphans: Vec<PathBuf> },
+    Run { log: Arc<Log>, run: Box<Run> },
+    SyncNames { log: Arc<Log>, run: Box<Run>, finished: Finished },
+    Replacing { log: Arc<Log>, run: Box<Run>, ticket: Ticket<()> },
+    Discard { segment: Arc<Segment> },
+}
+
+impl Compactor {
+    pub fn new(shared: Arc<Shared>, registry: Arc<Registry>) -> Self {
+        let backoff_since = Some(shared.env.clock.now());
+        Self {
+            shared,
+            registry,
+            stage: Stage::Idle,
+            backoff_since,
+            swept: BTreeSet::new(),
+            given_up: BTreeSet::new(),
+            forgotten_at: BTreeMap::new(),
+            held_looks: 0,
+        }
+    }
+
+    fn advance(&mut self) -> Next {
+        let stops = !self.shared.takes_appends();
+        match std::mem::replace(&mut self.stage, Stage::Idle) {
+            Stage::Idle | Stage::Sweep { .. } if stops => {
+                self.shared.set_compactor_stopped();
+                Next::Stop
+            }
+            Stage::Run { run, .. } if stops => self.discard(run.unfinished().cloned()),
+            Stage::SyncNames { finished, .. } if stops => self.discard(Some(finished.target)),
+            Stage::Idle => self.idle(),
+            Stage::Sweep { orphans } => self.sweep_one(orphans),
+            Stage::Run { log, run } => self.run(log, run),
+            Stage::SyncNames { log, run, finished } => self.sync_names(log, run, finished),
+            Stage::Replacing { log, run, mut ticket } => match ticket.try_recv() {
+                Err(TryRecvError::Empty) => {
+                    self.stage = Stage::Replacing { log, run, ticket };
+                    Next::Idle
+                }
+                Ok(()) => {
+                    self.stage = Stage::Run { log, run };
+                    Next::Again
+                }
+                // The log is gone, and all of its files with it.
+                Err(TryRecvError::Closed) => Next::Again,
+            },
+            Stage::Discard { segment } => {
+                if let Err(error) = segment.remove_files() {
+                    tracing::warn!("an unfinished segment of a compaction cannot be removed: {error}");
+                }
+                Next::Again
+            }
+        }
+    }
+
+    fn run(&mut self, log: Arc<Log>, mut run: Box<Run>) -> Next {
+        let progress = run.step();
+        let io_bytes = run.take_io_bytes();
+        match progress {
+            Ok(Progress::More) => self.stage = Stage::Run { log, run },
+            Ok(Progress::Segment(finished)) => self.stage = Stage::SyncNames { log, run, finished },
+            Ok(Progress::Done) => {
+                self.shared.counters.compactions.add(1);
+                self.backoff_since = None;
+            }
+            Err(error) => return self.fail(&log, &run, &error),
+        }
+        self.after(io_bytes)
+    }
+
+    /// Syncs the names of the new files, and has the journal record the replacement.
+    fn sync_names(&mut self, log: Arc<Log>, run: Box<Run>, finished: Finished) -> Next {
+        if let Some(marker) = finished.ended.lost_marker
+            && let Err(error) = self.remove_snapshots(&log, marker)
+        {
+            tracing::warn!(log = %log.name(), "an old snapshot of producers cannot be removed: {error}");
+            return self.discard(Some(finished.target));
+        }
+        if !self.shared.settings.has(Mutant::ReplaceBeforeDirectorySync)
+            && let Err(error) = self.shared.env.disk.sync_dir(&log.directory())
+        {
+            self.shared.go_offline("a sync of a directory failed", &error);
+            return Next::Stop;
+        }
+        let Finished { sources, target, compacted_end, ended } = finished;
+        let bytes = |segment: &Arc<Segment>| u64::from(segment.summary().size_bytes);
+        let compacted_end = compacted_end.unwrap_or(Offset::ZERO);
+        match log.begin_replace(&sources, target.clone(), compacted_end) {
+            Some(ticket) => {
+                self.shared.counters.compacted_bytes_before.add(sources.iter().map(bytes).sum());
+                self.shared.counters.compacted_bytes_after.add(bytes(&target));
+                self.forget_aborted(&log, &ended);
+                self.stage = Stage::Replacing { log, run, ticket };
+                Next::Again
+            }
+            // Retention was faster, or the log is being cut: the compaction is tried another time.
+            None => self.discard(Some(target)),
+        }
+    }
+
+    /// Removes snapshots of producers from before this marker, which the log is about to lose: whoever began with one
+    /// would never see the end of the transaction.
+    fn remove_snapshots(&self, log: &Log, marker: Offset) -> io::Result<()> {
+        let disk = &*self.shared.env.disk;
+        let ends = producer_snapshots::list(disk, &log.directory())?;
+        let mut older = ends.into_iter().filter(|end| *end <= marker);
+        older.try_for_each(|end| producer_snapshots::remove(disk, &log.directory(), end))
+    }
+
+    /// Forgets aborted transactions of which only the markers are left. The markers stay for now: a start may bring
+    /// back an older list.
+    fn forget_aborted(&mut self, log: &Log, ended: &Ended) {
+        if !ended.bare.is_empty() {
+            let mut state = log.state();
+            state.producers.forget_aborted(&ended.bare);
+            self.forgotten_at.insert(log.log_id(), state.ends().log_end);
+        }
+    }
+
+    fn discard(&mut self, segment: Option<Arc<Segment>>) -> Next {
+        if let Some(segment) = segment {
+            self.stage = Stage::Discard { segment };
+        }
+        self.backoff_since = Some(self.now());
+        Next::Again
+    }
+
+    fn fail(&mut self, log: &Arc<Log>, run: &Run, error: &CompactionError) -> Next {
+        match error {
+            CompactionError::Segment(error) if error.is_out_of_space() => {
+                tracing::warn!(log = %log.name(), "no space for a compaction");
+            }
+            // The flusher has removed an old segment that nobody had open: it was below a new log start.
+            CompactionError::Segment(error) if error.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
+            CompactionError::Segment(error) if !error.is_damage() => {
+                self.shared.go_offline("a compaction failed", error);
+                return Next::Stop;
+            }
+            error => {
+                tracing::error!(log = %log.name(), "the log cannot be compacted: {error}");
+                self.given_up.insert(log.log_id());
+            }
+        }
+        self.discard(run.unfinished().cloned())
+    }
+
+    /// Pauses, so that compaction is no faster than allowed.
+    fn after(&self, io_bytes: u64) -> Next {
+        let seconds = (io_bytes as f64 / self.settings().bytes_per_second_max).max(0.0);
+        let pause = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
+        if pause < PAUSE_MIN { Next::Again } else { Next::At(self.now() + pause) }
+    }
+
+    fn settings(&self) -> CompactionSettings {
+        *self.shared.compaction.lock()
+    }
+
+    fn now(&self) -> Instant {
+        self.shared.env.clock.now()
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_micros(50);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+impl Worker for Compactor {
+    fn step(&mut self) -> Next {
+        if self.shared.is_offline() {
+            return Next::Stop;
+        }
+        self.advance()
+    }
+}

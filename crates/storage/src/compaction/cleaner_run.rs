@@ -1,0 +1,390 @@
+//! A compaction from the first read to the last sync, one step at a time.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io::IoSlice;
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use record::{BatchView, CompressionError, Decompressor, Offset, Timestamp};
+
+use super::batch_filter::{RewriteError, Rewritten, Survival, clear, rewrite};
+use super::segment_groups::groups;
+use super::transaction_markers::rewrite_marker;
+use super::transactions::{Ended, Transactions};
+use super::{CompactionRules, KeyMap, LastBatches};
+use crate::producer_state::AbortedTransaction;
+use crate::segment::{BatchPlace, Fault, Segment, SegmentError, Summary, Written};
+
+/// The part of a log that a run is about.
+pub struct Part {
+    /// The segments from the log's beginning on, one behind the other.
+    pub segments: Vec<Arc<Segment>>,
+    /// The run looks for newer records from here on.
+    pub first_dirty: Offset,
+    /// Where the part ends, and the segment behind it begins.
+    pub end: Offset,
+    pub last_batches: LastBatches,
+    /// Where the log's leader epochs begin, in order, but for one that begins with the log.
+    pub epoch_starts: Vec<Offset>,
+    /// The log's list of aborted transactions, as far as it is about the part.
+    pub aborted: Vec<AbortedTransaction>,
+    /// No start would bring back an aborted transaction that the list no longer has. Until that is so, abort markers
+    /// stay, and the list forgets no more transactions, so that the waiting comes to an end.
+    pub is_list_exact: bool,
+}
+
+/// Makes the empty segment that is to be written.
+pub type Make = Box<dyn FnMut(Summary) -> Arc<Segment> + Send>;
+
+/// Looks at the next batch of an old segment, and says whether to go on.
+type Visit<'a> = dyn FnMut(&BatchView<'_>, BatchPlace) -> Result<ControlFlow<()>, CompactionError> + 'a;
+
+/// Where the reading has come to.
+#[derive(Clone, Copy)]
+struct Cursor {
+    source: usize,
+    written: Written,
+}
+
+enum Phase {
+    /// Learning which records are the newest.
+    Keys(Cursor),
+    /// Writing what is left of them.
+    Rewrite(Cursor),
+    /// Writing the indexes of the new segment.
+    Seal,
+    Sync,
+    Done,
+}
+
+/// One run over some segments of a log.
+pub struct Run {
+    part: Part,
+    make: Make,
+    keys: KeyMap,
+    transactions: Transactions,
+    rules: CompactionRules,
+    /// What the horizon of tombstones is reckoned from: one moment for the whole run.
+    now: Timestamp,
+    phase: Phase,
+    /// Ranges of indexes into the part's segments. Each is still to become one segment.
+    groups: VecDeque<Range<usize>>,
+    target: Option<Arc<Segment>>,
+    decompressor: Decompressor,
+    // The batches that the present step writes into the new segment.
+    out: Vec<u8>,
+    // Where these batches will lie.
+    places: Vec<BatchPlace>,
+    io_bytes: u64,
+}
+
+/// A new segment, complete and synced. Its name is not synced yet.
+pub struct Finished {
+    pub sources: Vec<Arc<Segment>>,
+    pub target: Arc<Segment>,
+    /// Only the last segment of a run has it: everything below is compacted when that segment is in its place.
+    pub compacted_end: Option<Offset>,
+    pub ended: Ended,
+}
+
+pub enum Progress {
+    More,
+    Segment(Finished),
+    Done,
+}
+
+/// Why a run has failed. The old segments are untouched, and the new file is to be removed.
+#[derive(Debug)]
+pub enum CompactionError {
+    Compression {
+        offset: Offset,
+        error: CompressionError,
+    },
+    /// The new segment would outgrow 31 bits.
+    Full,
+    Rewrite {
+        offset: Offset,
+        error: RewriteError,
+    },
+    Segment(SegmentError),
+    /// An old segment is damaged.
+    Source {
+        base_offset: Offset,
+        position: u32,
+        fault: Fault,
+    },
+}
+
+/// How much one step reads.
+const STEP_BYTES: u32 = 1 << 20;
+/// A batch that is larger when decompressed stays as it is, and supersedes nothing: a few bytes may stand for
+/// gigabytes.
+const BODY_BYTES_MAX: usize = 64 << 20;
+
+impl Run {
+    pub fn new(part: Part, make: Make, rules: CompactionRules, now: Timestamp) -> Run {
+        let first =
+            part.segments.partition_point(|segment| segment.base_offset() <= part.first_dirty).saturating_sub(1);
+        let phase = match part.segments.get(first) {
+            Some(segment) => Phase::Keys(Cursor { source: first, written: start_of(segment) }),
+            None => Phase::Done,
+        };
+        Run {
+            keys: KeyMap::new(part.first_dirty, rules.key_bytes_max),
+            transactions: Transactions::new(part.aborted.iter().copied(), part.is_list_exact),
+            part,
+            make,
+            rules,
+            now,
+            phase,
+            groups: VecDeque::new(),
+            target: None,
+            decompressor: Decompressor::new(),
+            out: Vec::new(),
+            places: Vec::new(),
+            io_bytes: 0,
+        }
+    }
+
+    /// Takes the next step, with at most one write or sync. After an error there is no next step.
+    pub fn step(&mut self) -> Result<Progress, CompactionError> {
+        match self.phase {
+            Phase::Keys(cursor) => self.phase = self.read_keys(cursor)?,
+            Phase::Rewrite(cursor) => self.phase = self.rewrite_some(cursor)?,
+            Phase::Seal => {
+                self.target().seal().map_err(CompactionError::Segment)?;
+                self.phase = Phase::Sync;
+            }
+            Phase::Sync => {
+                self.target().sync().map_err(CompactionError::Segment)?;
+                return Ok(Progress::Segment(self.finish_group()));
+            }
+            Phase::Done => return Ok(Progress::Done),
+        }
+        Ok(Progress::More)
+    }
+
+    /// How much was read and written since the last call.
+    pub fn take_io_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.io_bytes)
+    }
+
+    /// The new segment that is not finished, to be removed after an error.
+    pub fn unfinished(&self) -> Option<&Arc<Segment>> {
+        self.target.as_ref()
+    }
+
+    fn target(&self) -> &Arc<Segment> {
+        self.target.as_ref().expect("a group is being written")
+    }
+
+    fn finish_group(&mut self) -> Finished {
+        let group = self.groups.pop_front().expect("one is being written");
+        let target = self.target.take().expect("it is being written");
+        let compacted_end = self.groups.is_empty().then(|| self.keys.end());
+        let ended = self.transactions.take_ended();
+        self.phase = self.begin_group();
+        Finished { sources: self.part.segments[group].to_vec(), target, compacted_end, ended }
+    }
+
+    fn begin_group(&mut self) -> Phase {
+        let Some(group) = self.groups.front().cloned() else { return Phase::Done };
+        let sources = &self.part.segments[group.clone()];
+        let summaries = || sources.iter().map(|source| source.summary());
+        let (first, last) = (&sources[0], sources.last().expect("a group has segments"));
+        let generation = summaries().map(|summary| summary.generation).max().unwrap_or(0) + 1;
+        // If no record has a timestamp, retention goes by the time of creation.
+        let summary = Summary { generation, ..Summary::empty(first.base_offset(), last.summary().created) };
+        self.target = Some((self.make)(summary));
+        Phase::Rewrite(Cursor { source: group.start, written: start_of(first) })
+    }
+
+    fn read_keys(&mut self, mut cursor: Cursor) -> Result<Phase, CompactionError> {
+        let Run { part, keys, transactions, decompressor, io_bytes, .. } = self;
+        let mut is_full = false;
+        cursor.scan(&part.segments, io_bytes, &mut |batch, _| {
+            if batch.next_offset() <= part.first_dirty {
+                return Ok(ControlFlow::Continue(()));
+            }
+            if batch.is_control() || transactions.is_aborted(batch) {
+                keys.reach(batch.next_offset());
+                return Ok(ControlFlow::Continue(()));
+            }
+            let fits = match body(decompressor, batch)? {
+                Some(body) => keys.add(batch, body).map_err(|error| CompactionError::Rewrite {
+                    offset: batch.base_offset(),
+                    error: RewriteError { error },
+                })?,
+                None => {
+                    keys.reach(batch.next_offset());
+                    true
+                }
+            };
+            is_full |= !fits;
+            Ok(if fits { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+        if !is_full {
+            let Some(segment) = cursor.read_through(&part.segments) else { return Ok(Phase::Keys(cursor)) };
+            keys.reach(part.segments.get(segment + 1).map_or(part.end, |next| next.base_offset()));
+            if cursor.advance(&part.segments) {
+                return Ok(Phase::Keys(cursor));
+            }
+        }
+        let count = part.segments.partition_point(|segment| segment.base_offset() < keys.end());
+        let end = part.segments.get(count).map_or(part.end, |next| next.base_offset());
+        self.groups = groups(&part.segments[..count], end, self.rules.segment_bytes_max).into();
+        Ok(self.begin_group())
+    }
+
+    fn rewrite_some(&mut self, mut cursor: Cursor) -> Result<Phase, CompactionError> {
+        let group = self.groups.front().cloned().expect("one is being written");
+        let target = self.target().clone();
+        let Run { part, keys, transactions, rules, now, decompressor, out, places, io_bytes, .. } = self;
+        let start = target.summary().size_bytes;
+        let survival = Survival {
+            keys,
+            last_batches: &part.last_batches,
+            epoch_starts: &part.epoch_starts,
+            end: part.end,
+            delete_retention_ms: rules.delete_retention_ms,
+            now: *now,
+        };
+        out.clear();
+        out.reserve(cursor.step_bytes(&part.segments) as usize);
+        places.clear();
+        let source = part.segments[cursor.source].base_offset();
+        let end = part.segments.get(cursor.source + 1).map_or(part.end, |next| next.base_offset());
+        cursor.scan(&part.segments[..group.end], io_bytes, &mut |batch, place| {
+            if batch.next_offset() > end {
+                // No checksum covers the base offset of a batch.
+                let (base, last) = (batch.base_offset(), batch.last_offset());
+                let fault = Fault::Offsets { expected_min: source, base, last };
+                return Err(CompactionError::Source { base_offset: source, position: place.position, fault });
+            }
+            let before = out.len();
+            let rewritten = if batch.is_control() {
+                rewrite_marker(batch, transactions, &survival, out)
+            } else {
+                transactions.meet_batch(batch);
+                if transactions.is_aborted(batch) {
+                    Ok(clear(batch, &survival, out))
+                } else if let Some(body) = body(decompressor, batch)? {
+                    rewrite(batch, body, &survival, out)
+                } else {
+                    out.extend_from_slice(batch.bytes());
+                    Ok(Rewritten::Kept)
+                }
+            };
+            let rewritten =
+                rewritten.map_err(|error| CompactionError::Rewrite { offset: batch.base_offset(), error })?;
+            if rewritten != Rewritten::Dropped {
+                let position = position_after(start, before)?;
+                position_after(start, out.len())?;
+                let written = BatchView::parse(&out[before..]).expect("a batch that was just built");
+                places.push(BatchPlace::of(&written, position));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        // The file is made even if no record is left, since a segment is looked for by its name.
+        target.open_or_create().map_err(CompactionError::Segment)?;
+        if !out.is_empty() {
+            *io_bytes += out.len() as u64;
+            places.iter().for_each(|place| target.note(place));
+            target.write_at(&[IoSlice::new(out)], start).map_err(CompactionError::Segment)?;
+        }
+        let is_read = cursor.read_through(&part.segments).is_some();
+        if !is_read || cursor.advance(&part.segments[..group.end]) {
+            return Ok(Phase::Rewrite(cursor));
+        }
+        Ok(Phase::Seal)
+    }
+}
+
+impl Cursor {
+    /// Reads on from here, and stops after a step's worth, at the end of the segment, or when the visitor says so.
+    fn scan(
+        &mut self,
+        sources: &[Arc<Segment>],
+        io_bytes: &mut u64,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), CompactionError> {
+        let source = &sources[self.source];
+        let enough = self.written.position.saturating_add(STEP_BYTES);
+        let mut trouble = None;
+        let scanned = source
+            .scan(self.written, source.summary().size_bytes, &mut |batch, place| match visit(batch, place) {
+                Ok(ControlFlow::Continue(())) if place.end().position < enough => ControlFlow::Continue(()),
+                Ok(_) => ControlFlow::Break(()),
+                Err(error) => {
+                    trouble = Some(error);
+                    ControlFlow::Break(())
+                }
+            })
+            .map_err(CompactionError::Segment)?;
+        if let Some(error) = trouble {
+            return Err(error);
+        }
+        *io_bytes += u64::from(scanned.end.position - self.written.position);
+        self.written = scanned.end;
+        match scanned.stop {
+            None => Ok(()),
+            Some(stop) => Err(CompactionError::Source {
+                base_offset: source.base_offset(),
+                position: scanned.end.position,
+                fault: stop.fault,
+            }),
+        }
+    }
+
+    /// What the next step reads, at most; a batch that is larger comes whole.
+    fn step_bytes(&self, sources: &[Arc<Segment>]) -> u32 {
+        sources[self.source].summary().size_bytes.saturating_sub(self.written.position).min(STEP_BYTES)
+    }
+
+    /// The segment's index, if the segment is read to its end.
+    fn read_through(&self, sources: &[Arc<Segment>]) -> Option<usize> {
+        (self.written.position >= sources[self.source].summary().size_bytes).then_some(self.source)
+    }
+
+    /// Moves to the next segment. False if there is none.
+    fn advance(&mut self, sources: &[Arc<Segment>]) -> bool {
+        let Some(next) = sources.get(self.source + 1) else { return false };
+        *self = Cursor { source: self.source + 1, written: start_of(next) };
+        true
+    }
+}
+
+fn start_of(segment: &Segment) -> Written {
+    Written { position: 0, offset: segment.base_offset() }
+}
+
+fn position_after(start: u32, bytes: usize) -> Result<u32, CompactionError> {
+    let position = start as usize + bytes;
+    if position > i32::MAX as usize { Err(CompactionError::Full) } else { Ok(position as u32) }
+}
+
+/// The batch's decompressed records. `None` if they are too large.
+fn body<'a>(decompressor: &'a mut Decompressor, batch: &BatchView<'a>) -> Result<Option<&'a [u8]>, CompactionError> {
+    match decompressor.body(batch, BODY_BYTES_MAX) {
+        Ok(body) => Ok(Some(body)),
+        Err(CompressionError::TooLarge { .. }) => Ok(None),
+        Err(error) => Err(CompactionError::Compression { offset: batch.base_offset(), error }),
+    }
+}
+
+impl fmt::Display for CompactionError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CompactionError::Compression { offset, error } => write!(f, "at offset {offset}: {error}"),
+            CompactionError::Full => f.write_str("the compacted segment would have more than 2 GiB"),
+            CompactionError::Rewrite { offset, error } => write!(f, "at offset {offset}: {error}"),
+            CompactionError::Segment(error) => error.fmt(f),
+            CompactionError::Source { base_offset, position, fault } => {
+                write!(f, "segment {base_offset} at {position}: {fault}")
+            }
+        }
+    }
+}
+
+impl std::error::Error for CompactionError {}

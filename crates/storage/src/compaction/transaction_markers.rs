@@ -1,0 +1,171 @@
+//! One end marker as compaction leaves it: it outlives its transaction by the time that a reader may take, as a tombstone
+//! outlives what it has deleted.
+
+use record::control::EndTxnMarker;
+use record::{BatchView, Compression, Records, Timestamp, TimestampType};
+
+use super::batch_filter::{RewriteError, Rewritten, Survival, builder};
+use super::transactions::{Rest, Transactions};
+
+/// Where a batch has its attributes.
+const ATTRIBUTES: usize = 21;
+/// Where a batch has its checksum.
+const CRC: usize = 17;
+/// The attribute of control batches.
+const CONTROL: i16 = 0x20;
+
+/// Appends to `out` what is left of a control batch.
+pub fn rewrite_marker(
+    marker: &BatchView<'_>,
+    transactions: &mut Transactions,
+    survival: &Survival<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Rewritten, RewriteError> {
+    let fail = |error| RewriteError { error };
+    let record = Records::new(marker, marker.body()).map_err(fail)?.next().transpose().map_err(fail)?;
+    let rest = match record.as_ref().map(EndTxnMarker::parse) {
+        Some(Ok(end)) => transactions.meet_marker(marker, end.committed),
+        // This is a control record of another kind, of whose use nothing is known.
+        Some(Err(_)) => Rest::Batches,
+        // Kafka's cleaner leaves such headers, and this log may be a copy of one of Kafka's.
+        None => Rest::Nothing,
+    };
+    let is_over = record.is_none() || marker.delete_horizon().is_some_and(|horizon| horizon <= survival.now);
+    // Kafka keeps only the header of a marker that is needed for something else. Whoever reads that header learns
+    // neither the producer's epoch nor that a transaction has ended, so here the marker stays whole.
+    if rest == Rest::Nothing && is_over && !survival.keeps_empty(marker) {
+        transactions.lose_marker(marker);
+        return Ok(Rewritten::Dropped);
+    }
+    if rest != Rest::Batches && record.is_some() && marker.delete_horizon().is_none() {
+        put_with_horizon(marker, survival.horizon(), out)?;
+        return Ok(Rewritten::Changed);
+    }
+    out.extend_from_slice(marker.bytes());
+    Ok(Rewritten::Kept)
+}
+
+fn put_with_horizon(marker: &BatchView<'_>, horizon: Timestamp, out: &mut Vec<u8>) -> Result<(), RewriteError> {
+    let fail = |error| RewriteError { error };
+    let mut builder = builder(marker, Compression::None);
+    builder.delete_horizon = Some(horizon);
+    if marker.timestamp_type() == TimestampType::LogAppendTime {
+        builder.log_append_time = Some(marker.max_timestamp());
+    }
+    for record in Records::new(marker, marker.body()).map_err(fail)? {
+        builder.append_record(&record.map_err(fail)?);
+    }
+    let start = out.len();
+    builder.build_into(out);
+    // The builder has no control batches of producers.
+    let attributes = BatchView::parse(&out[start..]).expect("a batch that was just built").attributes() | CONTROL;
+    out[start + ATTRIBUTES..start + ATTRIBUTES + 2].copy_from_slice(&attributes.to_be_bytes());
+    let crc = BatchView::parse(&out[start..]).expect("only its attributes have changed").computed_crc();
+    out[start + CRC..start + CRC + 4].copy_from_slice(&crc.to_be_bytes());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use record::builder::end_txn_marker;
+    use record::{BatchBuilder, BatchMut, Offset, ProducerEpoch, ProducerId, Sequence};
+
+    use super::super::{KeyMap, LastBatches};
+    use super::*;
+    use crate::producer_state::AbortedTransaction;
+
+    const ID: ProducerId = ProducerId(7);
+    const NOW: Timestamp = Timestamp(5000);
+    const LATER: Timestamp = Timestamp(5500);
+
+    fn marker(committed: bool) -> Vec<u8> {
+        let marker = EndTxnMarker { committed, coordinator_epoch: 3 };
+        let mut bytes = end_txn_marker(Timestamp(1000), ID, ProducerEpoch(2), marker);
+        BatchMut::parse(&mut bytes).unwrap().set_base_offset(Offset(9));
+        bytes
+    }
+
+    fn aborted() -> AbortedTransaction {
+        AbortedTransaction {
+            producer_id: ID,
+            first_offset: Offset(4),
+            last_offset: Offset(9),
+            last_stable_offset: Offset(10),
+        }
+    }
+
+    fn rewritten(
+        bytes: &[u8],
+        transactions: &mut Transactions,
+        last_batches: &LastBatches,
+        now: Timestamp,
+    ) -> (Rewritten, Vec<u8>) {
+        let survival = Survival {
+            keys: &KeyMap::new(Offset(0), 1000),
+            last_batches,
+            epoch_starts: &[],
+            end: Offset(100),
+            delete_retention_ms: 500,
+            now,
+        };
+        let mut out = Vec::new();
+        let rewritten = rewrite_marker(&BatchView::parse(bytes).unwrap(), transactions, &survival, &mut out).unwrap();
+        (rewritten, out)
+    }
+
+    #[test]
+    fn the_time_of_a_marker_begins_when_no_batch_of_its_transaction_is_left() {
+        let (nobody, bytes) = (LastBatches::new(), marker(true));
+        let mut builder = BatchBuilder::default().with_producer(ID, ProducerEpoch(1), Sequence(0), true);
+        builder.append(Timestamp(1), Some(b"k"), None);
+        let batch = builder.build();
+        let mut met = Transactions::new([], true);
+        met.meet_batch(&BatchView::parse(&batch).unwrap());
+        assert_eq!(rewritten(&bytes, &mut met, &nobody, LATER), (Rewritten::Kept, bytes.clone()));
+
+        let none = || Transactions::new([], true);
+        let (outcome, waiting) = rewritten(&bytes, &mut none(), &nobody, NOW);
+        let view = BatchView::parse(&waiting).unwrap();
+        assert_eq!((outcome, view.delete_horizon(), view.crc_is_valid()), (Rewritten::Changed, Some(LATER), true));
+        let [old, new] = [&bytes, &waiting].map(|bytes| {
+            let view = BatchView::parse(bytes).unwrap();
+            let record = Records::new(&view, view.body()).unwrap().next().unwrap().unwrap();
+            assert!(view.is_control() && view.is_transactional());
+            (view.producer_id(), view.producer_epoch(), record.offset, record.timestamp, EndTxnMarker::parse(&record))
+        });
+        assert_eq!(old, new);
+        let early = Timestamp(LATER.0 - 1);
+        assert_eq!(rewritten(&waiting, &mut none(), &nobody, early), (Rewritten::Kept, waiting.clone()));
+        let mut transactions = none();
+        assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (Rewritten::Dropped, Vec::new()));
+        assert_eq!(transactions.take_ended().lost_marker, Some(Offset(9)));
+    }
+
+    #[test]
+    fn a_marker_that_readers_may_be_waiting_for_stays() {
+        let nobody = LastBatches::new();
+        let (_, waiting) = rewritten(&marker(false), &mut Transactions::new([], true), &nobody, NOW);
+        let mut listed = Transactions::new([aborted()], true);
+        assert_eq!(rewritten(&waiting, &mut listed, &nobody, LATER), (Rewritten::Kept, waiting.clone()));
+        assert_eq!(listed.take_ended().bare, [aborted()], "from now on readers need not be told");
+        // A start may tell them again.
+        for listed in [vec![], vec![aborted()]] {
+            let mut transactions = Transactions::new(listed, false);
+            assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (Rewritten::Kept, waiting.clone()));
+            assert_eq!(transactions.take_ended().bare, []);
+        }
+        assert_eq!(rewritten(&waiting, &mut Transactions::new([], true), &nobody, LATER).0, Rewritten::Dropped);
+    }
+
+    #[test]
+    fn the_marker_that_has_begun_the_epoch_of_a_living_producer_stays_whole() {
+        let (_, waiting) = rewritten(&marker(true), &mut Transactions::new([], true), &LastBatches::new(), NOW);
+        let outcome = |last| {
+            let living = LastBatches::from([(ID, last)]);
+            rewritten(&waiting, &mut Transactions::new([], true), &living, LATER)
+        };
+        assert_eq!(outcome((None, ProducerEpoch(2))), (Rewritten::Kept, waiting.clone()));
+        assert_eq!(outcome((None, ProducerEpoch(3))).0, Rewritten::Dropped);
+        assert_eq!(outcome((Some(Offset(30)), ProducerEpoch(2))).0, Rewritten::Dropped, "a batch has the epoch too");
+    }
+}

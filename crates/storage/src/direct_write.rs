@@ -1,0 +1,150 @@
+//! Direct pieces: a log's share of a group that is large enough goes straight to its segment, and the journal gets only
+//! what identifies it. So the share is written once instead of twice, and the group waits for the segment's sync too.
+use std::io::IoSlice;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use env::Next;
+use record::Offset;
+
+use crate::committer::{Committer, Stage};
+use crate::context::Shared;
+use crate::flusher::FlusherJob;
+use crate::fsync_pool::{Owner, Sync, SyncProgress};
+use crate::journal::record::{Body, SegmentPlace};
+use crate::log::Log;
+use crate::log::state::{Gate, LogState};
+use crate::rare_states::Rare;
+use crate::segment::Segment;
+use crate::settings::Mutant;
+
+/// Most files that a group waits for. Other large shares go through the journal.
+const PIECES_MAX: usize = 16;
+/// The largest direct piece, so that no group takes for ever.
+const PIECE_BYTES_MAX: usize = 16 << 20;
+
+pub(crate) struct DirectPiece {
+    pub log: Arc<Log>,
+    pub from: Offset,
+    pub to: Offset,
+    pub size_bytes: u32,
+    place: SegmentPlace,
+    segment: Arc<Segment>,
+    parts: Vec<Bytes>,
+    /// The write of the piece has succeeded.
+    pub is_written: bool,
+    /// The identity of the piece is in the group.
+    pub is_recorded: bool,
+}
+
+impl DirectPiece {
+    pub fn identity(&self) -> Body<'static> {
+        let crc = self.parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
+        Body::Identity { end: self.to, place: self.place, size_bytes: self.size_bytes, crc }
+    }
+}
+
+impl Committer {
+    /// Chooses the pieces of the next group.
+    pub(crate) fn plan_direct(&mut self, large: &[Weak<Log>]) {
+        let bytes_min = self.shared.settings.direct_bytes;
+        for log in large {
+            let Some(log) = log.upgrade() else { continue };
+            let mut state = log.state();
+            state.queues.leave_large();
+            if state.queues.pending_bytes() < bytes_min
+                || state.gate() == Gate::Deleted
+                || self.direct.len() >= PIECES_MAX
+            {
+                continue;
+            }
+            if let Some(piece) = plan(&log, &mut state, bytes_min) {
+                self.direct.push(piece);
+            }
+        }
+    }
+
+    pub(crate) fn write_direct(&mut self) -> Next {
+        let Stage::WriteDirect { next } = &mut self.stage else { unreachable!("only in its stage") };
+        let Some(piece) = self.direct.get_mut(*next) else { return self.build() };
+        *next += 1;
+        let slices: Vec<IoSlice<'_>> = piece.parts.iter().map(|part| IoSlice::new(part)).collect();
+        let segment = piece.segment.clone();
+        match segment.write_at(&slices, piece.place.position) {
+            Ok(()) => {
+                piece.is_written = true;
+                self.shared.counters.direct_pieces.add(1);
+                if self.shared.settings.has(Mutant::DirectWithoutSync) {
+                    return Next::Again;
+                }
+                if self.direct.len() > 1 {
+                    self.shared.sync_soon(Owner::Committer, Sync::Segment(segment));
+                } else {
+                    self.shared.sync_later(Owner::Committer, Sync::Segment(segment));
+                }
+            }
+            // The journal takes the piece instead. The flusher will meet the same error, and report it.
+            Err(error) => {
+                self.shared.settings.reached(Rare::DirectWriteFailed);
+                tracing::debug!(log = %piece.log.name(), "a direct piece failed: {error}");
+            }
+        }
+        Next::Again
+    }
+
+    pub(crate) fn sync_direct(&mut self) -> Next {
+        match self.shared.sync_next(Owner::Committer) {
+            SyncProgress::Synced => Next::Again,
+            SyncProgress::Running => Next::Idle,
+            SyncProgress::Nothing => self.complete(),
+            SyncProgress::Failed => Next::Stop,
+        }
+    }
+}
+
+/// Plans a direct piece of the first run of batches behind what is captured, if the run is large and its segment takes
+/// it.
+fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<DirectPiece> {
+    let from = state.ends().captured_end;
+    let first = state.tail().from(from).next()?;
+    let place = first.place;
+    if first.bytes.len() < log.shared.settings.direct_batch_bytes {
+        return None;
+    }
+    let segment = state.files().segment(place.segment)?.clone();
+    if segment.generation() > 0 {
+        return None; // A piece's identity names the log's own segment, not one that compaction has written.
+    }
+    if state.files().named != Some(place.segment) {
+        want_names(log, state, &log.shared);
+        return None;
+    }
+    let (mut parts, mut size_bytes, mut to) = (Vec::new(), 0, from);
+    for batch in state.tail().from(from).take_while(|batch| batch.place.segment == place.segment) {
+        if size_bytes + batch.bytes.len() > PIECE_BYTES_MAX && !parts.is_empty() {
+            break;
+        }
+        size_bytes += batch.bytes.len();
+        to = batch.next;
+        parts.push(batch.bytes.clone());
+    }
+    let is_large = size_bytes >= bytes_min && size_bytes / parts.len() >= log.shared.settings.direct_batch_bytes;
+    is_large.then(|| DirectPiece {
+        log: log.clone(),
+        from,
+        to,
+        size_bytes: size_bytes as u32,
+        place,
+        segment,
+        parts,
+        is_written: false,
+        is_recorded: false,
+    })
+}
+
+/// Has the flusher make the file and sync its name. Until then batches go through the journal.
+fn want_names(log: &Arc<Log>, state: &mut LogState, shared: &Shared) {
+    if state.begin_naming() {
+        shared.give(FlusherJob::Name { log: log.clone() });
+    }
+}

@@ -1,0 +1,73 @@
+//! What a monitor can learn about the disk of a directory without touching it: whether commits wait, whether they
+//! complete, and how much space the flusher has last found. Whether the disk has failed is not decided here.
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use env::disk::Space;
+use parking_lot::Mutex;
+
+use crate::context::Shared;
+use crate::log_dir::LogDir;
+
+/// A disk is nearly full when less than this share of it is free: a tenth.
+const LOW_SHARE: u64 = 10;
+/// A disk with this much free space is not nearly full, however large it is.
+const LOW_BYTES_MAX: u64 = 20 << 30;
+
+/// The commits of a directory at one moment. They have stalled if two readings have work and the same count.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Activity {
+    /// How many groups have become durable since the start.
+    pub groups: u64,
+    /// Whether a group is being committed, or appends wait for one.
+    pub has_work: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Observed {
+    /// The committer is in a step, or has taken work that it has not finished.
+    pub is_committing: AtomicBool,
+    /// The last reading of the free space, while the disk is nearly full.
+    low_space: Mutex<Option<Space>>,
+}
+
+impl LogDir {
+    pub fn activity(&self) -> Activity {
+        let shared = self.shared();
+        let has_work = !shared.queue.lock().touched.is_empty() || shared.observed.is_committing.load(Ordering::Relaxed);
+        Activity { groups: shared.counters.groups.value(), has_work: has_work && shared.takes_appends() }
+    }
+
+    /// The space of the file system, if it was nearly full when the directory was last written to.
+    pub fn low_space(&self) -> Option<Space> {
+        *self.shared().observed.low_space.lock()
+    }
+}
+
+impl Shared {
+    pub fn note_space(&self, space: Space) {
+        let mut low_space = self.observed.low_space.lock();
+        *low_space = is_low(space, low_space.is_some()).then_some(space);
+    }
+}
+
+/// A disk that was nearly full must gain a quarter more space than the limit, so that the warning does not flap.
+fn is_low(space: Space, was_low: bool) -> bool {
+    let limit = (space.total_bytes / LOW_SHARE).min(LOW_BYTES_MAX);
+    space.free_bytes < limit + if was_low { limit / 4 } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_nearly_full_below_a_tenth_and_until_it_has_clearly_more() {
+        let is_low = |free_gib: u64, total_gib: u64, was_low| {
+            is_low(Space { free_bytes: free_gib << 30, total_bytes: total_gib << 30, file_system_id: 1 }, was_low)
+        };
+        assert!(is_low(9, 100, false) && !is_low(11, 100, false));
+        assert!(is_low(11, 100, true) && !is_low(13, 100, true));
+        assert!(is_low(19, 4000, false) && !is_low(21, 4000, false));
+        assert!(!is_low(0, 0, false), "a tmpfs without a size says 0 of 0");
+    }
+}

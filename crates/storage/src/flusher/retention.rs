@@ -1,0 +1,107 @@
+//! Retention: now and then each log gives up its oldest segments if they are too old or too many. As for DeleteRecords,
+//! the journal records the later log start first. Idle producers expire here too, at an interval of their own.
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use record::Timestamp;
+
+use super::{Did, Flusher, FlusherJob, Step};
+use crate::log::Log;
+use crate::log::state::Gate;
+use crate::rare_states::Rare;
+use crate::retention::{self, Retained, RetentionRules};
+
+impl Flusher {
+    pub(super) fn step_retention(&mut self) -> Step {
+        let now = self.now();
+        if self.closing.is_some() {
+            return Ok(Did::Nothing);
+        }
+        let due = self.retention_at.min(self.producer_expiration_at);
+        if now < due {
+            return Ok(Did::Later(due));
+        }
+        if now >= self.producer_expiration_at {
+            for log in self.registry.after(None, usize::MAX) {
+                expire_producers(&log, now);
+            }
+            self.producer_expiration_at = self.now() + self.shared.settings.producer_expiration_check;
+        }
+        if now >= self.retention_at {
+            let clock = &self.shared.env.clock;
+            let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
+            for log in self.registry.after(None, usize::MAX) {
+                retain(&log, expiry, wall);
+            }
+            self.retention_at = self.now() + self.shared.settings.retention_check;
+        }
+        Ok(Did::Something)
+    }
+}
+
+fn expire_producers(log: &Log, now: Instant) {
+    let mut state = log.state();
+    if state.gate() == Gate::Open && state.is_configured {
+        let expiration_ms = state.config().producer_expiration_ms;
+        state.producers.remove_expired(now, Duration::from_millis(expiration_ms.max(0) as u64));
+    }
+}
+
+fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
+    let listener = log.state().listener.clone();
+    let is_follower = listener.is_some_and(|listener| listener.is_follower());
+    let log_start = {
+        let mut state = log.state();
+        if state.gate() != Gate::Open || !state.is_configured {
+            return;
+        }
+        let retained: Vec<Retained> = state
+            .files()
+            .segments
+            .iter()
+            .map(|segment| {
+                let summary = segment.summary();
+                Retained {
+                    base_offset: summary.base_offset,
+                    size_bytes: summary.size_bytes.into(),
+                    largest_timestamp: summary.largest_timestamp(),
+                }
+            })
+            .collect();
+        let rules = RetentionRules {
+            deletes: state.config().deletes,
+            retention_ms: state.config().retention_ms,
+            retention_bytes: state.config().retention_bytes,
+        };
+        let view = retention::RetainedLog {
+            segments: &retained,
+            log_start: state.ends().log_start,
+            log_end: state.ends().log_end,
+            high_watermark: log.high_watermark_learned(),
+            is_follower,
+        };
+        let expired = retention::expired(&view, &rules, expiry).len();
+        if expired == 0 {
+            return;
+        }
+        if expired == retained.len() {
+            // All segments have expired: a new one takes the next appends, as in Kafka.
+            log.shared.settings.reached(Rare::RetentionOfAll);
+            let base = state.ends().log_end;
+            log.roll(&mut state, base, wall);
+        }
+        let to = state.files().segments[expired].base_offset();
+        assert!(to <= view.high_watermark, "retention removes committed records only");
+        if to <= state.ends().log_start {
+            // These segments were given up before, when some were still being written.
+            drop(state);
+            log.shared.give(FlusherJob::DropSegments { log: log.clone() });
+            return;
+        }
+        to
+    };
+    tracing::info!(log = %log.name(), %log_start, "retention removes the segments below the new log start");
+    // Nobody waits for the answer: the next check asks again.
+    drop(log.advance_log_start(log_start));
+}

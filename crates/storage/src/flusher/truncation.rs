@@ -1,0 +1,365 @@
+//! Truncations and resets. A plan finds, step by step, what stays of the log's last segment and of its producers, and
+//! sets committed records aside; then the journal records the change. When the record is durable the log is changed in
+//! memory, then in its files, and only then takes appends again.
+use std::collections::VecDeque;
+use std::io::ErrorKind;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use record::{BatchView, Offset};
+
+use super::truncation_backup::{self, Keeping};
+use super::{Change, Did, Flusher, Step, Trouble, fatal, io_trouble};
+use crate::context::TicketAnswer;
+use crate::log::state::{Control, Gate, LogState};
+use crate::log::{Log, TruncateError, answer_now};
+use crate::log_tail::TailBatch;
+use crate::producer_snapshots;
+use crate::producer_state::ProducerState;
+use crate::segment::{BatchPlace, Segment, Summary, Written};
+use crate::settings::Mutant;
+
+pub(crate) type CutAnswer = TicketAnswer<Result<Offset, TruncateError>>;
+
+/// What the caller of a truncation or a reset asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CutGoal {
+    /// The log ends before the batch that holds this offset.
+    Truncate { to: Offset },
+    /// The log is empty, and begins here.
+    Reset { start: Offset },
+}
+
+/// What becomes of the log.
+enum Outcome {
+    /// `left` is the last segment that stays, `producers` is their state at its end.
+    Cut {
+        left: Summary,
+        producers: ProducerState,
+    },
+    Reset {
+        start: Offset,
+    },
+}
+
+/// A change that is not yet with the committer.
+pub(super) struct Plan {
+    log: Arc<Log>,
+    answer: CutAnswer,
+    outcome: Outcome,
+    /// Segments to be read for the producers: from where, and up to which position.
+    files: VecDeque<(Arc<Segment>, Written, u32)>,
+    /// Batches that only memory has, for the producers after the files.
+    tail: Vec<TailBatch>,
+    /// Sets aside the committed records that go, if there are any.
+    keeping: Option<Keeping>,
+}
+
+/// A change whose record is not durable yet.
+pub(super) struct Planned {
+    outcome: Outcome,
+    kept_in: Option<PathBuf>,
+    answer: CutAnswer,
+}
+
+/// A change whose record is durable.
+pub(super) struct Cut {
+    log: Arc<Log>,
+    removed: VecDeque<Arc<Segment>>,
+    kept_in: Option<PathBuf>,
+    stage: CutStage,
+    answer: CutAnswer,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum CutStage {
+    Remove,
+    RemoveSnapshots,
+    WriteSnapshot,
+    CutFile,
+    SyncFile,
+    SyncDirectory,
+}
+
+/// What one step of a plan reads of a file.
+const STEP_BYTES: u32 = 1 << 20;
+
+impl Flusher {
+    /// Whether files of this log must stay as they are, since a truncation counts on them.
+    pub(super) fn is_planning(&self, log: &Log) -> bool {
+        self.plans.iter().any(|plan| std::ptr::eq(&*plan.log, log)) || self.planned.contains_key(&log.log_id())
+    }
+
+    pub(super) fn begin_plan(
+        &mut self,
+        log: Arc<Log>,
+        goal: CutGoal,
+        keeps: bool,
+        answer: CutAnswer,
+    ) -> Result<(), Trouble> {
+        let keeping = if keeps { Some(self.begin_keeping(&log)?) } else { None };
+        let (files, tail) = (VecDeque::new(), Vec::new());
+        let to = match goal {
+            CutGoal::Truncate { to } => to,
+            CutGoal::Reset { start } => {
+                let outcome = Outcome::Reset { start };
+                self.plans.push_back(Plan { log, answer, outcome, files, tail, keeping });
+                return Ok(());
+            }
+        };
+        let (segment, written, unwritten, log_start) = {
+            let state = log.state();
+            let segment = state.files().segments[state.files().index_of(to)].clone();
+            let written = state.written_of(&segment);
+            let unwritten = places_behind(&state, &segment, written);
+            (segment, written, unwritten, state.ends().log_start)
+        };
+        let left = segment
+            .plan_cut(to.max(log_start), written, &mut unwritten.into_iter())
+            .map_err(|error| fatal("a truncation cannot be planned", &error))?;
+        // Nothing is appended to a segment that compaction has written, and one may have come while this plan waited.
+        if left.end_offset < log_start || left.generation > 0 {
+            log.open_gate(&mut log.state());
+            answer_now(answer, Err(TruncateError::OnlyReset));
+            return Ok(());
+        }
+        let (producers, files, tail) = self.find_producers(&log, &left)?;
+        let outcome = Outcome::Cut { left, producers };
+        self.plans.push_back(Plan { log, answer, outcome, files, tail, keeping });
+        Ok(())
+    }
+
+    /// The newest known state of the producers from before the cut, and what must be read to bring it up to the cut.
+    fn find_producers(&self, log: &Arc<Log>, left: &Summary) -> Result<Known, Trouble> {
+        let end = left.end_offset;
+        let (known, first, epochs) = {
+            let state = log.state();
+            if state.producers.is_empty() {
+                return Ok((ProducerState::new(end), VecDeque::new(), Vec::new()));
+            }
+            let first = state.files().segments[0].base_offset();
+            (state.known_producers_at(end).filter(|known| known.end() >= first), first, state.epochs.clone())
+        };
+        let from = known.as_ref().map_or(first, |known| known.end().next());
+        let disk = &*self.shared.env.disk;
+        let newer = producer_snapshots::newest(disk, &log.directory(), log.log_id(), &epochs, (from, end));
+        let newer = newer.map_err(|error| io_trouble("a log's directory cannot be read", &error))?;
+        let producers = newer.or(known).unwrap_or_else(|| ProducerState::new(first));
+        let from = producers.end();
+        let (segments, tail) = {
+            let state = log.state();
+            let behind = state.files().segments.iter().skip(state.files().index_of(from));
+            let files: Vec<_> = behind.map(|segment| (segment.clone(), state.written_of(segment))).collect();
+            let written = state.ends().written.offset;
+            let in_memory = |batch: &&TailBatch| batch.base >= written && batch.next > from && batch.next <= end;
+            (files, state.tail().batches().filter(in_memory).cloned().collect())
+        };
+        let mut files = VecDeque::new();
+        for (segment, written) in segments.into_iter().filter(|(segment, _)| segment.base_offset() < end) {
+            let is_last = segment.base_offset() == left.base_offset;
+            let up_to = if is_last { written.position.min(left.size_bytes) } else { written.position };
+            let start = Written { position: 0, offset: segment.base_offset() };
+            let start = if from > start.offset && written.position > 0 {
+                let next = segment.place_reaching(from, written);
+                let next = next.map_err(|error| fatal("a truncation cannot be planned", &error))?;
+                next.map_or(written, |place| Written { position: place.position, offset: place.base_offset })
+            } else {
+                start
+            };
+            files.push_back((segment, start, up_to));
+        }
+        Ok((producers, files, tail))
+    }
+
+    /// Takes the next step of one of the plans.
+    pub(super) fn step_plans(&mut self) -> Step {
+        let Some(mut plan) = self.plans.pop_front() else { return Ok(Did::Nothing) };
+        if plan.log.state().gate() == Gate::Deleted {
+            answer_now(plan.answer, Err(TruncateError::Deleted)); // A deleted log's files may go at any moment.
+            return Ok(Did::Something);
+        }
+        if plan.read_some()? {
+            self.plans.push_back(plan);
+            return Ok(Did::Something);
+        }
+        if let Some(mut keeping) = plan.keeping.take() {
+            let left = plan.left().copied();
+            let kept = if self.is_waiting_for_space() {
+                Ok(Some(Did::Nothing))
+            } else {
+                self.keep_some(&plan.log, left.as_ref(), &mut keeping)
+            };
+            plan.keeping = Some(keeping);
+            if !matches!(kept, Ok(None)) {
+                self.plans.push_back(plan);
+                return kept.map(|did| did.unwrap_or(Did::Something));
+            }
+        }
+        let (log, planned) = plan.record();
+        self.planned.insert(log.log_id(), planned);
+        Ok(Did::Something)
+    }
+
+    /// The record of a truncation or a reset is durable: changes memory, under one lock. The files follow before the
+    /// log takes appends again.
+    pub(super) fn begin_cut(&mut self, log: Arc<Log>) -> Result<(), Trouble> {
+        let Some(planned) = self.planned.remove(&log.log_id()) else {
+            return Err(fatal("a truncation", &"recorded but never planned"));
+        };
+        let Planned { outcome, kept_in, answer } = planned;
+        let end = log.ends().log_end;
+        let removed = match outcome {
+            Outcome::Cut { left, producers } => log.cut(left, producers),
+            Outcome::Reset { start } => log.restart(start),
+        };
+        if let Some(directory) = &kept_in {
+            truncation_backup::tell(&log, directory, end, log.ends().log_end);
+        }
+        for segment in &removed {
+            self.dirty.remove(&(log.log_id(), segment.base_offset()));
+        }
+        self.change = Some(Change::Cut(Cut { log, removed, kept_in, stage: CutStage::Remove, answer }));
+        Ok(())
+    }
+
+    pub(super) fn advance_cut(&mut self, mut cut: Cut) -> Result<Option<Change>, Trouble> {
+        let what = "a truncation failed";
+        let log = &cut.log;
+        let active = log.state().files().active().clone();
+        let disk = &*self.shared.env.disk;
+        if !log.state().files().directory.is_made {
+            finish_cut(cut); // The log has no files yet.
+            return Ok(None);
+        }
+        cut.stage = match cut.stage {
+            // Newest first, so that what is left is always the beginning of a log.
+            CutStage::Remove => match cut.removed.pop_back() {
+                Some(segment) => {
+                    assert!(!log.state().files().holds(&segment), "no file goes that reads may still need");
+                    let removed = match &cut.kept_in {
+                        Some(directory) => segment.set_aside(directory),
+                        None => segment.remove_files(),
+                    };
+                    removed.map_err(|error| fatal(what, &error))?;
+                    CutStage::Remove
+                }
+                None => CutStage::RemoveSnapshots,
+            },
+            CutStage::RemoveSnapshots => {
+                let end = log.state().ends().log_end;
+                let ends = producer_snapshots::list(disk, &log.directory()).map_err(|error| fatal(what, &error))?;
+                if !self.shared.settings.has(Mutant::KeepSnapshotsBeyondCut) {
+                    for beyond in ends.into_iter().filter(|beyond| *beyond > end) {
+                        producer_snapshots::remove(disk, &log.directory(), beyond)
+                            .map_err(|error| fatal(what, &error))?;
+                    }
+                }
+                CutStage::WriteSnapshot
+            }
+            CutStage::WriteSnapshot => {
+                let state = log.state();
+                let (producers, info) = (state.producers.clone(), state.snapshot_info(log.log_id()));
+                drop(state);
+                // Without the snapshot the next start reads more, and finds the same.
+                if !producers.is_empty()
+                    && let Err(error) = producer_snapshots::write(disk, &log.directory(), &producers, &info)
+                {
+                    tracing::debug!(log = %log.name(), "a snapshot of producers cannot be written: {error}");
+                }
+                CutStage::CutFile
+            }
+            CutStage::CutFile => match active.cut_files() {
+                Ok(()) => CutStage::SyncFile,
+                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => CutStage::SyncDirectory,
+                Err(error) => return Err(fatal(what, &error)),
+            },
+            CutStage::SyncFile => {
+                active.sync().map_err(|error| fatal(what, &error))?;
+                CutStage::SyncDirectory
+            }
+            CutStage::SyncDirectory => {
+                // The name of a moved file must be durable in the new directory before it is gone from the old one.
+                for directory in cut.kept_in.iter().map(PathBuf::as_path).chain([&*log.directory()]) {
+                    disk.sync_dir(directory).map_err(|error| fatal(what, &error))?;
+                }
+                finish_cut(cut);
+                return Ok(None);
+            }
+        };
+        Ok(Some(Change::Cut(cut)))
+    }
+}
+
+/// Producers at some offset, and files and batches that follow.
+type Known = (ProducerState, VecDeque<(Arc<Segment>, Written, u32)>, Vec<TailBatch>);
+
+impl Plan {
+    /// What stays of the last segment, if any segment stays.
+    fn left(&self) -> Option<&Summary> {
+        match &self.outcome {
+            Outcome::Cut { left, .. } => Some(left),
+            Outcome::Reset { .. } => None,
+        }
+    }
+
+    /// Reads on to the cut. False if everything is read.
+    fn read_some(&mut self) -> Result<bool, Trouble> {
+        let Outcome::Cut { producers, .. } = &mut self.outcome else { return Ok(false) };
+        let Some((segment, from, up_to)) = self.files.pop_front() else { return Ok(false) };
+        let enough = from.position.saturating_add(STEP_BYTES);
+        let scanned = segment
+            .scan(from, up_to, &mut |batch, place| {
+                producers.apply(batch, batch.body());
+                if place.end().position < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })
+            .map_err(|error| fatal("producers cannot be rebuilt", &error))?;
+        match scanned.stop {
+            // What the damaged part held is taken from the present state of the producers.
+            Some(stop) => tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault),
+            None if scanned.end.position < up_to => self.files.push_front((segment, scanned.end, up_to)),
+            None => {}
+        }
+        Ok(true)
+    }
+
+    /// Everything is read: has the journal record the change.
+    fn record(self) -> (Arc<Log>, Planned) {
+        let Plan { log, answer, mut outcome, tail, keeping, .. } = self;
+        let set_aside = keeping.as_ref().map_or(0, |keeping| keeping.number);
+        let control = match &mut outcome {
+            Outcome::Cut { left, producers } => {
+                for batch in &tail {
+                    let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
+                    producers.apply(&view, view.body());
+                }
+                producers.apply_nothing(left.end_offset);
+                producers.keep_below(left.end_offset, &log.state().producers);
+                Control::Cut { left: *left, set_aside }
+            }
+            Outcome::Reset { start } => Control::Reset { start: *start, set_aside },
+        };
+        log.record(control);
+        (log, Planned { outcome, kept_in: keeping.map(|keeping| keeping.directory), answer })
+    }
+}
+
+/// The batches of a segment that are in memory only.
+fn places_behind(state: &LogState, segment: &Segment, written: Written) -> Vec<BatchPlace> {
+    let place = |batch: &TailBatch| {
+        let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
+        BatchPlace::of(&view, batch.place.position)
+    };
+    let is_behind =
+        |batch: &&TailBatch| batch.place.segment == segment.base_offset() && batch.place.position >= written.position;
+    state.tail().batches().filter(is_behind).map(place).collect()
+}
+
+fn finish_cut(cut: Cut) {
+    let Cut { log, answer, .. } = cut;
+    let mut state = log.state();
+    let end = state.ends().log_end;
+    log.open_gate(&mut state);
+    drop(state);
+    answer_now(answer, Ok(end));
+}

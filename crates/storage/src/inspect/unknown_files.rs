@@ -1,0 +1,69 @@
+//! Finds what lies in a directory and belongs to nobody.
+use std::path::Path;
+
+use env::Disk;
+
+use super::{Finding, Remedy};
+use crate::OpenError;
+use crate::journal::writer::parse_slot;
+use crate::layout;
+use crate::recovery::io_error;
+use crate::recovery::plan::Maps;
+
+/// Names that may lie in a log directory, or beside the one log of the metadata log.
+const KNOWN: [&str; 16] = [
+    layout::BROKER_EPOCH,
+    layout::LOCK,
+    layout::META,
+    layout::CHECKPOINTS[0],
+    layout::CHECKPOINTS[1],
+    layout::ACCEPT_LOSS,
+    layout::DROP_STRAYS,
+    layout::LANE,
+    layout::SET_ASIDE,
+    "metadata",
+    "metadata.format-1",
+    "metadata.next",
+    "metadata.recovering",
+    "removed-topics",
+    "vote-0",
+    "vote-1",
+];
+const OLD_METADATA: &str = "metadata.old.";
+const SNAPSHOT: &str = ".checkpoint";
+
+/// Whether a name in a directory tells that the directory is, or was, a log directory.
+pub fn is_own(name: &str) -> bool {
+    name == layout::META || name == layout::LANE || layout::CHECKPOINTS.contains(&name)
+}
+
+pub(super) fn verify(
+    disk: &dyn Disk,
+    path: &Path,
+    maps: &Maps,
+    checkpointed_log_id: u64,
+    findings: &mut Vec<Finding>,
+) -> Result<(), OpenError> {
+    let mut notice = |path, why: &str| findings.push(Finding::of(path, why, Remedy::Nothing));
+    for entry in disk.read_dir(path).map_err(|error| io_error(path, &error))? {
+        let path = path.join(&entry.name);
+        match layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) {
+            Some(log_id) if maps.logs.contains_key(&log_id) => {}
+            Some(log_id) if log_id < checkpointed_log_id || maps.deleted.contains(&log_id) => {
+                notice(path, "the log is deleted: the next start removes the directory");
+            }
+            Some(_) => notice(path, "no record speaks of this log: the next start sets it aside"),
+            None if KNOWN.contains(&entry.name.as_str()) || entry.name.ends_with(SNAPSHOT) => {}
+            None if entry.name.starts_with(OLD_METADATA) => {}
+            None => notice(path, "not made by the broker"),
+        }
+    }
+    let lane = path.join(layout::LANE);
+    for entry in disk.read_dir(&lane).map_err(|error| io_error(&lane, &error))? {
+        let is_new = entry.name.strip_suffix(".new").is_some_and(|name| parse_slot(name).is_some());
+        if parse_slot(&entry.name).is_none() && !is_new {
+            notice(lane.join(&entry.name), "not made by the broker");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,230 @@
+//! The journal at work: where the next group goes, and which files may be used again. The committer owns a [`Lane`];
+//! the files that are free or still needed are [`LaneSpace`], shared with whoever makes files and checkpoints.
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use env::File;
+
+use super::header::{GoesOn, GroupHeader, GroupKind, JournalPlace};
+use super::{BLOCK, GroupBuilder};
+
+/// The place between two groups: where a walk may begin, and what it must find there.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct LanePoint {
+    /// The next group's number.
+    pub number: u64,
+    /// The run of the group before.
+    pub run: u64,
+    /// The checksum of that group's header.
+    pub previous_crc: u32,
+    /// The place behind the group before. The next group may also be the first in any other file.
+    pub place: JournalPlace,
+}
+
+/// One file of the journal.
+#[derive(Clone)]
+pub(crate) struct Slot {
+    pub number: u32,
+    pub file: Arc<dyn File>,
+    pub size_bytes: u64,
+}
+
+/// The journal's files. `used` is in the order of use, each with the number of its first group; the last is being
+/// written.
+#[derive(Default)]
+pub(crate) struct LaneSpace {
+    pub used: VecDeque<(Slot, u64)>,
+    pub free: VecDeque<Slot>,
+    /// Numbers that no new file gets.
+    pub taken: BTreeSet<u32>,
+    /// Numbers of files that are gone. New files get these first, since a gap would mean that a file was lost.
+    pub gaps: BTreeSet<u32>,
+    pub total_bytes: u64,
+    /// Files that were cut. They are not used again, and are removed when no checkpoint needs them.
+    pub short: Vec<Slot>,
+    /// The point behind the newest group whose records have taken effect.
+    pub published: LanePoint,
+    /// The bytes of all groups, and a quarter of those of direct pieces, count towards the next checkpoint.
+    pub written_bytes: u64,
+    /// A checkpoint is due once `written_bytes` is this much.
+    pub checkpoint_at_bytes: u64,
+    /// The committer waits for a file with this much room.
+    pub wanted_bytes: Option<u64>,
+}
+
+impl LaneSpace {
+    /// The number of a new file.
+    pub fn take_number(&mut self) -> u32 {
+        let free = || (0..).find(|number| !self.taken.contains(number)).expect("more than there are files");
+        let number = self.gaps.first().copied().unwrap_or_else(free);
+        self.gaps.remove(&number);
+        self.taken.insert(number);
+        number
+    }
+
+    /// Both checkpoints begin at `start` or later: files with only older groups are free. Returns how many came free.
+    pub fn recycle(&mut self, start: u64) -> usize {
+        let mut count = 0;
+        while self.used.get(1).is_some_and(|(_, first_group)| *first_group <= start) {
+            let (slot, _) = self.used.pop_front().expect("there are two");
+            if !self.short.iter().any(|short| short.number == slot.number) {
+                self.free.push_back(slot);
+            }
+            count += 1;
+        }
+        count
+    }
+}
+
+impl LaneSpace {
+    /// Takes out the cut files that nobody needs any more.
+    pub fn take_short(&mut self) -> Vec<Slot> {
+        let is_used = |slot: &Slot| self.used.iter().any(|(used, _)| used.number == slot.number);
+        let (kept, gone) = std::mem::take(&mut self.short).into_iter().partition(is_used);
+        self.short = kept;
+        self.gaps.extend(gone.iter().map(|slot: &Slot| slot.number));
+        self.total_bytes -= gone.iter().map(|slot: &Slot| slot.size_bytes).sum::<u64>();
+        gone
+    }
+}
+
+pub(crate) fn slot_path(lane_dir: &Path, slot: u32) -> PathBuf {
+    lane_dir.join(format!("lane-{slot:05}"))
+}
+
+/// The path of a file until it is whole. A file that is too short under its final name was cut.
+pub(crate) fn new_slot_path(lane_dir: &Path, slot: u32) -> PathBuf {
+    lane_dir.join(format!("lane-{slot:05}.new"))
+}
+
+pub(crate) fn parse_slot(name: &str) -> Option<u32> {
+    let digits = name.strip_prefix("lane-")?;
+    (digits.len() == 5).then(|| digits.parse().ok())?
+}
+
+/// The space at the end of a file for the group that names the next file.
+pub(crate) const KEPT_BYTES: u64 = BLOCK as u64;
+
+pub(crate) struct Lane {
+    pub run: u64,
+    slot: Slot,
+    at: u64,
+    /// The next group's number.
+    number: u64,
+    previous_crc: u32,
+    pub durable_group: u64,
+    /// The file that the newest group has named as the next one, or that the next group is to name.
+    next_slot: Option<u32>,
+}
+
+/// Where a group finds room.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Room {
+    Here,
+    /// In the next file, once a group at the end of this one has named it.
+    OnceSaid,
+    Nowhere,
+}
+
+impl Lane {
+    /// Goes on at `point`, in the file that is used now.
+    pub fn new(run: u64, slot: Slot, point: LanePoint, next_slot: Option<u32>) -> Self {
+        let at = if slot.number == point.place.slot { point.place.at } else { 0 };
+        let LanePoint { number, previous_crc, .. } = point;
+        Self { run, slot, at, number, previous_crc, durable_group: number - 1, next_slot }
+    }
+
+    pub fn next_number(&self) -> u64 {
+        self.number
+    }
+
+    /// Finds room for a group of this size. A start must notice if the next file is lost, with the newest groups in it:
+    /// so a durable group names that file before it is used.
+    pub fn make_room(&mut self, space: &mut LaneSpace, bytes: u64) -> Room {
+        let bytes = bytes + KEPT_BYTES;
+        if let Some(next) = self.next_slot.take()
+            && let Some(index) = space.free.iter().position(|slot| slot.number == next)
+        {
+            self.move_to(space, index);
+        }
+        if self.at + bytes <= self.slot.size_bytes {
+            space.wanted_bytes = None;
+            return Room::Here;
+        }
+        let Some(index) = space.free.iter().position(|slot| slot.size_bytes >= bytes) else {
+            space.wanted_bytes = Some(bytes);
+            return Room::Nowhere;
+        };
+        if self.at + KEPT_BYTES <= self.slot.size_bytes {
+            self.next_slot = Some(space.free[index].number);
+            return Room::OnceSaid;
+        }
+        // An early build has filled this file to its end: no group in it can name the next file.
+        self.move_to(space, index);
+        space.wanted_bytes = None;
+        Room::Here
+    }
+
+    fn move_to(&mut self, space: &mut LaneSpace, index: usize) {
+        let slot = space.free.remove(index).expect("it was just found");
+        assert!(space.used.iter().all(|(used, _)| used.number != slot.number), "no file is free and in use");
+        space.used.push_back((slot.clone(), self.number));
+        self.slot = slot;
+        self.at = 0;
+    }
+
+    /// The next group's header, which the builder completes.
+    pub fn next_header(&self, kind: GroupKind) -> (GroupHeader, JournalPlace) {
+        assert!(self.durable_group < self.number, "a group says of earlier ones only that they are durable");
+        let place = JournalPlace { slot: self.slot.number, at: self.at };
+        let header = GroupHeader {
+            kind,
+            run: self.run,
+            number: self.number,
+            size_bytes: 0,
+            records: 0,
+            previous_crc: self.previous_crc,
+            durable_group: self.durable_group,
+            place,
+            goes_on: self.next_slot.map_or(GoesOn::Here, GoesOn::In),
+        };
+        (header, place)
+    }
+
+    /// Writes a finished group at the place of its header and moves behind it.
+    pub fn write(&mut self, bytes: &[u8], crc: u32) -> io::Result<()> {
+        let end = self.at + bytes.len() as u64;
+        assert!(end <= self.slot.size_bytes, "a group lies in the space that its file was made with");
+        self.slot.file.write_all_at(&[io::IoSlice::new(bytes)], self.at)?;
+        self.at = end;
+        self.number += 1;
+        self.previous_crc = crc;
+        Ok(())
+    }
+
+    /// Writes a group without records. Returns how many bytes it took.
+    pub fn write_empty(&mut self, kind: GroupKind) -> io::Result<usize> {
+        let mut builder = GroupBuilder::new(self.run, BLOCK);
+        let (header, place) = self.next_header(kind);
+        let header = builder.header(header, place);
+        let (bytes, crc) = builder.finish(header);
+        self.write(bytes, crc)?;
+        Ok(bytes.len())
+    }
+
+    pub fn file(&self) -> &Arc<dyn File> {
+        &self.slot.file
+    }
+
+    /// The point behind the newest group.
+    pub fn point(&self) -> LanePoint {
+        LanePoint {
+            number: self.number,
+            run: self.run,
+            previous_crc: self.previous_crc,
+            place: JournalPlace { slot: self.slot.number, at: self.at },
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Reads what lies below S, or never was in the journal, from the files, batch by batch.
+use std::collections::VecDeque;
+use std::io::{ErrorKind, IoSlice};
+use std::ops::ControlFlow;
+
+use record::{BatchView, LeaderEpoch, Offset};
+
+use super::{LogInRepair, OpenError, Repair};
+use crate::checkpoint::CheckpointEntry;
+use crate::journal::record::SegmentPlace;
+use crate::leader_epochs::LeaderEpochs;
+use crate::log::state::Reach;
+use crate::producer_snapshots;
+use crate::producer_state::ProducerState;
+use crate::recovery::plan::LogMap;
+use crate::segment::{Segment, Summary, Written};
+
+impl Repair {
+    /// The log as far as the checkpoint's entry is still true.
+    pub(super) fn begin_log(&self, map: &mut LogMap) -> Result<LogInRepair, OpenError> {
+        let Some(entry) = map.entry.take() else {
+            // The log is younger than the checkpoint: only a `synced` record can say that its segments hold anything.
+            let base = map.base;
+            return Ok(LogInRepair {
+                segments: VecDeque::from([self.empty_segment(base)]),
+                epochs: LeaderEpochs::default(),
+                producers: ProducerState::new(base),
+                noted: base,
+            });
+        };
+        let cut = map.cut.filter(|cut| *cut < entry.end);
+        let Some(cut) = cut else {
+            return Ok(LogInRepair {
+                segments: entry.segments.iter().map(|summary| self.segment(*summary)).collect(),
+                epochs: entry.epochs,
+                producers: entry.producers,
+                noted: entry.end,
+            });
+        };
+        let CheckpointEntry { segments, epochs, producers, .. } = &entry;
+        if let Some(log) = self.as_cut(map, &entry, cut)? {
+            return Ok(log);
+        }
+        // What is left below the cut is read again, from the newest snapshot of the producers on.
+        let left = cut.min(map.synced.offset);
+        let first = segments[0].base_offset;
+        let mut log = LogInRepair {
+            segments: VecDeque::new(),
+            epochs: epochs.clone(),
+            producers: ProducerState::new(first),
+            noted: first,
+        };
+        log.epochs.truncate_from_end(left);
+        if let Some(known) = self.newest_snapshot(&log.epochs, first, left)? {
+            log.producers = known;
+        }
+        for (index, summary) in segments.iter().enumerate().filter(|(_, summary)| summary.base_offset < left) {
+            let next = segments.get(index + 1).map_or(Offset(i64::MAX), |next| next.base_offset);
+            if next <= log.producers.end().min(left) {
+                log.segments.push_back(self.segment(*summary));
+                log.noted = next;
+                continue;
+            }
+            let empty = Summary::empty(summary.base_offset, summary.created);
+            log.segments.push_back(self.segment(Summary { generation: summary.generation, ..empty }));
+            let until = summary.end_offset.min(left);
+            self.note_active(&mut log, until)?;
+        }
+        if self.keeps_snapshot {
+            log.producers = producers.clone();
+        } else {
+            log.producers.keep_below(left, producers);
+        }
+        // Nothing is appended to a compacted segment, whose end does not tell where the log ends.
+        if log.segments.back().is_none_or(|last| last.generation() > 0) {
+            log.segments.push_back(self.empty_segment(left));
+            log.noted = left;
+        }
+        if map.synced.offset == left {
+            let last = log.segments.back().expect("just seen to").summary();
+            map.synced.place = SegmentPlace { segment: last.base_offset, position: last.size_bytes };
+        }
+        Ok(log)
+    }
+
+    /// The log as the record of its cut describes it. `None` if the record says too little, or if no snapshot has the
+    /// producers at the cut.
+    fn as_cut(&self, map: &mut LogMap, entry: &CheckpointEntry, cut: Offset) -> Result<Option<LogInRepair>, OpenError> {
+        let Some(left) = map.left.filter(|left| left.generation == 0 && !self.keeps_snapshot) else { return Ok(None) };
+        let mut epochs = entry.epochs.clone();
+        epochs.truncate_from_end(cut);
+        let producers = match entry.producers.is_empty() {
+            true => Some(ProducerState::new(cut)),
+            false => self.newest_snapshot(&epochs, cut, cut)?,
+        };
+        let Some(producers) = producers else { return Ok(None) };
+        let before = entry.segments.iter().filter(|summary| summary.base_offset < left.base_offset);
+        let segments = before.chain([&left]).map(|summary| self.segment(*summary)).collect();
+        if map.synced.offset == cut {
+            map.synced.place = SegmentPlace { segment: left.base_offset, position: left.size_bytes };
+        }
+        Ok(Some(LogInRepair { segments, epochs, producers, noted: cut }))
+    }
+
+    fn newest_snapshot(
+        &self,
+        epochs: &LeaderEpochs,
+        from: Offset,
+        up_to: Offset,
+    ) -> Result<Option<ProducerState>, OpenError> {
+        producer_snapshots::newest(&*self.env.disk, &self.directory, self.log_id, epochs, (from, up_to))
+            .map_err(|error| self.io(error))
+    }
+
+    /// Takes note of segments that were synced outside the journal, in the order of their names.
+    pub(super) fn note_from_files(&mut self, log: &mut LogInRepair, until: Reach) -> Result<(), OpenError> {
+        self.note_active(log, until.offset)?;
+        for base in self.segment_files()? {
+            // Below the log start there may be a gap, where a relaxed log was reset.
+            let follows = base == log.noted || base > log.noted && base <= self.log_start;
+            if follows && base < until.offset && base > log.segments[0].base_offset() {
+                log.noted = base;
+                log.segments.push_back(self.empty_segment(base));
+                self.note_active(log, until.offset)?;
+            }
+        }
+        if log.noted < until.offset {
+            self.note_damaged_files(log, until)?;
+        }
+        Ok(())
+    }
+
+    /// Takes note of what the last segment's file holds below `until`.
+    fn note_active(&self, log: &mut LogInRepair, until: Offset) -> Result<u64, OpenError> {
+        self.note_while(log, &mut |batch, _| batch.last_offset() < until)
+    }
+
+    fn note_while(
+        &self,
+        log: &mut LogInRepair,
+        belongs: &mut dyn FnMut(&BatchView<'_>, &LeaderEpochs) -> bool,
+    ) -> Result<u64, OpenError> {
+        let segment = log.segments.back().expect("a log has a segment").clone();
+        let size = match segment.file() {
+            Ok(file) => file.len().map_err(|error| self.io(error))?,
+            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(0),
+            Err(error) => return Err(OpenError::Segment(error.to_string())),
+        };
+        let summary = segment.summary();
+        let from = Written { position: summary.size_bytes, offset: log.noted };
+        let before = summary.size_bytes;
+        let scanned = segment.scan(from, size.min(u32::MAX.into()) as u32, &mut |batch, place| {
+            if !belongs(batch, &log.epochs) {
+                return ControlFlow::Break(());
+            }
+            segment.note(&place);
+            log.note(batch);
+            ControlFlow::Continue(())
+        });
+        scanned.map_err(|error| OpenError::Segment(error.to_string()))?;
+        Ok(u64::from(segment.summary().size_bytes - before))
+    }
+
+    /// Takes what a relaxed log's files hold behind S, as far as it is sound. Returns how many bytes were kept, and how
+    /// many follow these.
+    pub(super) fn take_unsynced(&self, log: &mut LogInRepair) -> Result<(u64, u64), OpenError> {
+        let kept = self.take_following(log, self.open_cut.unwrap_or(Offset(i64::MAX)))?;
+        let active = log.segments.back().expect("a log has a segment");
+        let size = match active.file() {
+            Ok(file) => file.len().map_err(|error| self.io(error))?,
+            Err(_) => 0,
+        };
+        Ok((kept, size.saturating_sub(active.summary().size_bytes.into())))
+    }
+
+    /// Takes the batches that the files hold behind what was noted and below `limit`, as long as each continues the
+    /// last. Writes them again, since a page that is clean in memory may never have reached the disk. Returns how many
+    /// bytes they have.
+    pub(super) fn take_following(&self, log: &mut LogInRepair, limit: Offset) -> Result<u64, OpenError> {
+        let mut taken_bytes = 0;
+        loop {
+            let segment = log.segments.back().expect("a log has a segment").clone();
+            let from = segment.summary().size_bytes;
+            let mut next = log.noted;
+            let taken = self.note_while(log, &mut |batch, epochs| {
+                let latest = epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
+                let follows = batch.base_offset() == next && batch.partition_leader_epoch() >= latest;
+                next = batch.next_offset();
+                follows && batch.last_offset() < limit
+            })?;
+            if taken > 0 {
+                self.rewrite(&segment, from, taken)?;
+                taken_bytes += taken;
+            }
+            let follows = |base: &Offset| *base == log.noted && *base > segment.base_offset() && *base < limit;
+            let Some(base) = self.segment_files()?.into_iter().find(follows) else { return Ok(taken_bytes) };
+            log.segments.push_back(self.empty_segment(base));
+        }
+    }
+
+    fn rewrite(&self, segment: &Segment, from: u32, size_bytes: u64) -> Result<(), OpenError> {
+        let file = segment.file().map_err(|error| OpenError::Segment(error.to_string()))?;
+        let mut at = from;
+        let end = from + size_bytes as u32;
+        let mut bytes = vec![0; (1 << 20).min(size_bytes as usize)];
+        while at < end {
+            let len = bytes.len().min((end - at) as usize);
+            let read = file.read_at(&mut bytes[..len], at.into()).map_err(|error| self.io(error))?;
+            if read < len {
+                return Err(self.io(ErrorKind::UnexpectedEof.into()));
+            }
+            let written = segment.write_at(&[IoSlice::new(&bytes[..len])], at);
+            written.map_err(|error| OpenError::Segment(error.to_string()))?;
+            at += len as u32;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! Symbolic links that somebody has put into a log directory. When a log is deleted, a link goes as a file does, and what
+//! it names stays. The simulated disk has no links, so this runs on the real one.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use record::TopicPartition;
+use storage::{LogConfig, LogDir};
+
+use crate::harness;
+use crate::java::Directory;
+
+const TOPIC: &str = "flights";
+const GONE_WITHIN: Duration = Duration::from_secs(60);
+
+/// A log directory on the real disk, and a directory of somebody else beside it.
+struct Place {
+    home: Directory,
+    runtime: env::real::Runtime,
+}
+
+impl Place {
+    fn new(name: &str) -> Place {
+        let place = Place { home: Directory::new(name), runtime: env::real::Runtime::new(1).unwrap() };
+        fs::create_dir_all(place.others().join("below")).unwrap();
+        fs::write(place.others().join("letter"), "dear").unwrap();
+        fs::write(place.others().join("below/letter"), "dear").unwrap();
+        place
+    }
+
+    fn root(&self) -> PathBuf {
+        self.home.0.join("logs")
+    }
+
+    fn others(&self) -> PathBuf {
+        self.home.0.join("others")
+    }
+
+    fn open(&self) -> LogDir {
+        let settings = storage::Settings { lane_file_bytes: 128 << 10, free_bytes_min: 0, ..harness::settings() };
+        LogDir::open(&self.runtime.env(), &self.root(), &harness::identity(), settings).unwrap()
+    }
+
+    /// Makes a log, lets `plant` change its directory, and deletes it. Returns the path where its directory was.
+    fn delete_a_log(&self, directory: &LogDir, plant: impl Fn(&Path)) -> PathBuf {
+        let log = directory
+            .create_log(TopicPartition::new(TOPIC, 0), harness::topic_id(TOPIC), LogConfig::default(), None)
+            .unwrap();
+        harness::append(&log, &harness::batch(1, 1, 100)).unwrap();
+        directory.checkpoint(); // Its bytes move from the journal to a file.
+        let path = self.wait_for(|| self.directory_of_the_log());
+        plant(&path);
+        self.runtime.block_on(directory.delete_log(&log)).unwrap().unwrap();
+        drop(log);
+        self.wait_for(|| (self.directory_of_the_log().is_none() || directory.is_offline()).then_some(()));
+        assert!(!directory.is_offline(), "the log directory has failed");
+        path
+    }
+
+    fn directory_of_the_log(&self) -> Option<PathBuf> {
+        let entries = fs::read_dir(self.root()).unwrap().map(|entry| entry.unwrap().path());
+        entries.into_iter().find(|path| path.file_name().unwrap().to_string_lossy().starts_with(TOPIC))
+    }
+
+    fn wait_for<T>(&self, look: impl Fn() -> Option<T>) -> T {
+        let began = Instant::now();
+        loop {
+            if let Some(found) = look() {
+                return found;
+            }
+            assert!(began.elapsed() < GONE_WITHIN, "it does not come");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    fn assert_nothing_of_others_is_gone(&self) {
+        for letter in ["letter", "below/letter"] {
+            assert_eq!(fs::read_to_string(self.others().join(letter)).ok().as_deref(), Some("dear"), "{letter}");
+        }
+    }
+}
+
+#[test]
+fn a_deleted_log_leaves_alone_what_links_in_its_directory_name() {
+    let place = Place::new("links-within");
+    let directory = place.open();
+    place.delete_a_log(&directory, |log| {
+        symlink(place.others(), log.join("directory")).unwrap();
+        symlink(place.others().join("letter"), log.join("file")).unwrap();
+        symlink(place.home.0.join("nowhere"), log.join("nothing")).unwrap();
+    });
+    place.assert_nothing_of_others_is_gone();
+    place.runtime.block_on(directory.close()).unwrap().unwrap();
+}
+
+#[test]
+fn a_link_with_the_name_of_a_deleted_log_costs_nobody_a_file() {
+    let place = Place::new("links-instead");
+    let directory = place.open();
+    let path = place.delete_a_log(&directory, |_| {});
+    place.runtime.block_on(directory.close()).unwrap().unwrap();
+    drop(directory);
+    symlink(place.others(), &path).unwrap();
+    let directory = place.open();
+    place.assert_nothing_of_others_is_gone();
+    assert!(fs::symlink_metadata(&path).is_err(), "the link is gone");
+    place.runtime.block_on(directory.close()).unwrap().unwrap();
+}
