@@ -18,5 +18,5 @@ pub use ids::{
     BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType,
     TopicId, TopicPartition,
 };
-pub use partial_record::{OutlineWalk, Outlined, RecordOutline};
+pub use partial_record::{PartialRead, PartialRecord, PartialRecordReader};
 pub use record::{Record, RecordError, Records};

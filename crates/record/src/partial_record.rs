@@ -8,7 +8,7 @@ use crate::varint::{VARINT_BYTES_MAX, VARLONG_BYTES_MAX, take_i32, take_i64};
 
 /// What is known of a record without its bytes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct RecordOutline {
+pub struct PartialRecord {
     pub key_bytes: Option<usize>,
     pub offset: Offset,
     pub offset_delta: i32,
@@ -16,15 +16,15 @@ pub struct RecordOutline {
     pub value_bytes: Option<usize>,
 }
 
-pub struct OutlineWalk {
+pub struct PartialRecordReader {
     place: RecordCursor,
     record_bytes_max: usize,
     /// A large record that goes on behind the window.
     large: Option<Box<LargeRecord>>,
 }
 
-pub enum Outlined {
-    Record(RecordOutline),
+pub enum PartialRead {
+    Record(PartialRecord),
     /// The window ends before the record does: more must come behind what was left in it.
     NeedsMore,
     /// As many records as the header counts, and nothing behind them.
@@ -34,15 +34,15 @@ pub enum Outlined {
 /// A record up to this size stays in the window until all of it is there. A larger one is read field by field.
 const WHOLE_RECORD_BYTES_MAX: usize = 64 << 10;
 
-impl OutlineWalk {
+impl PartialRecordReader {
     /// A record of more than `record_bytes_max` is refused before its bytes are asked for.
-    pub fn new(batch: &BatchView<'_>, record_bytes_max: usize) -> Result<OutlineWalk, RecordError> {
-        Ok(OutlineWalk { place: RecordCursor::new(batch)?, record_bytes_max, large: None })
+    pub fn new(batch: &BatchView<'_>, record_bytes_max: usize) -> Result<PartialRecordReader, RecordError> {
+        Ok(PartialRecordReader { place: RecordCursor::new(batch)?, record_bytes_max, large: None })
     }
 
     /// The next record, taken from the front of `window`. `is_all` says that nothing comes behind the window. An error
     /// is final.
-    pub fn next(&mut self, window: &mut &[u8], is_all: bool) -> Result<Outlined, RecordError> {
+    pub fn next(&mut self, window: &mut &[u8], is_all: bool) -> Result<PartialRead, RecordError> {
         if self.large.is_some() {
             return self.next_of_large(window, is_all);
         }
@@ -50,7 +50,7 @@ impl OutlineWalk {
             return self.end(window, is_all);
         }
         if window.len() < VARINT_BYTES_MAX && !is_all {
-            return Ok(Outlined::NeedsMore);
+            return Ok(PartialRead::NeedsMore);
         }
         let mut rest = *window;
         let size = self.place.take_size(&mut rest)?;
@@ -63,7 +63,7 @@ impl OutlineWalk {
             let record = self.place.parse(fields, window.len() - after.len())?;
             *window = after;
             self.place.index += 1;
-            return Ok(Outlined::Record(RecordOutline {
+            return Ok(PartialRead::Record(PartialRecord {
                 key_bytes: record.key.map(<[u8]>::len),
                 offset: record.offset,
                 offset_delta: record.offset_delta,
@@ -79,27 +79,27 @@ impl OutlineWalk {
             self.large = Some(Box::new(LargeRecord::new(size)));
             return self.next_of_large(window, is_all);
         }
-        Ok(Outlined::NeedsMore)
+        Ok(PartialRead::NeedsMore)
     }
 
-    fn end(&self, window: &[u8], is_all: bool) -> Result<Outlined, RecordError> {
+    fn end(&self, window: &[u8], is_all: bool) -> Result<PartialRead, RecordError> {
         match window.len() {
             // `Records` too looks for bytes that are left only behind a record.
-            _ if self.place.count == 0 => Ok(Outlined::End),
-            0 if is_all => Ok(Outlined::End),
-            0 => Ok(Outlined::NeedsMore),
+            _ if self.place.count == 0 => Ok(PartialRead::End),
+            0 if is_all => Ok(PartialRead::End),
+            0 => Ok(PartialRead::NeedsMore),
             bytes => Err(RecordError::BytesLeft { bytes }),
         }
     }
 
-    fn next_of_large(&mut self, window: &mut &[u8], is_all: bool) -> Result<Outlined, RecordError> {
+    fn next_of_large(&mut self, window: &mut &[u8], is_all: bool) -> Result<PartialRead, RecordError> {
         let index = self.place.index;
         let large = self.large.as_mut().expect("only called within a large record");
         if !large.walk(window, index)? {
             let (size, left) = (large.size as i32, large.size - large.left);
-            return if is_all { Err(RecordError::BadSize { index, size, left }) } else { Ok(Outlined::NeedsMore) };
+            return if is_all { Err(RecordError::BadSize { index, size, left }) } else { Ok(PartialRead::NeedsMore) };
         }
-        let outline = RecordOutline {
+        let partial = PartialRecord {
             key_bytes: large.key_bytes,
             offset: self.place.offset(large.offset_delta),
             offset_delta: large.offset_delta,
@@ -108,7 +108,7 @@ impl OutlineWalk {
         };
         self.large = None;
         self.place.index += 1;
-        Ok(Outlined::Record(outline))
+        Ok(PartialRead::Record(partial))
     }
 }
 
@@ -141,7 +141,7 @@ enum Field {
 }
 
 /// The bytes of a field are there, and are invalid.
-struct Bad;
+struct InvalidField;
 
 impl LargeRecord {
     fn new(size: usize) -> LargeRecord {
@@ -176,10 +176,12 @@ impl LargeRecord {
             match self.take_field(&mut rest) {
                 Ok(Some(next)) => self.next = next,
                 Ok(None) if fields.len() < self.left.min(VARLONG_BYTES_MAX) => return Ok(false),
-                Err(Bad) if matches!(self.next, Field::HeaderCount | Field::HeaderName | Field::HeaderValue) => {
+                Err(InvalidField)
+                    if matches!(self.next, Field::HeaderCount | Field::HeaderName | Field::HeaderValue) =>
+                {
                     return Err(RecordError::BadHeaders { index });
                 }
-                Ok(None) | Err(Bad) => return Err(RecordError::BadStructure { index }),
+                Ok(None) | Err(InvalidField) => return Err(RecordError::BadStructure { index }),
             }
             let taken = fields.len() - rest.len();
             *window = &window[taken..];
@@ -191,7 +193,7 @@ impl LargeRecord {
     }
 
     /// Reads one field, of byte strings only the length. `None` if it is cut off, and nothing was read then.
-    fn take_field(&mut self, fields: &mut &[u8]) -> Result<Option<Field>, Bad> {
+    fn take_field(&mut self, fields: &mut &[u8]) -> Result<Option<Field>, InvalidField> {
         if let Field::TimestampDelta = self.next {
             return Ok(take_i64(fields).map(|delta| {
                 self.timestamp_delta = delta;
@@ -220,11 +222,11 @@ impl LargeRecord {
                 Field::HeaderCount
             }
             Field::HeaderCount => {
-                self.headers_left = length.filter(|count| *count <= self.left).ok_or(Bad)?;
+                self.headers_left = length.filter(|count| *count <= self.left).ok_or(InvalidField)?;
                 self.next_header()
             }
             Field::HeaderName => {
-                self.skip = length.ok_or(Bad)?;
+                self.skip = length.ok_or(InvalidField)?;
                 Field::HeaderValue
             }
             Field::HeaderValue => {

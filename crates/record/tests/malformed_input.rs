@@ -2,8 +2,8 @@
 
 use proptest::prelude::*;
 use record::{
-    BatchBuilder, BatchView, Batches, Compression, Decompressor, OutlineWalk, Outlined, RecordError, RecordOutline,
-    Records, Timestamp,
+    BatchBuilder, BatchView, Batches, Compression, Decompressor, PartialRead, PartialRecord, PartialRecordReader,
+    RecordError, Records, Timestamp,
 };
 
 fn batch(compression: Compression) -> Vec<u8> {
@@ -103,29 +103,29 @@ fn a_header_without_a_name_is_refused() {
 }
 
 /// The records of `body` as a walk finds them through windows that grow by `piece_bytes`; `None` for any error.
-fn outlines(batch: &BatchView<'_>, body: &[u8], piece_bytes: usize) -> Option<Vec<RecordOutline>> {
-    let mut walk = OutlineWalk::new(batch, usize::MAX).ok()?;
+fn partial_records(batch: &BatchView<'_>, body: &[u8], chunk_bytes: usize) -> Option<Vec<PartialRecord>> {
+    let mut walk = PartialRecordReader::new(batch, usize::MAX).ok()?;
     let (mut from, mut to) = (0, 0);
     let mut found = Vec::new();
     loop {
         let mut window = &body[from..to];
-        let outlined = walk.next(&mut window, to == body.len());
+        let read = walk.next(&mut window, to == body.len());
         from = to - window.len();
-        match outlined.ok()? {
-            Outlined::Record(record) => found.push(record),
-            Outlined::NeedsMore => {
+        match read.ok()? {
+            PartialRead::Record(record) => found.push(record),
+            PartialRead::NeedsMore => {
                 assert!(to < body.len(), "nothing more can come");
-                to = body.len().min(to + piece_bytes);
+                to = body.len().min(to + chunk_bytes);
             }
-            Outlined::End => return Some(found),
+            PartialRead::End => return Some(found),
         }
     }
 }
 
 /// The records of the whole body, in the form of [`outlines`].
-fn outlines_of_whole(batch: &BatchView<'_>, body: &[u8]) -> Option<Vec<RecordOutline>> {
+fn partial_records_of_whole(batch: &BatchView<'_>, body: &[u8]) -> Option<Vec<PartialRecord>> {
     let records = Records::new(batch, body).ok()?.map(|record| {
-        record.map(|record| RecordOutline {
+        record.map(|record| PartialRecord {
             key_bytes: record.key.map(<[u8]>::len),
             offset: record.offset,
             offset_delta: record.offset_delta,
@@ -148,10 +148,10 @@ fn a_record_larger_than_the_window_is_read_as_if_it_were_whole() {
     let bytes = builder.build();
     let view = BatchView::parse(&bytes).unwrap();
     let body = view.body();
-    let whole = outlines_of_whole(&view, body).unwrap();
+    let whole = partial_records_of_whole(&view, body).unwrap();
     assert_eq!(whole.len(), 4);
-    for piece_bytes in [1, 2, 7, 4096, 65_537, body.len()] {
-        assert_eq!(outlines(&view, body, piece_bytes).as_ref(), Some(&whole), "pieces of {piece_bytes}");
+    for chunk_bytes in [1, 2, 7, 4096, 65_537, body.len()] {
+        assert_eq!(partial_records(&view, body, chunk_bytes).as_ref(), Some(&whole), "pieces of {chunk_bytes}");
     }
 
     // Damages every bit that is not in a long string.
@@ -160,12 +160,12 @@ fn a_record_larger_than_the_window_is_read_as_if_it_were_whole() {
         for bit in 0..8 {
             let mut damaged = body.to_vec();
             damaged[at] ^= 1 << bit;
-            let expected = outlines_of_whole(&view, &damaged);
-            assert_eq!(outlines(&view, &damaged, 30_000), expected, "bit {bit} of byte {at}");
+            let expected = partial_records_of_whole(&view, &damaged);
+            assert_eq!(partial_records(&view, &damaged, 30_000), expected, "bit {bit} of byte {at}");
         }
     }
     for end in [0, 1, 10, 30_000, 100_000, body.len() - 1] {
-        assert_eq!(outlines(&view, &body[..end], 30_000), None, "cut off at {end}");
+        assert_eq!(partial_records(&view, &body[..end], 30_000), None, "cut off at {end}");
     }
 }
 
@@ -175,22 +175,22 @@ fn a_record_beyond_the_bound_is_refused_by_its_length_alone() {
     builder.append(Timestamp(5), None, Some(&[0; 1000]));
     let bytes = builder.build();
     let view = BatchView::parse(&bytes).unwrap();
-    let mut walk = OutlineWalk::new(&view, 999).unwrap();
+    let mut walk = PartialRecordReader::new(&view, 999).unwrap();
     let refused = walk.next(&mut &view.body()[..10], false).err();
     assert!(matches!(refused, Some(RecordError::TooLarge { index: 0, size: 1007 })), "{refused:?}");
 }
 
 proptest! {
     #[test]
-    fn any_body_is_read_alike_whole_and_in_pieces(
+    fn any_body_is_read_alike_whole_and_in_chunks(
         count in 0..5,
-        piece_bytes in 1usize..20,
+        chunk_bytes in 1usize..20,
         body in proptest::collection::vec(0u8..24, 0..60),
     ) {
         let mut bytes = batch(Compression::None);
         bytes[57..61].copy_from_slice(&i32::to_be_bytes(count));
         let view = BatchView::parse(&bytes).unwrap();
-        prop_assert_eq!(outlines(&view, &body, piece_bytes), outlines_of_whole(&view, &body));
+        prop_assert_eq!(partial_records(&view, &body, chunk_bytes), partial_records_of_whole(&view, &body));
     }
 
     #[test]

@@ -42,6 +42,6 @@ impl LogDir {
 
     /// The number of the journal's next commit; all before it are durable. No later start finds a lower one on this disk.
     pub fn journal_position(&self) -> u64 {
-        self.shared().lane.lock().published.number
+        self.shared().journal.lock().published.number
     }
 }

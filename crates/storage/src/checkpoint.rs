@@ -6,12 +6,12 @@ use std::ops::Range;
 
 use record::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
-use crate::journal::record::{Fields, SegmentPlace, durability_code, put_summary};
-use crate::journal::{JournalPlace, LanePoint};
+use crate::journal::record::{Fields, SegmentPosition, durability_code, put_summary};
+use crate::journal::{JournalCursor, JournalPosition};
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::state::Reach;
+use crate::log::state::LogPosition;
 use crate::producer_state::{ProducerState, Snapshot, SnapshotInfo};
-use crate::segment::Summary;
+use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 const MAGIC: &[u8; 8] = b"OTTLACKP";
@@ -27,11 +27,11 @@ pub(crate) struct CheckpointHeader {
     /// No log has had this identity or a higher one.
     pub next_log_id: u64,
     /// Where the replay begins.
-    pub lane_start: LanePoint,
+    pub journal_start: JournalCursor,
     /// The newest group whose syncs had returned.
-    pub durable_group: u64,
+    pub durable_commit: u64,
     /// No journal file is smaller.
-    pub lane_file_bytes: u64,
+    pub journal_file_bytes: u64,
     /// The process has stopped in order: nothing follows `durable_group` in the journal.
     pub is_clean: bool,
     pub entries: u32,
@@ -47,14 +47,14 @@ pub(crate) struct CheckpointEntry {
     /// Everything below is durable, and `segments`, `epochs` and `producers` are exact up to here.
     pub end: Offset,
     /// S: everything below lies in synced segments. `synced.offset <= end`
-    pub synced: Reach,
+    pub synced: LogPosition,
     pub log_start: Offset,
     pub high_watermark: Offset,
     /// The entry has the changes, other than appends, of all groups up to this one, and of no later group.
     pub lsn: u64,
     /// Everything below has been compacted.
     pub compacted_end: Offset,
-    pub segments: Vec<Summary>,
+    pub segments: Vec<SegmentSummary>,
     pub epochs: LeaderEpochs,
     pub faulty: Vec<Range<Offset>>,
     pub producers: ProducerState,
@@ -102,8 +102,8 @@ impl CheckpointBuilder {
     }
 
     pub fn finish(mut self, header: &CheckpointHeader) -> Vec<u8> {
-        let point = &header.lane_start;
-        assert!(point.number <= header.durable_group + 1, "a replay misses no group");
+        let point = &header.journal_start;
+        assert!(point.number <= header.durable_commit + 1, "a replay misses no group");
         let out = &mut self.bytes;
         let total = out.len() as u64 + 4;
         out[0..8].copy_from_slice(MAGIC);
@@ -113,13 +113,13 @@ impl CheckpointBuilder {
         out[16..24].copy_from_slice(&total.to_be_bytes());
         out[24..32].copy_from_slice(&header.sequence.to_be_bytes());
         out[32..40].copy_from_slice(&header.next_log_id.to_be_bytes());
-        out[40..48].copy_from_slice(&header.durable_group.to_be_bytes());
+        out[40..48].copy_from_slice(&header.durable_commit.to_be_bytes());
         out[48..56].copy_from_slice(&point.number.to_be_bytes());
-        out[56..64].copy_from_slice(&point.run.to_be_bytes());
+        out[56..64].copy_from_slice(&point.incarnation.to_be_bytes());
         out[64..72].copy_from_slice(&point.place.at.to_be_bytes());
-        out[72..76].copy_from_slice(&point.place.slot.to_be_bytes());
+        out[72..76].copy_from_slice(&point.place.file_number.to_be_bytes());
         out[76..80].copy_from_slice(&point.previous_crc.to_be_bytes());
-        out[80..88].copy_from_slice(&header.lane_file_bytes.to_be_bytes());
+        out[80..88].copy_from_slice(&header.journal_file_bytes.to_be_bytes());
         let crc = crc32c::crc32c(out);
         out.extend_from_slice(&crc.to_be_bytes());
         self.bytes
@@ -133,12 +133,12 @@ pub(crate) struct CheckpointEntryView<'a> {
     pub name: &'a TopicPartition,
     pub durability: Durability,
     pub end: Offset,
-    pub synced: Reach,
+    pub synced: LogPosition,
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub lsn: u64,
     pub compacted_end: Offset,
-    pub segments: &'a [Summary],
+    pub segments: &'a [SegmentSummary],
     pub epochs: &'a LeaderEpochs,
     pub faulty: &'a [Range<Offset>],
     pub producers: &'a ProducerState,
@@ -216,11 +216,20 @@ fn decode_header(head: &[u8]) -> Option<CheckpointHeader> {
     let mut fields = Fields(&head[12..]);
     let entries = fields.u32()?;
     fields.u64()?;
-    let (sequence, next_log_id, durable_group) = (fields.u64()?, fields.u64()?, fields.u64()?);
-    let (number, run, at) = (fields.u64()?, fields.u64()?, fields.u64()?);
-    let (slot, previous_crc, lane_file_bytes) = (fields.u32()?, fields.u32()?, fields.u64()?);
-    let lane_start = LanePoint { number, run, previous_crc, place: JournalPlace { slot, at } };
-    Some(CheckpointHeader { sequence, next_log_id, lane_start, durable_group, lane_file_bytes, is_clean, entries })
+    let (sequence, next_log_id, durable_commit) = (fields.u64()?, fields.u64()?, fields.u64()?);
+    let (number, incarnation, at) = (fields.u64()?, fields.u64()?, fields.u64()?);
+    let (slot, previous_crc, journal_file_bytes) = (fields.u32()?, fields.u32()?, fields.u64()?);
+    let journal_start =
+        JournalCursor { number, incarnation, previous_crc, place: JournalPosition { file_number: slot, at } };
+    Some(CheckpointHeader {
+        sequence,
+        next_log_id,
+        journal_start,
+        durable_commit,
+        journal_file_bytes,
+        is_clean,
+        entries,
+    })
 }
 
 fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
@@ -231,7 +240,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
     let topic_len = fields.u16()?;
     let topic = std::str::from_utf8(fields.slice(topic_len.into())?).ok()?;
     let [end, synced, segment, log_start, high_watermark] = [(); 5].map(|()| fields.offset());
-    let place = SegmentPlace { segment: segment?, position: fields.u32()? };
+    let place = SegmentPosition { segment: segment?, position: fields.u32()? };
     let lsn = fields.u64()?;
     let compacted_end = fields.offset()?;
     let mut segments = Vec::new();
@@ -254,7 +263,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
         name: TopicPartition::new(topic, partition),
         durability,
         end: end?,
-        synced: Reach { offset: synced?, place },
+        synced: LogPosition { offset: synced?, place },
         log_start: log_start?,
         high_watermark: high_watermark?,
         lsn,

@@ -9,27 +9,27 @@ use std::sync::atomic::Ordering;
 use env::{Instant, Next, Worker};
 use record::{LeaderEpoch, Offset};
 
-use crate::context::Shared;
-use crate::direct_write::DirectPiece;
+use crate::context::LogDirContext;
+use crate::direct_write::DirectWrite;
 use crate::flusher::{FULL_RETRY, FlusherJob};
-use crate::fsync_pool::Owner;
-use crate::journal::record::{Body, SegmentPlace};
-use crate::journal::{BLOCK, GroupBuilder, GroupKind, Lane, Room};
-use crate::log::state::{Control, Gate, LogState};
+use crate::fsync_pool::SyncOwner;
+use crate::journal::record::{Body, SegmentPosition};
+use crate::journal::{BLOCK, CommitBatchBuilder, CommitBatchKind, JournalWriter, Placement};
+use crate::log::state::{AppendGate, LogOperation, LogState};
 use crate::log::{Log, LogListener};
-use crate::rare_states::Rare;
+use crate::rare_states::RareState;
 use crate::settings::{Durability, Mutant};
 
 pub(crate) struct Committer {
-    pub(crate) shared: Arc<Shared>,
-    lane: Lane,
-    builder: GroupBuilder,
-    pub(crate) stage: Stage,
+    pub(crate) shared: Arc<LogDirContext>,
+    journal: JournalWriter,
+    builder: CommitBatchBuilder,
+    pub(crate) stage: CommitStage,
     /// Touched logs that wait for a group, in the order in which they were touched.
     pub(crate) backlog: Vec<Weak<Log>>,
-    captured: Vec<Captured>,
-    pub(crate) direct: Vec<DirectPiece>,
-    told: Vec<(Arc<dyn LogListener>, Offset)>,
+    captured: Vec<CapturedLog>,
+    pub(crate) direct: Vec<DirectWrite>,
+    notifications: Vec<(Arc<dyn LogListener>, Offset)>,
     seal: Seal,
     /// When the present group was begun.
     begun_at: Instant,
@@ -37,7 +37,7 @@ pub(crate) struct Committer {
     written_at: Instant,
 }
 
-pub(crate) enum Stage {
+pub(crate) enum CommitStage {
     Gather,
     /// Direct pieces are written before the group is made, so that one that fails can still go into the journal.
     WriteDirect {
@@ -45,14 +45,14 @@ pub(crate) enum Stage {
     },
     /// The group is complete and has no place yet.
     Place {
-        kind: GroupKind,
+        kind: CommitBatchKind,
     },
     /// The group is complete, and waits for the sync of a group that names the next file.
     SyncNextFile {
-        kind: GroupKind,
+        kind: CommitBatchKind,
     },
     Write {
-        kind: GroupKind,
+        kind: CommitBatchKind,
     },
     Sync,
     SyncDirect,
@@ -67,27 +67,27 @@ enum Seal {
 }
 
 /// A log's share of a group.
-struct Captured {
+struct CapturedLog {
     log: Arc<Log>,
     /// Everything below is in this group or an earlier one. The acknowledgement covers that and no more.
     end: Offset,
     /// The log's acknowledgements wait for the group's write and not for its sync.
     is_relaxed: bool,
-    controls: Vec<Control>,
+    operations: Vec<LogOperation>,
 }
 
 impl Committer {
-    pub fn new(shared: Arc<Shared>, lane: Lane) -> Self {
-        let builder = GroupBuilder::new(lane.run, shared.settings.group_bytes_max);
+    pub fn new(shared: Arc<LogDirContext>, journal: JournalWriter) -> Self {
+        let builder = CommitBatchBuilder::new(journal.incarnation, shared.settings.commit_bytes_max);
         Self {
             shared,
-            lane,
+            journal,
             builder,
-            stage: Stage::Gather,
+            stage: CommitStage::Gather,
             backlog: Vec::new(),
             captured: Vec::new(),
             direct: Vec::new(),
-            told: Vec::new(),
+            notifications: Vec::new(),
             seal: Seal::Done,
             begun_at: Instant::default(),
             written_at: Instant::default(),
@@ -108,7 +108,7 @@ impl Committer {
         self.begun_at = self.shared.env.clock.now();
         self.plan_direct(&large);
         if !self.direct.is_empty() {
-            self.stage = Stage::WriteDirect { next: 0 };
+            self.stage = CommitStage::WriteDirect { next: 0 };
             return self.write_direct();
         }
         self.build()
@@ -116,27 +116,27 @@ impl Committer {
 
     /// Fills the group, and goes on to give it a place.
     pub(crate) fn build(&mut self) -> Next {
-        self.stage = Stage::Gather;
+        self.stage = CommitStage::Gather;
         self.builder.clear();
         let mut taken = 0;
         for log in &self.backlog {
-            if self.builder.size_bytes() >= self.shared.settings.group_bytes_max {
+            if self.builder.size_bytes() >= self.shared.settings.commit_bytes_max {
                 break;
             }
             taken += 1;
             // A log that is gone has nobody who waits.
             let Some(log) = log.upgrade() else { continue };
-            let mut capture = Capture {
+            let mut capture = LogCapture {
                 builder: &mut self.builder,
-                group_bytes_max: self.shared.settings.group_bytes_max,
+                commit_bytes_max: self.shared.settings.commit_bytes_max,
                 direct: &mut self.direct,
             };
             self.captured.extend(capture.take(&log));
         }
-        self.direct.retain(|piece| piece.is_recorded);
+        self.direct.retain(|write| write.is_recorded);
         self.backlog.drain(..taken);
         if !self.builder.is_empty() {
-            self.stage = Stage::Place { kind: GroupKind::Data };
+            self.stage = CommitStage::Place { kind: CommitBatchKind::Data };
             return self.place();
         }
         if !self.backlog.is_empty() {
@@ -147,7 +147,7 @@ impl Committer {
             Seal::Needed { at } => {
                 let stops = self.shared.queue.lock().stops;
                 if stops || self.shared.env.clock.now() >= at {
-                    self.stage = Stage::Place { kind: GroupKind::Seal };
+                    self.stage = CommitStage::Place { kind: CommitBatchKind::Seal };
                     self.place()
                 } else {
                     Next::At(at)
@@ -158,65 +158,65 @@ impl Committer {
 
     /// Finds the group its place. Without one, commits wait for a checkpoint or a new file.
     fn place(&mut self) -> Next {
-        let Stage::Place { kind } = self.stage else { unreachable!("only a complete group is placed") };
+        let CommitStage::Place { kind } = self.stage else { unreachable!("only a complete group is placed") };
         let bytes = (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
-        let room = self.lane.make_room(&mut self.shared.lane.lock(), bytes);
+        let room = self.journal.reserve(&mut self.shared.journal.lock(), bytes);
         match room {
-            Room::Here => {
-                self.stage = Stage::Write { kind };
+            Placement::Here => {
+                self.stage = CommitStage::Write { kind };
                 self.write()
             }
-            Room::OnceSaid => self.write_next_file(kind),
-            Room::Nowhere => {
-                self.shared.settings.reached(Rare::LaneFull);
+            Placement::NextFile => self.write_next_file(kind),
+            Placement::NoSpace => {
+                self.shared.settings.reached(RareState::JournalFull);
                 self.shared.wake_flusher();
                 Next::Idle
             }
         }
     }
 
-    fn write_next_file(&mut self, kind: GroupKind) -> Next {
-        match self.lane.write_empty(GroupKind::Seal) {
-            Ok(bytes) => self.shared.counters.lane_bytes.add(bytes as u64),
+    fn write_next_file(&mut self, kind: CommitBatchKind) -> Next {
+        match self.journal.write_empty(CommitBatchKind::Seal) {
+            Ok(bytes) => self.shared.counters.journal_bytes.add(bytes as u64),
             Err(error) => {
                 self.shared.go_offline("a write to the journal failed", &error);
                 return Next::Stop;
             }
         }
-        self.stage = Stage::SyncNextFile { kind };
+        self.stage = CommitStage::SyncNextFile { kind };
         Next::Again
     }
 
     fn sync_next_file(&mut self) -> Next {
-        let Stage::SyncNextFile { kind } = self.stage else { unreachable!("only in its stage") };
-        if let Err(error) = self.lane.file().sync_data() {
+        let CommitStage::SyncNextFile { kind } = self.stage else { unreachable!("only in its stage") };
+        if let Err(error) = self.journal.file().sync_data() {
             self.shared.go_offline("a sync of the journal failed", &error);
             return Next::Stop;
         }
-        self.lane.durable_group = self.lane.next_number() - 1;
-        self.stage = Stage::Place { kind };
+        self.journal.durable_commit = self.journal.next_number() - 1;
+        self.stage = CommitStage::Place { kind };
         Next::Again
     }
 
     fn write(&mut self) -> Next {
-        let Stage::Write { kind } = self.stage else { unreachable!("only a placed group is written") };
-        let (mut header, place) = self.lane.next_header(kind);
+        let CommitStage::Write { kind } = self.stage else { unreachable!("only a placed group is written") };
+        let (mut header, place) = self.journal.next_header(kind);
         if self.shared.settings.has(Mutant::HeaderAheadOfSync) {
-            header.durable_group = header.number;
+            header.durable_commit = header.number;
         }
         let header = self.builder.header(header, place);
         let (bytes, crc) = self.builder.finish(header);
-        self.shared.counters.lane_bytes.add(bytes.len() as u64);
-        if let Err(error) = self.lane.write(bytes, crc) {
+        self.shared.counters.journal_bytes.add(bytes.len() as u64);
+        if let Err(error) = self.journal.write(bytes, crc) {
             return self.not_written(&error);
         }
         self.written_at = self.shared.env.clock.now();
         self.acknowledge_relaxed();
         if self.shared.settings.has(Mutant::AcknowledgeBeforeSync) {
-            self.publish(self.lane.next_number() - 1);
+            self.publish(self.journal.next_number() - 1);
         }
-        self.seal = if kind == GroupKind::Seal { Seal::Done } else { self.seal };
-        self.stage = Stage::Sync;
+        self.seal = if kind == CommitBatchKind::Seal { Seal::Done } else { self.seal };
+        self.stage = CommitStage::Sync;
         Next::Again
     }
 
@@ -233,27 +233,27 @@ impl Committer {
     }
 
     fn sync(&mut self) -> Next {
-        let mut synced = self.lane.file().sync_data();
+        let mut synced = self.journal.file().sync_data();
         if self.shared.settings.has(Mutant::RetrySyncAfterError) && synced.is_err() {
-            synced = self.lane.file().sync_data();
+            synced = self.journal.file().sync_data();
         }
         if let Err(error) = synced {
             self.shared.go_offline("a sync of the journal failed", &error);
             return Next::Stop;
         }
-        if self.shared.has_synced_all(Owner::Committer) {
+        if self.shared.has_synced_all(SyncOwner::Committer) {
             return self.complete();
         }
-        self.stage = Stage::SyncDirect;
+        self.stage = CommitStage::SyncDirect;
         Next::Again
     }
 
     /// Every sync of the group has returned.
     pub(crate) fn complete(&mut self) -> Next {
-        let number = self.lane.next_number() - 1;
-        assert!(self.lane.durable_group < number, "a group becomes durable once");
-        self.lane.durable_group = number;
-        self.shared.counters.groups.add(1);
+        let number = self.journal.next_number() - 1;
+        assert!(self.journal.durable_commit < number, "a group becomes durable once");
+        self.journal.durable_commit = number;
+        self.shared.counters.commits.add(1);
         let now = self.shared.env.clock.now();
         self.publish(number);
         if !self.captured.is_empty() {
@@ -263,16 +263,16 @@ impl Committer {
             self.captured.clear();
         }
         self.direct.clear();
-        self.stage = Stage::Gather;
+        self.stage = CommitStage::Gather;
         Next::Again
     }
 
     /// Notes how long a group has taken that somebody may wait for: not a seal.
     fn record_times(&self, now: Instant) {
         let counters = &self.shared.counters;
-        counters.group_writes.record(self.written_at - self.begun_at);
-        counters.group_syncs.record(now - self.written_at);
-        counters.commits.record(now - self.begun_at);
+        counters.commit_writes.record(self.written_at - self.begun_at);
+        counters.commit_syncs.record(now - self.written_at);
+        counters.commit_times.record(now - self.begun_at);
     }
 
     /// The group is written: acknowledges `relaxed` logs, which do not wait for its sync.
@@ -280,10 +280,10 @@ impl Committer {
         for captured in self.captured.iter().filter(|captured| captured.is_relaxed) {
             let mut state = captured.log.state();
             let before = state.acknowledged_end();
-            state.group_is_written(captured.end);
-            tell(&state, before, &mut self.told);
+            state.commit_is_written(captured.end);
+            queue_notification(&state, before, &mut self.notifications);
         }
-        self.tell_listeners();
+        self.notify_listeners();
     }
 
     /// The group is durable: acknowledges it, and does what it asks for.
@@ -296,44 +296,44 @@ impl Committer {
                 captured.end = state.ends().log_end;
                 state.capture(captured.end, 0);
             }
-            state.group_is_durable(number, captured.end);
-            for control in captured.controls.drain(..) {
-                apply(&captured.log, &mut state, control);
+            state.commit_is_durable(number, captured.end);
+            for operation in captured.operations.drain(..) {
+                apply(&captured.log, &mut state, operation);
             }
-            tell(&state, before, &mut self.told);
-            for piece in self.direct.iter().filter(|piece| Arc::ptr_eq(&piece.log, &captured.log)) {
-                state.direct_piece_is_durable(piece.from, piece.to, &self.shared.budget);
+            queue_notification(&state, before, &mut self.notifications);
+            for write in self.direct.iter().filter(|write| Arc::ptr_eq(&write.log, &captured.log)) {
+                state.direct_write_is_durable(write.from, write.to, &self.shared.budget);
             }
-            ready |= captured.log.offer_pieces(&mut state);
+            ready |= captured.log.schedule_flush(&mut state);
         }
         {
-            let mut lane = self.shared.lane.lock();
-            lane.published = self.lane.point();
+            let mut journal = self.shared.journal.lock();
+            journal.published = self.journal.point();
             // A start reads direct pieces too, if only to check them.
-            lane.written_bytes += self.direct.iter().map(|piece| u64::from(piece.size_bytes) / 4).sum::<u64>();
-            lane.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
-            ready |= lane.written_bytes >= lane.checkpoint_at_bytes;
+            journal.written_bytes += self.direct.iter().map(|write| u64::from(write.size_bytes) / 4).sum::<u64>();
+            journal.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
+            ready |= journal.written_bytes >= journal.checkpoint_at_bytes;
         }
         if ready {
             self.shared.wake_flusher();
         }
-        self.tell_listeners();
+        self.notify_listeners();
     }
 
-    fn tell_listeners(&mut self) {
-        for (listener, acknowledged_end) in self.told.drain(..) {
+    fn notify_listeners(&mut self) {
+        for (listener, acknowledged_end) in self.notifications.drain(..) {
             listener.acknowledged_end_advanced(acknowledged_end);
         }
     }
 }
 
 /// Notes the log's listener if the log acknowledges more than before.
-fn tell(state: &LogState, before: Offset, told: &mut Vec<(Arc<dyn LogListener>, Offset)>) {
+fn queue_notification(state: &LogState, before: Offset, notifications: &mut Vec<(Arc<dyn LogListener>, Offset)>) {
     let acknowledged_end = state.acknowledged_end();
     if acknowledged_end > before
         && let Some(listener) = &state.listener
     {
-        told.push((listener.clone(), acknowledged_end));
+        notifications.push((listener.clone(), acknowledged_end));
     }
 }
 
@@ -344,82 +344,82 @@ impl Worker for Committer {
         }
         self.shared.observed.is_committing.store(true, Ordering::Relaxed);
         let next = match self.stage {
-            Stage::Gather => self.gather(),
-            Stage::WriteDirect { .. } => self.write_direct(),
-            Stage::SyncDirect => self.sync_direct(),
-            Stage::Place { .. } => self.place(),
-            Stage::SyncNextFile { .. } => self.sync_next_file(),
-            Stage::Write { .. } => self.write(),
-            Stage::Sync => self.sync(),
+            CommitStage::Gather => self.gather(),
+            CommitStage::WriteDirect { .. } => self.write_direct(),
+            CommitStage::SyncDirect => self.sync_direct(),
+            CommitStage::Place { .. } => self.place(),
+            CommitStage::SyncNextFile { .. } => self.sync_next_file(),
+            CommitStage::Write { .. } => self.write(),
+            CommitStage::Sync => self.sync(),
         };
-        let has_work = !matches!(self.stage, Stage::Gather) || !self.backlog.is_empty();
+        let has_work = !matches!(self.stage, CommitStage::Gather) || !self.backlog.is_empty();
         self.shared.observed.is_committing.store(has_work, Ordering::Relaxed);
         next
     }
 }
 
 /// Takes what logs have into the group.
-struct Capture<'a> {
-    builder: &'a mut GroupBuilder,
-    group_bytes_max: usize,
-    direct: &'a mut Vec<DirectPiece>,
+struct LogCapture<'a> {
+    builder: &'a mut CommitBatchBuilder,
+    commit_bytes_max: usize,
+    direct: &'a mut Vec<DirectWrite>,
 }
 
-impl Capture<'_> {
+impl LogCapture<'_> {
     /// Takes a log's data, as far as there is room, then its controls if all of its data is in.
-    fn take(&mut self, log: &Arc<Log>) -> Option<Captured> {
+    fn take(&mut self, log: &Arc<Log>) -> Option<CapturedLog> {
         let mut state = log.state();
         state.queues.leave_committer();
-        let mut controls = state.take_controls();
-        let later = controls.split_off(usize::from(matches!(controls.first(), Some(Control::Create))));
+        let mut operations = state.take_operations();
+        let later = operations.split_off(usize::from(matches!(operations.first(), Some(LogOperation::Create))));
         let records_before = self.builder.records();
-        for control in &controls {
-            push_control(log, &state, self.builder, control);
+        for operation in &operations {
+            push_operation(log, &state, self.builder, operation);
         }
-        if state.gate() != Gate::Deleted {
-            while self.take_run(log, &mut state) {}
+        if state.gate() != AppendGate::Deleted {
+            while self.take_next_record(log, &mut state) {}
         }
         // A direct piece that its own group cuts or removes would look torn to a start, until a later header calls the
         // group durable.
-        let has_piece = self.direct.iter().any(|piece| piece.is_recorded && Arc::ptr_eq(&piece.log, log));
-        let is_all = state.ends().captured_end == state.tail_end() || state.gate() == Gate::Deleted;
-        if is_all && (later.is_empty() || !has_piece) {
+        let has_direct_write = self.direct.iter().any(|write| write.is_recorded && Arc::ptr_eq(&write.log, log));
+        let is_all = state.ends().captured_end == state.tail_end() || state.gate() == AppendGate::Deleted;
+        if is_all && (later.is_empty() || !has_direct_write) {
             state.queues.take_all_pending();
-            for control in &later {
-                push_control(log, &state, self.builder, control);
+            for operation in &later {
+                push_operation(log, &state, self.builder, operation);
             }
-            controls.extend(later);
+            operations.extend(later);
         } else {
             state.put_back(later);
             log.enqueue(&mut state);
         }
         let (end, is_relaxed) = (state.ends().captured_end, state.is_relaxed());
         drop(state);
-        (self.builder.records() > records_before).then(|| Captured { log: log.clone(), end, is_relaxed, controls })
+        (self.builder.records() > records_before).then(|| CapturedLog { log: log.clone(), end, is_relaxed, operations })
     }
 
     /// Adds one record: a direct piece, or a run of batches that lie one behind the other in a segment. False if there
     /// is nothing, or no room.
-    fn take_run(&mut self, log: &Arc<Log>, state: &mut LogState) -> bool {
+    fn take_next_record(&mut self, log: &Arc<Log>, state: &mut LogState) -> bool {
         let from = state.ends().captured_end;
-        let is_next = |piece: &&mut DirectPiece| piece.from == from && piece.is_written && Arc::ptr_eq(&piece.log, log);
-        if let Some(piece) = self.direct.iter_mut().find(is_next) {
-            self.builder.push(log.log_id(), from, &piece.identity());
-            piece.is_recorded = true;
-            state.capture(piece.to, piece.size_bytes as usize);
+        let is_next = |write: &&mut DirectWrite| write.from == from && write.is_written && Arc::ptr_eq(&write.log, log);
+        if let Some(write) = self.direct.iter_mut().find(is_next) {
+            self.builder.push(log.log_id(), from, &write.journal_record());
+            write.is_recorded = true;
+            state.capture(write.to, write.size_bytes as usize);
             return true;
         }
-        let stop = self.direct.iter().filter(|piece| piece.is_written && Arc::ptr_eq(&piece.log, log));
-        let stop = stop.map(|piece| piece.from).filter(|start| *start > from).min().unwrap_or(Offset(i64::MAX));
+        let stop = self.direct.iter().filter(|write| write.is_written && Arc::ptr_eq(&write.log, log));
+        let stop = stop.map(|write| write.from).filter(|start| *start > from).min().unwrap_or(Offset(i64::MAX));
         let mut batches = state.tail().from(from).peekable();
         let Some(first) = batches.peek() else { return false };
-        let room = self.group_bytes_max.saturating_sub(self.builder.size_bytes());
+        let room = self.commit_bytes_max.saturating_sub(self.builder.size_bytes());
         let place = first.place;
         let (mut count, mut size_bytes, mut end) = (0, 0, from);
         for batch in batches {
             let continues = batch.place.segment == place.segment && batch.base < stop;
             // A group takes at least one batch, however large.
-            let fits = GroupBuilder::data_record_bytes(size_bytes + batch.bytes.len()) <= room;
+            let fits = CommitBatchBuilder::data_record_bytes(size_bytes + batch.bytes.len()) <= room;
             if !continues || !(fits || (self.builder.is_empty() && count == 0)) {
                 break;
             }
@@ -438,70 +438,74 @@ impl Capture<'_> {
     }
 }
 
-fn push_control(log: &Log, state: &LogState, builder: &mut GroupBuilder, control: &Control) {
-    let body = match control {
-        Control::Create => Body::Create {
+fn push_operation(log: &Log, state: &LogState, builder: &mut CommitBatchBuilder, operation: &LogOperation) {
+    let body = match operation {
+        LogOperation::Create => Body::Create {
             topic_id: log.topic_id(),
             partition: log.name().partition,
             durability: Durability::Flush,
             log_start: state.ends().log_start,
             topic: &log.name().topic,
         },
-        Control::Cut { left, set_aside } => Body::Cut {
+        LogOperation::Truncation { left, set_aside } => Body::Truncation {
             to: left.end_offset,
             epoch: state.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
             high_watermark: log.high_watermark_learned().min(left.end_offset),
             set_aside: *set_aside,
             left: *left,
         },
-        Control::Delete { .. } => Body::Delete,
-        Control::Faulty { range } => Body::Faulty { from: range.start, to: range.end },
-        Control::LogStart { to } => Body::LogStart { to: *to },
-        Control::Synced { end } => Body::Synced { end: end.offset, place: end.place, durability: Durability::Flush },
-        Control::Replace(replacement) => Body::Replace {
+        LogOperation::Delete { .. } => Body::Delete,
+        LogOperation::Faulty { range } => Body::Faulty { from: range.start, to: range.end },
+        LogOperation::LogStart { to } => Body::LogStart { to: *to },
+        LogOperation::Synced { end } => {
+            Body::Synced { end: end.offset, place: end.place, durability: Durability::Flush }
+        }
+        LogOperation::Replace(replacement) => Body::Replace {
             from: replacement.range.start,
             to: replacement.range.end,
             compacted_end: replacement.compacted_end,
             summary: replacement.segment.summary(),
         },
-        Control::Reset { start, set_aside } => Body::Reset { log_start: *start, base: *start, set_aside: *set_aside },
+        LogOperation::Reset { start, set_aside } => {
+            Body::Reset { log_start: *start, base: *start, set_aside: *set_aside }
+        }
     };
     builder.push(log.log_id(), state.ends().captured_end, &body);
 }
 
 /// Applies a control whose record is durable.
-fn apply(log: &Arc<Log>, state: &mut LogState, control: Control) {
-    match control {
-        Control::Create => {}
-        Control::Cut { left, .. } => {
+fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
+    match operation {
+        LogOperation::Create => {}
+        LogOperation::Truncation { left, .. } => {
             state.truncation_is_durable(left.end_offset);
-            log.shared.give(FlusherJob::Cut { log: log.clone() });
+            log.shared.give(FlusherJob::Truncation { log: log.clone() });
         }
-        Control::Delete { answer } => {
+        LogOperation::Delete { sender } => {
             state.deletion_is_durable();
-            crate::log::answer_now(answer, Ok(()));
+            crate::log::resolve(sender, Ok(()));
             log.shared.give(FlusherJob::RemoveLog { log: log.clone() });
         }
         // The range was marked in memory when it was found.
-        Control::Faulty { .. } => {}
-        Control::LogStart { to } => {
+        LogOperation::Faulty { .. } => {}
+        LogOperation::LogStart { to } => {
             state.move_log_start(to);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
         }
-        Control::Replace(replacement) => log.replace_segments(state, replacement),
-        Control::Reset { .. } => {
+        LogOperation::Replace(replacement) => log.replace_segments(state, replacement),
+        LogOperation::Reset { .. } => {
             state.reset_is_durable();
-            log.shared.give(FlusherJob::Cut { log: log.clone() });
+            log.shared.give(FlusherJob::Truncation { log: log.clone() });
         }
-        Control::Synced { .. } => {
+        LogOperation::Synced { .. } => {
             state.switch_is_durable();
             log.open_gate(state);
         }
     }
 }
 
-impl SegmentPlace {
-    pub(crate) fn after(self, size_bytes: u32) -> SegmentPlace {
-        SegmentPlace { position: self.position + size_bytes, ..self }
+impl SegmentPosition {
+    pub(crate) fn after(self, size_bytes: u32) -> SegmentPosition {
+        SegmentPosition { position: self.position + size_bytes, ..self }
     }
 }

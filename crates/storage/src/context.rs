@@ -9,43 +9,43 @@ use parking_lot::Mutex;
 use tally::{Counter, Distribution, Histogram};
 use tokio::sync::Notify;
 
-use crate::disk_activity::Observed;
-use crate::disk_reader::Readers;
+use crate::disk_activity::DiskObservations;
+use crate::disk_reader::ReadJobs;
 use crate::flusher::FlusherWork;
 use crate::fsync_pool::Syncs;
-use crate::journal::LaneSpace;
+use crate::journal::JournalFiles;
 use crate::log::Log;
-use crate::memory_budget::Budget;
-use crate::rare_states::Rare;
+use crate::memory_budget::MemoryBudget;
+use crate::rare_states::RareState;
 use crate::segment::OpenFiles;
 use crate::set_aside;
 use crate::settings::{CompactionSettings, Settings};
 
-pub(crate) struct Shared {
+pub(crate) struct LogDirContext {
     pub env: Env,
     pub path: Arc<Path>,
     pub files: Arc<OpenFiles>,
     pub settings: Settings,
     /// The current settings of compaction. `settings` has those of the start.
     pub compaction: Mutex<CompactionSettings>,
-    pub budget: Budget,
+    pub budget: MemoryBudget,
     /// Work for the committer.
-    pub queue: Mutex<Queue>,
+    pub queue: Mutex<CommitQueue>,
     /// Work for the flusher.
     pub work: Mutex<FlusherWork>,
-    pub lane: Mutex<LaneSpace>,
-    pub readers: Readers,
+    pub journal: Mutex<JournalFiles>,
+    pub readers: ReadJobs,
     pub syncs: Syncs,
-    pub counters: Counts,
-    pub set_aside: set_aside::Count,
-    pub observed: Observed,
+    pub counters: LiveCounters,
+    pub set_aside: set_aside::SetAsideCount,
+    pub observed: DiskObservations,
     is_full: AtomicBool,
     /// The operator has accepted that records may be lost. The next checkpoint remembers that.
     pub has_accepted_loss: AtomicBool,
     /// No other process has the directory while this lock is held.
     pub lock: Mutex<Option<Box<dyn env::disk::Lock>>>,
     committer_has_stopped: AtomicBool,
-    compactor_has_stopped: AtomicBool,
+    cleaner_has_stopped: AtomicBool,
     /// The compactor is to look for something to do now.
     pub compaction_is_wanted: AtomicBool,
     /// The compactor is to look again after the next checkpoint.
@@ -53,19 +53,19 @@ pub(crate) struct Shared {
     health: AtomicU8,
     /// Told when the directory has gone offline.
     pub failure: Notify,
-    handles: OnceLock<Handles>,
+    handles: OnceLock<WorkerHandles>,
 }
 
-pub(crate) struct Handles {
+pub(crate) struct WorkerHandles {
     pub committer: WorkerHandle,
     pub flusher: WorkerHandle,
     pub reader: WorkerHandle,
     pub syncers: Vec<WorkerHandle>,
-    pub compactor: WorkerHandle,
+    pub cleaner: WorkerHandle,
 }
 
 #[derive(Default)]
-pub(crate) struct Queue {
+pub(crate) struct CommitQueue {
     /// Logs with something for the next group. Each at most once.
     pub touched: Vec<Weak<Log>>,
     /// Touched logs whose share may be large enough to go straight to the segment.
@@ -90,18 +90,18 @@ impl std::error::Error for Offline {}
 pub type Ticket<T> = tokio::sync::oneshot::Receiver<T>;
 
 /// Where the answer to a [`Ticket`] is given.
-pub(crate) type TicketAnswer<T> = tokio::sync::oneshot::Sender<T>;
+pub(crate) type TicketSender<T> = tokio::sync::oneshot::Sender<T>;
 
 /// Sums since the start, and the present size of all tails.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counters {
     pub appended_batches: u64,
     pub appended_bytes: u64,
-    pub groups: u64,
-    pub lane_bytes: u64,
-    pub pieces: u64,
-    pub piece_bytes: u64,
-    pub direct_pieces: u64,
+    pub commits: u64,
+    pub journal_bytes: u64,
+    pub segment_writes: u64,
+    pub segment_write_bytes: u64,
+    pub direct_writes: u64,
     pub checkpoints: u64,
     pub recycled_files: u64,
     pub segment_syncs: u64,
@@ -114,14 +114,14 @@ pub struct Counters {
 }
 
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct LiveCounters {
     pub appended_batches: Counter,
     pub appended_bytes: Counter,
-    pub groups: Counter,
-    pub lane_bytes: Counter,
-    pub pieces: Counter,
-    pub piece_bytes: Counter,
-    pub direct_pieces: Counter,
+    pub commits: Counter,
+    pub journal_bytes: Counter,
+    pub segment_writes: Counter,
+    pub segment_write_bytes: Counter,
+    pub direct_writes: Counter,
     pub checkpoints: Counter,
     pub recycled_files: Counter,
     pub segment_syncs: Counter,
@@ -129,11 +129,11 @@ pub(crate) struct Counts {
     pub compacted_bytes_before: Counter,
     pub compacted_bytes_after: Counter,
     /// From a group's beginning until it is written to the journal.
-    pub group_writes: Histogram,
+    pub commit_writes: Histogram,
     /// From a group's write until its syncs have returned.
-    pub group_syncs: Histogram,
+    pub commit_syncs: Histogram,
     /// From a group's beginning until its syncs have returned.
-    pub commits: Histogram,
+    pub commit_times: Histogram,
 }
 
 /// How long groups of appends have taken to become durable.
@@ -149,28 +149,28 @@ const CLOSING: u8 = 1;
 const OFFLINE: u8 = 2;
 const STOPPED: u8 = 3;
 
-impl Shared {
+impl LogDirContext {
     pub fn new(env: &Env, path: Arc<Path>, settings: Settings) -> Self {
         Self {
             env: env.clone(),
             path,
             files: OpenFiles::new(env.disk.clone(), settings.open_segments_max),
-            budget: Budget::new(settings.memory_bytes_max),
+            budget: MemoryBudget::new(settings.memory_bytes_max),
             compaction: Mutex::new(settings.compaction),
             settings,
             queue: Mutex::default(),
             work: Mutex::default(),
-            lane: Mutex::default(),
-            readers: Readers::default(),
+            journal: Mutex::default(),
+            readers: ReadJobs::default(),
             syncs: Syncs::default(),
-            counters: Counts::default(),
-            set_aside: set_aside::Count::default(),
-            observed: Observed::default(),
+            counters: LiveCounters::default(),
+            set_aside: set_aside::SetAsideCount::default(),
+            observed: DiskObservations::default(),
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
             lock: Mutex::new(None),
             committer_has_stopped: AtomicBool::new(false),
-            compactor_has_stopped: AtomicBool::new(false),
+            cleaner_has_stopped: AtomicBool::new(false),
             compaction_is_wanted: AtomicBool::new(false),
             compaction_waits: AtomicBool::new(false),
             health: AtomicU8::new(IN_SERVICE),
@@ -179,7 +179,7 @@ impl Shared {
         }
     }
 
-    pub fn set_handles(&self, handles: Handles) {
+    pub fn set_handles(&self, handles: WorkerHandles) {
         assert!(self.handles.set(handles).is_ok(), "workers are started once");
         self.wake_committer();
         self.wake_flusher();
@@ -200,12 +200,12 @@ impl Shared {
 
     pub fn want_compaction(&self) {
         self.compaction_is_wanted.store(true, Ordering::Release);
-        self.wake_compactor();
+        self.wake_cleaner();
     }
 
-    pub fn wake_compactor(&self) {
+    pub fn wake_cleaner(&self) {
         if let Some(handles) = self.handles.get() {
-            handles.compactor.wake();
+            handles.cleaner.wake();
         }
     }
 
@@ -250,7 +250,7 @@ impl Shared {
                     "the file system is full: writes wait or are refused until at least {needed_mib} MiB are free"
                 );
             }
-            self.budget.room.notify_waiters();
+            self.budget.capacity_changed.notify_waiters();
         }
     }
 
@@ -265,13 +265,13 @@ impl Shared {
     }
 
     /// The compactor touches no file any more.
-    pub fn set_compactor_stopped(&self) {
-        self.compactor_has_stopped.store(true, Ordering::Release);
+    pub fn set_cleaner_stopped(&self) {
+        self.cleaner_has_stopped.store(true, Ordering::Release);
         self.wake_flusher();
     }
 
-    pub fn compactor_has_stopped(&self) -> bool {
-        self.compactor_has_stopped.load(Ordering::Acquire)
+    pub fn cleaner_has_stopped(&self) -> bool {
+        self.cleaner_has_stopped.load(Ordering::Acquire)
     }
 
     /// Everything is written and synced: another process may have the directory.
@@ -295,15 +295,15 @@ impl Shared {
     /// at their next step and stop.
     pub fn go_offline(&self, what: &str, error: &dyn std::fmt::Display) {
         if self.health.swap(OFFLINE, Ordering::AcqRel) != OFFLINE {
-            self.settings.reached(Rare::WentOffline);
+            self.settings.reached(RareState::WentOffline);
             tracing::error!(directory = %self.path.display(), "{what}: {error}; the log directory goes offline");
         }
         self.wake_committer();
         self.wake_flusher();
         self.wake_reader();
         self.wake_syncers();
-        self.wake_compactor();
-        self.budget.room.notify_waiters();
+        self.wake_cleaner();
+        self.budget.capacity_changed.notify_waiters();
         self.failure.notify_waiters();
     }
 
@@ -323,12 +323,12 @@ impl Shared {
     }
 
     /// Whether the operator has made the file `name` in the directory, which asks for something.
-    pub fn is_asked(&self, name: &str) -> std::io::Result<bool> {
+    pub fn has_marker_file(&self, name: &str) -> std::io::Result<bool> {
         Ok(self.env.disk.read_dir(&self.path)?.iter().any(|entry| entry.name == name))
     }
 
     /// Removes the file `name`, since what it asks for is done.
-    pub fn has_done(&self, name: &str) {
+    pub fn remove_marker_file(&self, name: &str) {
         let path = self.path.join(name);
         if let Err(error) = self.env.disk.remove_file(&path) {
             tracing::warn!(path = %path.display(), "this file cannot be removed: {error}; please remove it");
@@ -336,8 +336,8 @@ impl Shared {
     }
 
     pub fn commit_times(&self) -> CommitTimes {
-        let Counts { group_writes, group_syncs, commits, .. } = &self.counters;
-        CommitTimes { write: group_writes.read(), sync: group_syncs.read(), both: commits.read() }
+        let LiveCounters { commit_writes, commit_syncs, commit_times, .. } = &self.counters;
+        CommitTimes { write: commit_writes.read(), sync: commit_syncs.read(), both: commit_times.read() }
     }
 
     pub fn counters(&self) -> Counters {
@@ -345,11 +345,11 @@ impl Shared {
         Counters {
             appended_batches: counts.appended_batches.value(),
             appended_bytes: counts.appended_bytes.value(),
-            groups: counts.groups.value(),
-            lane_bytes: counts.lane_bytes.value(),
-            pieces: counts.pieces.value(),
-            piece_bytes: counts.piece_bytes.value(),
-            direct_pieces: counts.direct_pieces.value(),
+            commits: counts.commits.value(),
+            journal_bytes: counts.journal_bytes.value(),
+            segment_writes: counts.segment_writes.value(),
+            segment_write_bytes: counts.segment_write_bytes.value(),
+            direct_writes: counts.direct_writes.value(),
             checkpoints: counts.checkpoints.value(),
             recycled_files: counts.recycled_files.value(),
             segment_syncs: counts.segment_syncs.value(),

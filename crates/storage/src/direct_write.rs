@@ -7,28 +7,28 @@ use bytes::Bytes;
 use env::Next;
 use record::Offset;
 
-use crate::committer::{Committer, Stage};
-use crate::context::Shared;
+use crate::committer::{CommitStage, Committer};
+use crate::context::LogDirContext;
 use crate::flusher::FlusherJob;
-use crate::fsync_pool::{Owner, Sync, SyncProgress};
-use crate::journal::record::{Body, SegmentPlace};
+use crate::fsync_pool::{SyncOwner, SyncProgress, SyncTarget};
+use crate::journal::record::{Body, SegmentPosition};
 use crate::log::Log;
-use crate::log::state::{Gate, LogState};
-use crate::rare_states::Rare;
+use crate::log::state::{AppendGate, LogState};
+use crate::rare_states::RareState;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
 /// Most files that a group waits for. Other large shares go through the journal.
-const PIECES_MAX: usize = 16;
+const DIRECT_WRITES_MAX: usize = 16;
 /// The largest direct piece, so that no group takes for ever.
-const PIECE_BYTES_MAX: usize = 16 << 20;
+const WRITE_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) struct DirectPiece {
+pub(crate) struct DirectWrite {
     pub log: Arc<Log>,
     pub from: Offset,
     pub to: Offset,
     pub size_bytes: u32,
-    place: SegmentPlace,
+    place: SegmentPosition,
     segment: Arc<Segment>,
     parts: Vec<Bytes>,
     /// The write of the piece has succeeded.
@@ -37,10 +37,10 @@ pub(crate) struct DirectPiece {
     pub is_recorded: bool,
 }
 
-impl DirectPiece {
-    pub fn identity(&self) -> Body<'static> {
+impl DirectWrite {
+    pub fn journal_record(&self) -> Body<'static> {
         let crc = self.parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
-        Body::Identity { end: self.to, place: self.place, size_bytes: self.size_bytes, crc }
+        Body::DirectWrite { end: self.to, place: self.place, size_bytes: self.size_bytes, crc }
     }
 }
 
@@ -53,47 +53,47 @@ impl Committer {
             let mut state = log.state();
             state.queues.leave_large();
             if state.queues.pending_bytes() < bytes_min
-                || state.gate() == Gate::Deleted
-                || self.direct.len() >= PIECES_MAX
+                || state.gate() == AppendGate::Deleted
+                || self.direct.len() >= DIRECT_WRITES_MAX
             {
                 continue;
             }
-            if let Some(piece) = plan(&log, &mut state, bytes_min) {
-                self.direct.push(piece);
+            if let Some(write) = plan(&log, &mut state, bytes_min) {
+                self.direct.push(write);
             }
         }
     }
 
     pub(crate) fn write_direct(&mut self) -> Next {
-        let Stage::WriteDirect { next } = &mut self.stage else { unreachable!("only in its stage") };
-        let Some(piece) = self.direct.get_mut(*next) else { return self.build() };
+        let CommitStage::WriteDirect { next } = &mut self.stage else { unreachable!("only in its stage") };
+        let Some(write) = self.direct.get_mut(*next) else { return self.build() };
         *next += 1;
-        let slices: Vec<IoSlice<'_>> = piece.parts.iter().map(|part| IoSlice::new(part)).collect();
-        let segment = piece.segment.clone();
-        match segment.write_at(&slices, piece.place.position) {
+        let slices: Vec<IoSlice<'_>> = write.parts.iter().map(|part| IoSlice::new(part)).collect();
+        let segment = write.segment.clone();
+        match segment.write_at(&slices, write.place.position) {
             Ok(()) => {
-                piece.is_written = true;
-                self.shared.counters.direct_pieces.add(1);
+                write.is_written = true;
+                self.shared.counters.direct_writes.add(1);
                 if self.shared.settings.has(Mutant::DirectWithoutSync) {
                     return Next::Again;
                 }
                 if self.direct.len() > 1 {
-                    self.shared.sync_soon(Owner::Committer, Sync::Segment(segment));
+                    self.shared.sync_soon(SyncOwner::Committer, SyncTarget::Segment(segment));
                 } else {
-                    self.shared.sync_later(Owner::Committer, Sync::Segment(segment));
+                    self.shared.sync_later(SyncOwner::Committer, SyncTarget::Segment(segment));
                 }
             }
             // The journal takes the piece instead. The flusher will meet the same error, and report it.
             Err(error) => {
-                self.shared.settings.reached(Rare::DirectWriteFailed);
-                tracing::debug!(log = %piece.log.name(), "a direct piece failed: {error}");
+                self.shared.settings.reached(RareState::DirectWriteFailed);
+                tracing::debug!(log = %write.log.name(), "a direct piece failed: {error}");
             }
         }
         Next::Again
     }
 
     pub(crate) fn sync_direct(&mut self) -> Next {
-        match self.shared.sync_next(Owner::Committer) {
+        match self.shared.sync_next(SyncOwner::Committer) {
             SyncProgress::Synced => Next::Again,
             SyncProgress::Running => Next::Idle,
             SyncProgress::Nothing => self.complete(),
@@ -104,7 +104,7 @@ impl Committer {
 
 /// Plans a direct piece of the first run of batches behind what is captured, if the run is large and its segment takes
 /// it.
-fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<DirectPiece> {
+fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<DirectWrite> {
     let from = state.ends().captured_end;
     let first = state.tail().from(from).next()?;
     let place = first.place;
@@ -115,13 +115,13 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<Direct
     if segment.generation() > 0 {
         return None; // A piece's identity names the log's own segment, not one that compaction has written.
     }
-    if state.files().named != Some(place.segment) {
-        want_names(log, state, &log.shared);
+    if state.files().durable_segment != Some(place.segment) {
+        request_file_creation(log, state, &log.shared);
         return None;
     }
     let (mut parts, mut size_bytes, mut to) = (Vec::new(), 0, from);
     for batch in state.tail().from(from).take_while(|batch| batch.place.segment == place.segment) {
-        if size_bytes + batch.bytes.len() > PIECE_BYTES_MAX && !parts.is_empty() {
+        if size_bytes + batch.bytes.len() > WRITE_BYTES_MAX && !parts.is_empty() {
             break;
         }
         size_bytes += batch.bytes.len();
@@ -129,7 +129,7 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<Direct
         parts.push(batch.bytes.clone());
     }
     let is_large = size_bytes >= bytes_min && size_bytes / parts.len() >= log.shared.settings.direct_batch_bytes;
-    is_large.then(|| DirectPiece {
+    is_large.then(|| DirectWrite {
         log: log.clone(),
         from,
         to,
@@ -143,8 +143,8 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<Direct
 }
 
 /// Has the flusher make the file and sync its name. Until then batches go through the journal.
-fn want_names(log: &Arc<Log>, state: &mut LogState, shared: &Shared) {
-    if state.begin_naming() {
-        shared.give(FlusherJob::Name { log: log.clone() });
+fn request_file_creation(log: &Arc<Log>, state: &mut LogState, shared: &LogDirContext) {
+    if state.begin_file_creation() {
+        shared.give(FlusherJob::CreateFile { log: log.clone() });
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use env::disk::Space;
 use parking_lot::Mutex;
 
-use crate::context::Shared;
+use crate::context::LogDirContext;
 use crate::log_dir::LogDir;
 
 /// A disk is nearly full when less than this share of it is free: a tenth.
@@ -15,15 +15,15 @@ const LOW_BYTES_MAX: u64 = 20 << 30;
 
 /// The commits of a directory at one moment. They have stalled if two readings have work and the same count.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Activity {
+pub struct DiskActivity {
     /// How many groups have become durable since the start.
-    pub groups: u64,
+    pub commits: u64,
     /// Whether a group is being committed, or appends wait for one.
     pub has_work: bool,
 }
 
 #[derive(Default)]
-pub(crate) struct Observed {
+pub(crate) struct DiskObservations {
     /// The committer is in a step, or has taken work that it has not finished.
     pub is_committing: AtomicBool,
     /// The last reading of the free space, while the disk is nearly full.
@@ -31,10 +31,10 @@ pub(crate) struct Observed {
 }
 
 impl LogDir {
-    pub fn activity(&self) -> Activity {
+    pub fn activity(&self) -> DiskActivity {
         let shared = self.shared();
         let has_work = !shared.queue.lock().touched.is_empty() || shared.observed.is_committing.load(Ordering::Relaxed);
-        Activity { groups: shared.counters.groups.value(), has_work: has_work && shared.takes_appends() }
+        DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
     }
 
     /// The space of the file system, if it was nearly full when the directory was last written to.
@@ -43,7 +43,7 @@ impl LogDir {
     }
 }
 
-impl Shared {
+impl LogDirContext {
     pub fn note_space(&self, space: Space) {
         let mut low_space = self.observed.low_space.lock();
         *low_space = is_low(space, low_space.is_some()).then_some(space);

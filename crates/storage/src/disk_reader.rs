@@ -12,34 +12,34 @@ use env::{Instant, Next, Worker};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::context::{Shared, Ticket};
-use crate::rare_states::Rare;
+use crate::context::{LogDirContext, Ticket};
+use crate::rare_states::RareState;
 
 #[derive(Default)]
-pub(crate) struct Readers {
-    queue: Mutex<Queue>,
+pub(crate) struct ReadJobs {
+    queue: Mutex<ReadQueue>,
 }
 
 #[derive(Default)]
-struct Queue {
+struct ReadQueue {
     jobs: VecDeque<Job>,
     has_stopped: bool,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
-impl Shared {
+impl LogDirContext {
     /// Runs `read` on the reader's thread.
     pub fn read_later<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Ticket<T> {
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         let job = move || {
             // A caller that has gone needs no answer.
-            let _ = answer.send(read());
+            let _ = sender.send(read());
         };
         {
             let mut queue = self.readers.queue.lock();
             if queue.has_stopped {
-                self.settings.reached(Rare::ReadOfOffline);
+                self.settings.reached(RareState::ReadOfOffline);
                 return ticket; // The caller learns that there is no answer, since `job` is dropped.
             }
             queue.jobs.push_back(Box::new(job));
@@ -50,23 +50,23 @@ impl Shared {
 }
 
 pub(crate) struct Reader {
-    shared: Arc<Shared>,
-    pace: Pace,
-    rests_until: Instant,
+    shared: Arc<LogDirContext>,
+    throttle: ReadThrottle,
+    paused_until: Instant,
 }
 
 impl Reader {
-    pub fn new(shared: Arc<Shared>) -> Self {
+    pub fn new(shared: Arc<LogDirContext>) -> Self {
         let now = shared.env.clock.now();
-        Self { shared, pace: Pace { seen_at: now, committing: Duration::ZERO }, rests_until: now }
+        Self { shared, throttle: ReadThrottle { seen_at: now, committing: Duration::ZERO }, paused_until: now }
     }
 }
 
 impl Worker for Reader {
     fn step(&mut self) -> Next {
         let began = self.shared.env.clock.now();
-        if began < self.rests_until && !self.shared.has_stopped() {
-            return Next::At(self.rests_until);
+        if began < self.paused_until && !self.shared.has_stopped() {
+            return Next::At(self.paused_until);
         }
         let job = {
             let mut queue = self.shared.readers.queue.lock();
@@ -81,28 +81,28 @@ impl Worker for Reader {
         let read_before = disk.bytes_read();
         job();
         let ended = self.shared.env.clock.now();
-        let committing = self.shared.counters.commits.sum();
+        let committing = self.shared.counters.commit_times.sum();
         let on_disk = time_on_disk(ended - began, disk.bytes_read().saturating_sub(read_before));
-        self.rests_until = ended + self.pace.rest(ended, committing, on_disk);
+        self.paused_until = ended + self.throttle.pause(ended, committing, on_disk);
         Next::Again
     }
 }
 
 /// How much of the time since the last read commits have kept the disk busy.
-struct Pace {
+struct ReadThrottle {
     seen_at: Instant,
     /// The time of all commits until `seen_at`.
     committing: Duration,
 }
 
 /// Where commits follow one another without a pause, the reader rests this many times as long as it has read.
-const REST: f64 = 4.0;
+const PAUSE_FACTOR: f64 = 4.0;
 /// The assumed speed of a disk. A read that was faster had the kernel read ahead, and did not wait for that.
 const READ_BYTES_PER_SECOND: f64 = (500 << 20) as f64;
 /// A read that takes longer has waited for the disk, even if nobody counts what disks read.
 const CACHED_MAX: Duration = Duration::from_millis(5);
 /// The longest rest, however long a read has taken.
-const REST_MAX: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// For how long a read has used the disk. On some file systems, such as overlayfs, reads that the page cache can answer
 /// come here too.
@@ -113,13 +113,13 @@ fn time_on_disk(took: Duration, bytes_read: u64) -> Duration {
     }
 }
 
-impl Pace {
+impl ReadThrottle {
     /// How long to rest after a read that has used the disk for `took`.
-    fn rest(&mut self, now: Instant, committing: Duration, took: Duration) -> Duration {
+    fn pause(&mut self, now: Instant, committing: Duration, took: Duration) -> Duration {
         let passed = (now - self.seen_at).max(took).max(Duration::from_nanos(1));
         let share = committing.saturating_sub(self.committing).div_duration_f64(passed).min(1.0);
         *self = Self { seen_at: now, committing };
-        took.mul_f64(REST * share).min(REST_MAX)
+        took.mul_f64(PAUSE_FACTOR * share).min(PAUSE_MAX)
     }
 }
 
@@ -130,18 +130,18 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn rests_as_far_as_commits_use_the_disk() {
+    fn reads_are_throttled_as_far_as_commits_use_the_disk() {
         let start = Instant::default();
-        let mut pace = Pace { seen_at: start, committing: Duration::ZERO };
-        assert_eq!(pace.rest(start + 10 * MS, Duration::ZERO, 10 * MS), Duration::ZERO, "nobody writes");
-        assert_eq!(pace.rest(start + 20 * MS, 10 * MS, 10 * MS), 40 * MS, "one group follows the other");
-        assert_eq!(pace.rest(start + 70 * MS, 35 * MS, 10 * MS), 20 * MS, "half of the time since the last read");
+        let mut throttle = ReadThrottle { seen_at: start, committing: Duration::ZERO };
+        assert_eq!(throttle.pause(start + 10 * MS, Duration::ZERO, 10 * MS), Duration::ZERO, "nobody writes");
+        assert_eq!(throttle.pause(start + 20 * MS, 10 * MS, 10 * MS), 40 * MS, "one group follows the other");
+        assert_eq!(throttle.pause(start + 70 * MS, 35 * MS, 10 * MS), 20 * MS, "half of the time since the last read");
         assert_eq!(
-            pace.rest(start + 80 * MS, 95 * MS, 10 * MS),
+            throttle.pause(start + 80 * MS, 95 * MS, 10 * MS),
             40 * MS,
             "a group that began before it was last asked"
         );
-        assert_eq!(pace.rest(start + 1080 * MS, 1095 * MS, 1000 * MS), REST_MAX);
+        assert_eq!(throttle.pause(start + 1080 * MS, 1095 * MS, 1000 * MS), PAUSE_MAX);
     }
 
     #[test]

@@ -7,30 +7,30 @@ use std::sync::Arc;
 use env::{Next, Worker};
 use parking_lot::Mutex;
 
-use crate::context::Shared;
+use crate::context::LogDirContext;
 use crate::segment::Segment;
 
 /// Whose set it is. Acknowledgements wait for the committer's: it goes first.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Owner {
+pub(crate) enum SyncOwner {
     Committer,
     Flusher,
 }
 
-pub(crate) enum Sync {
+pub(crate) enum SyncTarget {
     Segment(Arc<Segment>),
     Directory(Arc<Path>),
 }
 
 #[derive(Default)]
 pub(crate) struct Syncs {
-    committer: Mutex<Set>,
-    flusher: Mutex<Set>,
+    committer: Mutex<SyncSet>,
+    flusher: Mutex<SyncSet>,
 }
 
 #[derive(Default)]
-struct Set {
-    waiting: Vec<Sync>,
+struct SyncSet {
+    waiting: Vec<SyncTarget>,
     running: usize,
     has_failed: bool,
 }
@@ -48,36 +48,36 @@ pub(crate) enum SyncProgress {
 }
 
 impl Syncs {
-    fn of(&self, owner: Owner) -> &Mutex<Set> {
+    fn of(&self, owner: SyncOwner) -> &Mutex<SyncSet> {
         match owner {
-            Owner::Committer => &self.committer,
-            Owner::Flusher => &self.flusher,
+            SyncOwner::Committer => &self.committer,
+            SyncOwner::Flusher => &self.flusher,
         }
     }
 }
 
-impl Shared {
+impl LogDirContext {
     /// Gives a file to whoever has time first: a syncer, or the owner.
-    pub fn sync_soon(&self, owner: Owner, sync: Sync) {
+    pub fn sync_soon(&self, owner: SyncOwner, sync: SyncTarget) {
         let waiting = self.sync_later(owner, sync);
         self.wake_syncer(waiting);
     }
 
     /// Leaves a file to the owner and wakes nobody, for a set of one file. Returns how many files wait.
-    pub fn sync_later(&self, owner: Owner, sync: Sync) -> usize {
+    pub fn sync_later(&self, owner: SyncOwner, sync: SyncTarget) -> usize {
         let mut set = self.syncs.of(owner).lock();
         set.waiting.push(sync);
         set.waiting.len()
     }
 
     /// Everything that was given has been synced.
-    pub fn has_synced_all(&self, owner: Owner) -> bool {
+    pub fn has_synced_all(&self, owner: SyncOwner) -> bool {
         let set = self.syncs.of(owner).lock();
         set.running == 0 && set.waiting.is_empty() && !set.has_failed
     }
 
     /// Syncs one file that waits.
-    pub fn sync_next(&self, owner: Owner) -> SyncProgress {
+    pub fn sync_next(&self, owner: SyncOwner) -> SyncProgress {
         let sync = {
             let mut set = self.syncs.of(owner).lock();
             match set.waiting.pop() {
@@ -91,11 +91,11 @@ impl Shared {
             }
         };
         let failed = match sync {
-            Sync::Segment(segment) => {
+            SyncTarget::Segment(segment) => {
                 self.counters.segment_syncs.add(1);
                 segment.sync().err().map(|error| ("a sync of a segment failed", error.to_string()))
             }
-            Sync::Directory(path) => {
+            SyncTarget::Directory(path) => {
                 let synced = self.env.disk.sync_dir(&path);
                 synced.err().map(|error| ("a sync of a directory failed", error.to_string()))
             }
@@ -114,8 +114,8 @@ impl Shared {
         }
         if is_last {
             match owner {
-                Owner::Committer => self.wake_committer(),
-                Owner::Flusher => self.wake_flusher(),
+                SyncOwner::Committer => self.wake_committer(),
+                SyncOwner::Flusher => self.wake_flusher(),
             }
         }
         SyncProgress::Synced
@@ -123,12 +123,12 @@ impl Shared {
 }
 
 pub(crate) struct Syncer {
-    pub shared: Arc<Shared>,
+    pub shared: Arc<LogDirContext>,
 }
 
 impl Worker for Syncer {
     fn step(&mut self) -> Next {
-        if [Owner::Committer, Owner::Flusher]
+        if [SyncOwner::Committer, SyncOwner::Flusher]
             .into_iter()
             .any(|owner| self.shared.sync_next(owner) == SyncProgress::Synced)
         {

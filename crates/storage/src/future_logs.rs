@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use env::OpenOptions;
 
-use crate::context::{Offline, Shared, Ticket};
+use crate::context::{LogDirContext, Offline, Ticket};
 use crate::layout;
-use crate::log::state::Gate;
+use crate::log::state::AppendGate;
 use crate::log::{Log, LogListener};
 use crate::log_dir::LogDir;
 use crate::settings::{Durability, LogConfig};
@@ -23,7 +23,7 @@ impl LogDir {
     /// goes on without one.
     pub fn mark_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
         self.change_mark(log, |shared, log| {
-            if log.state().gate() == Gate::Deleted {
+            if log.state().gate() == AppendGate::Deleted {
                 return Ok(false);
             }
             let disk = &*shared.env.disk;
@@ -75,7 +75,7 @@ impl LogDir {
     fn change_mark(
         &self,
         log: &Arc<Log>,
-        change: impl FnOnce(&Shared, &Log) -> io::Result<bool> + Send + 'static,
+        change: impl FnOnce(&LogDirContext, &Log) -> io::Result<bool> + Send + 'static,
     ) -> Ticket<Result<(), Offline>> {
         let (shared, log) = (self.shared().clone(), log.clone());
         let change = move || {

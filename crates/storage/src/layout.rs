@@ -13,7 +13,7 @@ pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
 /// Made by people: logs of which the metadata has never heard are deleted.
 pub(crate) const DROP_STRAYS: &str = "drop-strays";
 /// The directory of the journal's files.
-pub(crate) const LANE: &str = "lane";
+pub(crate) const JOURNAL: &str = "lane";
 /// A file in a log's directory: the log is being filled from another log directory, and is no replica yet.
 pub(crate) const COPY: &str = "copy";
 /// Logs that no record accounts for are moved here, and committed records that a log has lost to its leader. Nothing
@@ -36,7 +36,7 @@ pub(crate) fn log_dir_prefix(name: &TopicPartition) -> String {
 }
 
 /// Where committed records are kept that the log in this directory has lost: below `set-aside` beside it.
-pub(crate) fn cut_dir(log_directory: &Path, number: u32) -> PathBuf {
+pub(crate) fn set_aside_dir(log_directory: &Path, number: u32) -> PathBuf {
     let name = log_directory.file_name().expect("a log's directory has a name").to_string_lossy();
     log_directory.with_file_name(SET_ASIDE).join(format!("{name}.cut-{number}"))
 }
@@ -62,7 +62,8 @@ mod tests {
             assert!(name.len() <= 255);
             assert_eq!(parse_log_dir(&name), Some(id), "{name}");
         }
-        for other in ["meta.properties", "flights-3", "flights-3.", "flights-3.0f", "flights.1", "-1.1", "a-b.1", LANE]
+        for other in
+            ["meta.properties", "flights-3", "flights-3.", "flights-3.0f", "flights.1", "-1.1", "a-b.1", JOURNAL]
         {
             assert_eq!(parse_log_dir(other), None, "{other}");
         }

@@ -63,16 +63,16 @@ pub mod validate;
 
 pub use broker_epoch::BrokerEpoch;
 pub use context::{CommitTimes, Counters, Offline, Ticket};
-pub use disk_activity::Activity;
+pub use disk_activity::DiskActivity;
 pub use log::{
-    AppendError, AppendedBatch, Ends, FileSlice, Guard, Log, LogListener, LogStartError, Read, ReadError, Slice,
-    TruncateError,
+    AppendError, AppendedBatch, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError, Slice,
+    TruncateError, VerificationGuard,
 };
-pub use log_dir::{CreateError, Held, LogDir, claim_without_logs};
+pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs};
 pub use log_dirs::{ConfiguredDir, LogDirs};
 pub use meta_properties::{MetaError, MetaProperties};
 #[cfg(feature = "mutants")]
-pub use rare_states::{Rare, Reached};
+pub use rare_states::{RareState, RareStateCounts};
 pub use recovery::OpenError;
 pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};

@@ -12,33 +12,33 @@ use record::{Offset, Timestamp, TopicId, TopicPartition};
 use tokio::sync::{Notify, oneshot};
 
 use crate::checkpoint::{CheckpointBuilder, CheckpointHeader};
-use crate::cleaner::Compactor;
+use crate::cleaner::LogCleaner;
 use crate::committer::Committer;
-use crate::context::{CommitTimes, Counters, Handles, Offline, Shared, Ticket, TicketAnswer};
+use crate::context::{CommitTimes, Counters, LogDirContext, Offline, Ticket, TicketSender, WorkerHandles};
 use crate::disk_reader::Reader;
 use crate::flusher::Flusher;
 use crate::fsync_pool::Syncer;
-use crate::journal::{JournalPlace, LanePoint, LaneSpace};
+use crate::journal::{JournalCursor, JournalFiles, JournalPosition};
 use crate::layout;
-use crate::log::state::{Control, LogState, index_settings};
-use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, answer_now};
-use crate::log_registry::Registry;
+use crate::log::state::{LogOperation, LogState, index_settings};
+use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, resolve};
+use crate::log_registry::LogRegistry;
 use crate::meta_properties::{self, MetaError, MetaProperties};
-use crate::rare_states::Rare;
-use crate::recovery::{OpenError, extra_slot, io_error, recover, sync_dir};
-use crate::segment::{Segment, Summary};
+use crate::rare_states::RareState;
+use crate::recovery::{OpenError, create_journal_file, io_error, recover, sync_dir};
+use crate::segment::{Segment, SegmentSummary};
 use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
 
 /// A clone is the same directory.
 #[derive(Clone)]
 pub struct LogDir {
-    inner: Arc<Inner>,
+    inner: Arc<OpenLogDir>,
 }
 
-struct Inner {
-    shared: Arc<Shared>,
-    registry: Arc<Registry>,
-    facts: MetaProperties,
+struct OpenLogDir {
+    shared: Arc<LogDirContext>,
+    registry: Arc<LogRegistry>,
+    properties: MetaProperties,
     may_lack_logs: bool,
     has_accepted_loss: bool,
     recovered_journal_position: u64,
@@ -54,48 +54,49 @@ pub enum CreateError {
 impl LogDir {
     /// Recovers what is there and starts the workers. Blocks until that is done.
     pub fn open(env: &Env, path: &Path, identity: &Identity, settings: Settings) -> Result<LogDir, OpenError> {
-        let (mut facts, lock) = claim(env, path, identity, || format(env, path, &settings))?;
-        let shared = Arc::new(Shared::new(env, path.into(), settings));
+        let (mut properties, lock) = claim(env, path, identity, || format(env, path, &settings))?;
+        let shared = Arc::new(LogDirContext::new(env, path.into(), settings));
         let recovered = recover(&shared)?;
-        facts.was_clean = recovered.was_clean;
+        properties.was_clean = recovered.was_clean;
         shared.set_aside.load(&*env.disk, path);
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
         // The recovery has written one commit of its own.
-        let recovered_journal_position = recovered.lane.next_number() - 1;
+        let recovered_journal_position = recovered.journal.next_number() - 1;
         let registry = Arc::new(recovered.registry);
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
-        let committer = Committer::new(shared.clone(), recovered.lane);
-        shared.set_handles(Handles {
+        let committer = Committer::new(shared.clone(), recovered.journal);
+        shared.set_handles(WorkerHandles {
             committer: env.spawn.worker("committer", Box::new(committer)),
             flusher: env.spawn.worker("flusher", Box::new(flusher)),
-            compactor: env.spawn.worker("compactor", Box::new(Compactor::new(shared.clone(), registry.clone()))),
+            cleaner: env.spawn.worker("compactor", Box::new(LogCleaner::new(shared.clone(), registry.clone()))),
             reader: env.spawn.worker("reader", Box::new(Reader::new(shared.clone()))),
             syncers: (0..shared.settings.syncers)
                 .map(|_| env.spawn.worker("syncer", Box::new(Syncer { shared: shared.clone() })))
                 .collect(),
         });
         for log in registry.after(None, usize::MAX) {
-            log.offer_pieces(&mut log.state());
+            log.schedule_flush(&mut log.state());
         }
         if wants_checkpoint {
             shared.want_checkpoint();
         }
         shared.wake_flusher();
-        let inner = Inner { shared, registry, facts, may_lack_logs, has_accepted_loss, recovered_journal_position };
+        let inner =
+            OpenLogDir { shared, registry, properties, may_lack_logs, has_accepted_loss, recovered_journal_position };
         Ok(LogDir { inner: Arc::new(inner) })
     }
 
     /// As [`Self::open`], on a thread of its own.
-    pub fn open_beside(
+    pub fn open_in_background(
         env: &Env,
         path: PathBuf,
         identity: Identity,
         settings: Settings,
     ) -> Ticket<Result<LogDir, OpenError>> {
-        let (answer, ticket) = oneshot::channel();
-        let opening = Opening { env: env.clone(), path, identity, settings, answer: Some(answer) };
+        let (sender, ticket) = oneshot::channel();
+        let opening = OpenWorker { env: env.clone(), path, identity, settings, sender: Some(sender) };
         env.spawn.worker("open", Box::new(opening));
         ticket
     }
@@ -103,20 +104,20 @@ impl LogDir {
     /// What a directory says of itself, if it was ever formatted. Changes nothing. After an error the caller must not
     /// change anything either: Kafka does not start on a directory of its own that has more in it.
     pub fn identify(env: &Env, path: &Path, identity: &Identity) -> Result<Option<MetaProperties>, MetaError> {
-        let facts = meta_properties::read(&*env.disk, path, Some(identity))?;
-        if facts.is_none() {
+        let properties = meta_properties::read(&*env.disk, path, Some(identity))?;
+        if properties.is_none() {
             meta_properties::check_not_used(&*env.disk, path)?;
         }
-        Ok(facts)
+        Ok(properties)
     }
 
-    pub fn facts(&self) -> &MetaProperties {
-        &self.inner.facts
+    pub fn properties(&self) -> &MetaProperties {
+        &self.inner.properties
     }
 
     /// Gives the directory today's format, if it has an older one. From then on older builds refuse it.
-    pub fn raise_format(&self) -> Result<(), MetaError> {
-        meta_properties::raise_format(&*self.inner.shared.env.disk, self.path(), self.facts())
+    pub fn upgrade_format(&self) -> Result<(), MetaError> {
+        meta_properties::upgrade_format(&*self.inner.shared.env.disk, self.path(), self.properties())
     }
 
     /// Makes a directory that a later [`Self::open`] finds empty. Blocks.
@@ -131,7 +132,7 @@ impl LogDir {
 
     /// Kafka's `directory.id`.
     pub fn id(&self) -> TopicId {
-        self.inner.facts.directory_id
+        self.inner.properties.directory_id
     }
 
     /// The journal was damaged where logs may have been created: a log that should be here and is not, is lost and not
@@ -159,7 +160,7 @@ impl LogDir {
         &self.inner.shared.path
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
+    pub(crate) fn shared(&self) -> &Arc<LogDirContext> {
         &self.inner.shared
     }
 
@@ -233,11 +234,11 @@ impl LogDir {
         let now = Timestamp(shared.env.clock.wall_ms());
         let made = self.inner.registry.create(topic_id, partition, |log_id| {
             let directory = shared.path.join(layout::log_dir_name(&name, log_id)).into();
-            let summary = Summary::empty(start, now);
+            let summary = SegmentSummary::empty(start, now);
             let segment = Segment::new(&shared.files, directory, summary, index_settings(&config));
             let mut state = LogState::empty(start, segment, config);
             prepare(&mut state);
-            state.ask(Control::Create);
+            state.request(LogOperation::Create);
             Log::new(shared.clone(), name, topic_id, log_id, start, state)
         });
         let log = made.map_err(|()| CreateError::Exists)?;
@@ -266,9 +267,9 @@ impl LogDir {
         if self.inner.registry.hide(log) {
             return log.delete();
         }
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         // Who has stopped waiting needs no answer.
-        let _ = answer.send(Ok(()));
+        let _ = sender.send(Ok(()));
         ticket
     }
 
@@ -296,11 +297,11 @@ impl LogDir {
     /// Whether the operator has made the file `drop-strays`.
     pub fn is_to_drop_strays(&self) -> bool {
         // If the directory cannot be read, nothing is dropped.
-        self.inner.shared.is_asked(layout::DROP_STRAYS).unwrap_or(false)
+        self.inner.shared.has_marker_file(layout::DROP_STRAYS).unwrap_or(false)
     }
 
     pub fn has_dropped_strays(&self) {
-        self.inner.shared.has_done(layout::DROP_STRAYS);
+        self.inner.shared.remove_marker_file(layout::DROP_STRAYS);
     }
 
     /// Whether a Produce of this many bytes may go on to `append`. What was let in is never refused.
@@ -309,14 +310,14 @@ impl LogDir {
         let settings = &shared.settings;
         let has_memory = shared.budget.admits(bytes);
         if !has_memory {
-            settings.reached(Rare::MemoryFull);
+            settings.reached(RareState::MemoryFull);
         }
         has_memory && !shared.is_full()
     }
 
     /// Told (`notify_waiters`) when `admits` may have become true, and when a paused log goes on. Register before looking.
-    pub fn room(&self) -> &Notify {
-        &self.inner.shared.budget.room
+    pub fn capacity_changed(&self) -> &Notify {
+        &self.inner.shared.budget.capacity_changed
     }
 
     /// The file system is full: produces are to be answered with KAFKA_STORAGE_ERROR, reads and deletes go on.
@@ -411,7 +412,7 @@ impl LogDir {
         let shared = &self.inner.shared;
         let previous = std::mem::replace(&mut *shared.compaction.lock(), settings);
         if previous != settings {
-            shared.wake_compactor();
+            shared.wake_cleaner();
         }
     }
 
@@ -429,50 +430,50 @@ impl LogDir {
     /// and gives the lock back.
     pub fn close(&self) -> Ticket<Result<(), Offline>> {
         let shared = &self.inner.shared;
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         if shared.begin_closing() {
-            shared.work.lock().closing = Some(answer);
-            shared.wake_compactor();
+            shared.work.lock().closing = Some(sender);
+            shared.wake_cleaner();
             shared.wake_flusher();
         } else {
             // Who has stopped waiting needs no answer.
-            let _ = answer.send(Err(Offline));
+            let _ = sender.send(Err(Offline));
         }
         ticket
     }
 }
 
 /// A formatted directory that is locked while this lives, and in which nothing is open.
-pub struct Held {
+pub struct LockedLogDir {
     env: Env,
     path: PathBuf,
-    facts: MetaProperties,
+    properties: MetaProperties,
     _lock: Box<dyn Lock>,
 }
 
-impl Held {
+impl LockedLogDir {
     /// `None` if the directory was never formatted by Ottla. Blocks.
-    pub fn take(env: &Env, path: &Path, identity: &Identity) -> Result<Option<Held>, OpenError> {
-        if meta_properties::read(&*env.disk, path, Some(identity))?.is_none_or(|facts| facts.is_prepared()) {
+    pub fn take(env: &Env, path: &Path, identity: &Identity) -> Result<Option<LockedLogDir>, OpenError> {
+        if meta_properties::read(&*env.disk, path, Some(identity))?.is_none_or(|properties| properties.is_prepared()) {
             return Ok(None);
         }
         let lock = lock(env, path)?;
         // Whoever had the lock before may have changed `meta.properties`.
-        let Some(facts) = meta_properties::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
-        Ok(Some(Held { env: env.clone(), path: path.to_owned(), facts, _lock: lock }))
+        let Some(properties) = meta_properties::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
+        Ok(Some(LockedLogDir { env: env.clone(), path: path.to_owned(), properties, _lock: lock }))
     }
 
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    pub fn facts(&self) -> &MetaProperties {
-        &self.facts
+    pub fn properties(&self) -> &MetaProperties {
+        &self.properties
     }
 
     /// As [`LogDir::raise_format`].
-    pub fn raise_format(&self) -> Result<(), MetaError> {
-        meta_properties::raise_format(&*self.env.disk, &self.path, &self.facts)
+    pub fn upgrade_format(&self) -> Result<(), MetaError> {
+        meta_properties::upgrade_format(&*self.env.disk, &self.path, &self.properties)
     }
 }
 
@@ -502,30 +503,30 @@ fn claim(
 ) -> Result<(MetaProperties, Box<dyn Lock>), OpenError> {
     env::disk::create_dir_all(&*env.disk, path).map_err(|error| io_error(path, &error))?;
     let lock = lock(env, path)?;
-    let facts = match meta_properties::read(&*env.disk, path, Some(identity))? {
-        Some(facts) if !facts.is_prepared() => facts,
+    let properties = match meta_properties::read(&*env.disk, path, Some(identity))? {
+        Some(properties) if !properties.is_prepared() => properties,
         prepared => {
             format()?;
             meta_properties::write(env, path, identity, prepared.as_ref())?
         }
     };
-    Ok((facts, lock))
+    Ok((properties, lock))
 }
 
 /// Opens a directory in one step, however long its recovery takes: nothing else is to happen meanwhile.
-struct Opening {
+struct OpenWorker {
     env: Env,
     path: PathBuf,
     identity: Identity,
     settings: Settings,
-    answer: Option<TicketAnswer<Result<LogDir, OpenError>>>,
+    sender: Option<TicketSender<Result<LogDir, OpenError>>>,
 }
 
-impl Worker for Opening {
+impl Worker for OpenWorker {
     fn step(&mut self) -> Next {
-        if let Some(answer) = self.answer.take() {
+        if let Some(sender) = self.sender.take() {
             let opened = LogDir::open(&self.env, &self.path, &self.identity, self.settings.clone());
-            answer_now(answer, opened);
+            resolve(sender, opened);
         }
         Next::Stop
     }
@@ -536,13 +537,13 @@ impl Worker for Opening {
 fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> {
     let disk = &*env.disk;
     meta_properties::check_not_used(disk, path)?;
-    let lane = path.join(layout::LANE);
-    match disk.create_dir(&lane) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&lane, &error)),
+    let journal = path.join(layout::JOURNAL);
+    match disk.create_dir(&journal) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&journal, &error)),
         _ => {}
     }
-    for entry in disk.read_dir(&lane).map_err(|error| io_error(&lane, &error))? {
-        let file = lane.join(&entry.name);
+    for entry in disk.read_dir(&journal).map_err(|error| io_error(&journal, &error))? {
+        let file = journal.join(&entry.name);
         disk.remove_file(&file).map_err(|error| io_error(&file, &error))?;
     }
     for (index, name) in layout::CHECKPOINTS.into_iter().enumerate() {
@@ -552,13 +553,18 @@ fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> 
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(io(error)),
             _ => {}
         }
-        let start = LanePoint { number: 1, run: 0, previous_crc: 0, place: JournalPlace { slot: 0, at: 0 } };
+        let start = JournalCursor {
+            number: 1,
+            incarnation: 0,
+            previous_crc: 0,
+            place: JournalPosition { file_number: 0, at: 0 },
+        };
         let bytes = CheckpointBuilder::new().finish(&CheckpointHeader {
             sequence: index as u64 + 1,
             next_log_id: 1,
-            lane_start: start,
-            durable_group: 0,
-            lane_file_bytes: settings.lane_file_bytes,
+            journal_start: start,
+            durable_commit: 0,
+            journal_file_bytes: settings.journal_file_bytes,
             is_clean: true,
             entries: 0,
         });
@@ -566,7 +572,7 @@ fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> 
         file.write_all_at(&[IoSlice::new(&bytes)], 0).map_err(io)?;
         file.sync_data().map_err(io)?;
     }
-    extra_slot(disk, &lane, settings.lane_file_bytes, &mut LaneSpace::default())?;
+    create_journal_file(disk, &journal, settings.journal_file_bytes, &mut JournalFiles::default())?;
     sync_dir(disk, path)
 }
 

@@ -71,7 +71,7 @@ impl LogDirs {
 
     /// The directory with the fewest logs among those that `is_meant` takes, or the first of several such
     /// (`LogManager.nextLogDirs`).
-    pub fn emptiest(&self, is_meant: impl Fn(&LogDir) -> bool) -> Option<&LogDir> {
+    pub fn with_fewest_logs(&self, is_meant: impl Fn(&LogDir) -> bool) -> Option<&LogDir> {
         self.online().filter(|directory| is_meant(directory)).min_by_key(|directory| directory.logs_count())
     }
 }

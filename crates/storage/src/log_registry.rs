@@ -9,21 +9,21 @@ use record::TopicId;
 use crate::log::Log;
 
 #[derive(Default)]
-pub(crate) struct Registry {
-    state: Mutex<State>,
+pub(crate) struct LogRegistry {
+    state: Mutex<RegisteredLogs>,
 }
 
 #[derive(Default)]
-struct State {
+struct RegisteredLogs {
     by_id: BTreeMap<u64, Arc<Log>>,
     by_topic: BTreeMap<(TopicId, i32), u64>,
     strays: BTreeSet<u64>,
     next_log_id: u64,
 }
 
-impl Registry {
+impl LogRegistry {
     pub fn new(next_log_id: u64) -> Self {
-        let state = State { next_log_id, ..State::default() };
+        let state = RegisteredLogs { next_log_id, ..RegisteredLogs::default() };
         Self { state: Mutex::new(state) }
     }
 
@@ -115,7 +115,7 @@ impl Registry {
     }
 }
 
-impl State {
+impl RegisteredLogs {
     fn hide(&mut self, log: &Log) -> bool {
         let key = (log.topic_id(), log.name().partition);
         let is_found = self.by_topic.get(&key) == Some(&log.log_id());

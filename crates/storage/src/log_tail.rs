@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use record::Offset;
 
-use crate::journal::record::SegmentPlace;
-use crate::memory_budget::Budget;
+use crate::journal::record::SegmentPosition;
+use crate::memory_budget::MemoryBudget;
 
 const SLAB_BYTES_MIN: usize = 4 << 10;
 const SLAB_BYTES_MAX: usize = 16 << 10;
@@ -24,7 +24,7 @@ pub(crate) struct Tail {
 pub(crate) struct TailBatch {
     pub base: Offset,
     pub next: Offset,
-    pub place: SegmentPlace,
+    pub place: SegmentPosition,
     pub bytes: Bytes,
     /// The batch lies in its segment already (a direct piece), perhaps above a hole.
     pub in_file: bool,
@@ -44,7 +44,14 @@ impl Tail {
     }
 
     /// Copies a batch in, given in two parts.
-    pub fn push(&mut self, base: Offset, next: Offset, place: SegmentPlace, parts: [&[u8]; 2], budget: &Budget) {
+    pub fn push(
+        &mut self,
+        base: Offset,
+        next: Offset,
+        place: SegmentPosition,
+        parts: [&[u8]; 2],
+        budget: &MemoryBudget,
+    ) {
         let size = parts[0].len() + parts[1].len();
         if self.slab.capacity() - self.slab.len() < size {
             let slab_bytes = if self.batches.is_empty() { SLAB_BYTES_MIN } else { SLAB_BYTES_MAX };
@@ -76,7 +83,7 @@ impl Tail {
     }
 
     /// Forgets everything below `offset`: the segment has it.
-    pub fn forget_below(&mut self, offset: Offset, budget: &Budget) {
+    pub fn forget_below(&mut self, offset: Offset, budget: &MemoryBudget) {
         while self.batches.front().is_some_and(|batch| batch.next <= offset) {
             let batch = self.batches.pop_front().expect("just seen");
             self.size_bytes -= batch.bytes.len();
@@ -86,7 +93,7 @@ impl Tail {
     }
 
     /// Drops all batches that end above `offset`.
-    pub fn cut(&mut self, offset: Offset, budget: &Budget) {
+    pub fn truncate(&mut self, offset: Offset, budget: &MemoryBudget) {
         while self.batches.back().is_some_and(|batch| batch.next > offset) {
             let batch = self.batches.pop_back().expect("just seen");
             self.size_bytes -= batch.bytes.len();
@@ -122,7 +129,7 @@ impl Tail {
         self.batches.range_mut(range).for_each(|batch| batch.in_file = true);
     }
 
-    fn release_slabs(&mut self, offset: Offset, budget: &Budget) {
+    fn release_slabs(&mut self, offset: Offset, budget: &MemoryBudget) {
         let mut released = 0;
         while self.slabs.front().is_some_and(|(_, last)| *last <= offset) {
             released += self.slabs.pop_front().expect("just seen").0;

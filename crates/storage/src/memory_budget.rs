@@ -4,16 +4,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-pub(crate) struct Budget {
+pub(crate) struct MemoryBudget {
     used: AtomicUsize,
     max: usize,
     /// Told when room may have come.
-    pub room: Notify,
+    pub capacity_changed: Notify,
 }
 
-impl Budget {
+impl MemoryBudget {
     pub fn new(max: usize) -> Self {
-        Self { used: AtomicUsize::new(0), max, room: Notify::new() }
+        Self { used: AtomicUsize::new(0), max, capacity_changed: Notify::new() }
     }
 
     pub fn used(&self) -> usize {
@@ -27,7 +27,7 @@ impl Budget {
     }
 
     /// Whether tails should be written before their time.
-    pub fn is_pressed(&self) -> bool {
+    pub fn is_under_pressure(&self) -> bool {
         self.used() > self.max / 2
     }
 
@@ -39,7 +39,7 @@ impl Budget {
         if bytes > 0 {
             let before = self.used.fetch_sub(bytes, Ordering::Relaxed);
             assert!(before >= bytes, "released more than was charged");
-            self.room.notify_waiters();
+            self.capacity_changed.notify_waiters();
         }
     }
 }

@@ -182,26 +182,26 @@ pub(crate) fn write(
     identity: &Identity,
     prepared: Option<&MetaProperties>,
 ) -> Result<MetaProperties, MetaError> {
-    let cluster_id = identity.cluster_id.clone().or_else(|| prepared.map(|facts| facts.cluster_id.clone()));
+    let cluster_id = identity.cluster_id.clone().or_else(|| prepared.map(|properties| properties.cluster_id.clone()));
     let cluster_id = cluster_id.unwrap_or_else(|| random_id(env).to_string());
     let node_id = identity.node_id;
-    let directory_id = prepared.map_or_else(|| random_id(env), |facts| facts.directory_id);
-    let facts = MetaProperties { format: FORMAT, cluster_id, node_id, directory_id, was_clean: true };
-    replace(&*env.disk, directory, &facts)?;
-    Ok(facts)
+    let directory_id = prepared.map_or_else(|| random_id(env), |properties| properties.directory_id);
+    let properties = MetaProperties { format: FORMAT, cluster_id, node_id, directory_id, was_clean: true };
+    replace(&*env.disk, directory, &properties)?;
+    Ok(properties)
 }
 
 /// Writes `meta.properties` anew with today's format, if the directory has an older one.
-pub(crate) fn raise_format(disk: &dyn Disk, directory: &Path, facts: &MetaProperties) -> Result<(), MetaError> {
-    if facts.has_old_format() { replace(disk, directory, facts) } else { Ok(()) }
+pub(crate) fn upgrade_format(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Result<(), MetaError> {
+    if properties.has_old_format() { replace(disk, directory, properties) } else { Ok(()) }
 }
 
-fn replace(disk: &dyn Disk, directory: &Path, facts: &MetaProperties) -> Result<(), MetaError> {
+fn replace(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Result<(), MetaError> {
     let path = directory.join(layout::META);
     let mut text = format!(
         "# Written by Ottla; one directory, one node.\nversion=1\nottla.format={FORMAT}\ncluster.id={}\nnode.id={}\n\
          directory.id={}\n",
-        facts.cluster_id, facts.node_id, facts.directory_id
+        properties.cluster_id, properties.node_id, properties.directory_id
     );
     text += &format!("{CHECKSUM}{:08x}\n", crc32c::crc32c(text.as_bytes()));
     replace_file(disk, &path, text.as_bytes())

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Rare {
+pub enum RareState {
     CheckpointTorn,
     /// Acknowledged records were damaged. This never happens on a sound disk.
     DamageFound,
     /// A log was deleted while a checkpoint waited for its end.
     DeletionDuringCheckpoint,
-    DeletedLogInLane,
+    DeletedLogInJournal,
     /// After a recovery, only a direct piece is between S and the end of the files.
-    DirectPieceAboveSynced,
-    DirectPieceMadeDurable,
+    DirectWriteAboveSynced,
+    DirectWriteMadeDurable,
     DirectWriteFailed,
     DiskFull,
     /// Segments below a new log start were dropped before any sync had covered them.
@@ -23,58 +23,58 @@ pub enum Rare {
     DuplicateInFlight,
     GroupMadeDurable,
     GroupTorn,
-    LaneFull,
-    LaneFileForOpening,
+    JournalFull,
+    JournalFileForOpening,
     MemoryFull,
     OrphanOfDeleted,
     OrphanSetAside,
     ReadOfOffline,
     RecoveryBeyondMemory,
     RetentionOfAll,
-    TornDirectPiece,
+    TornDirectWrite,
     WentOffline,
 }
 
 #[cfg(feature = "mutants")]
-impl Rare {
-    pub const ALL: [Rare; 22] = [
-        Rare::CheckpointTorn,
-        Rare::DamageFound,
-        Rare::DeletionDuringCheckpoint,
-        Rare::DeletedLogInLane,
-        Rare::DirectPieceAboveSynced,
-        Rare::DirectPieceMadeDurable,
-        Rare::DirectWriteFailed,
-        Rare::DiskFull,
-        Rare::DropOfUnsynced,
-        Rare::DuplicateInFlight,
-        Rare::GroupMadeDurable,
-        Rare::GroupTorn,
-        Rare::LaneFull,
-        Rare::LaneFileForOpening,
-        Rare::MemoryFull,
-        Rare::OrphanOfDeleted,
-        Rare::OrphanSetAside,
-        Rare::ReadOfOffline,
-        Rare::RecoveryBeyondMemory,
-        Rare::RetentionOfAll,
-        Rare::TornDirectPiece,
-        Rare::WentOffline,
+impl RareState {
+    pub const ALL: [RareState; 22] = [
+        RareState::CheckpointTorn,
+        RareState::DamageFound,
+        RareState::DeletionDuringCheckpoint,
+        RareState::DeletedLogInJournal,
+        RareState::DirectWriteAboveSynced,
+        RareState::DirectWriteMadeDurable,
+        RareState::DirectWriteFailed,
+        RareState::DiskFull,
+        RareState::DropOfUnsynced,
+        RareState::DuplicateInFlight,
+        RareState::GroupMadeDurable,
+        RareState::GroupTorn,
+        RareState::JournalFull,
+        RareState::JournalFileForOpening,
+        RareState::MemoryFull,
+        RareState::OrphanOfDeleted,
+        RareState::OrphanSetAside,
+        RareState::ReadOfOffline,
+        RareState::RecoveryBeyondMemory,
+        RareState::RetentionOfAll,
+        RareState::TornDirectWrite,
+        RareState::WentOffline,
     ];
 }
 
 /// How often each was reached, by all directories that share this.
 #[cfg(feature = "mutants")]
 #[derive(Clone, Debug, Default)]
-pub struct Reached(Arc<[AtomicU64; Rare::ALL.len()]>);
+pub struct RareStateCounts(Arc<[AtomicU64; RareState::ALL.len()]>);
 
 #[cfg(feature = "mutants")]
-impl Reached {
-    pub(crate) fn note(&self, rare: Rare) {
+impl RareStateCounts {
+    pub(crate) fn note(&self, rare: RareState) {
         self.0[rare as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn times(&self, rare: Rare) -> u64 {
+    pub fn times(&self, rare: RareState) -> u64 {
         self.0[rare as usize].load(Ordering::Relaxed)
     }
 }

@@ -15,7 +15,7 @@ pub struct RetentionRules {
 
 /// A segment, as far as retention depends on it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Retained {
+pub struct RetainedSegment {
     pub base_offset: Offset,
     pub size_bytes: u64,
     /// The greatest timestamp of its records, or when its file was last written to if they have none.
@@ -23,7 +23,7 @@ pub struct Retained {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Reason {
+pub enum DeletionReason {
     LogStart,
     Size,
     Time,
@@ -32,7 +32,7 @@ pub enum Reason {
 /// A log, as far as retention depends on it. Only whole segments below the high watermark may go, the oldest first.
 pub struct RetainedLog<'a> {
     /// The oldest first; the last is the active one.
-    pub segments: &'a [Retained],
+    pub segments: &'a [RetainedSegment],
     pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
@@ -44,9 +44,11 @@ pub struct RetainedLog<'a> {
 /// The reason for each segment that goes, from the oldest on. If it is as many as there are segments, the log rolls
 /// before it lets them go. Each of Kafka's three passes stops at the first segment that it keeps, and the next pass
 /// begins there. Without a time, nothing goes for its age.
-pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timestamp>) -> Vec<Reason> {
+pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timestamp>) -> Vec<DeletionReason> {
     let mut reasons = Vec::new();
-    pass(log, &mut reasons, Reason::LogStart, |_, next| next.is_some_and(|next| next.base_offset <= log.log_start));
+    pass(log, &mut reasons, DeletionReason::LogStart, |_, next| {
+        next.is_some_and(|next| next.base_offset <= log.log_start)
+    });
     if !rules.deletes {
         return reasons;
     }
@@ -54,7 +56,7 @@ pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timest
     if let Ok(bytes_max) = u64::try_from(rules.retention_bytes) {
         // What is left is never smaller than the bound.
         let mut excess = size_bytes.checked_sub(bytes_max);
-        pass(log, &mut reasons, Reason::Size, |segment, _| {
+        pass(log, &mut reasons, DeletionReason::Size, |segment, _| {
             let left = excess.and_then(|excess| excess.checked_sub(segment.size_bytes));
             excess = left.or(excess);
             left.is_some()
@@ -63,16 +65,18 @@ pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timest
     // Of a follower's segments only the active one can be left to go here: the first pass has taken the others.
     let may_go_by_time = !log.is_follower || log.log_end <= log.log_start;
     if let Some(now) = now.filter(|_| rules.retention_ms >= 0 && may_go_by_time) {
-        pass(log, &mut reasons, Reason::Time, |segment, _| now.since(segment.largest_timestamp) > rules.retention_ms);
+        pass(log, &mut reasons, DeletionReason::Time, |segment, _| {
+            now.since(segment.largest_timestamp) > rules.retention_ms
+        });
     }
     reasons
 }
 
 fn pass(
     log: &RetainedLog<'_>,
-    reasons: &mut Vec<Reason>,
-    reason: Reason,
-    mut goes: impl FnMut(&Retained, Option<&Retained>) -> bool,
+    reasons: &mut Vec<DeletionReason>,
+    reason: DeletionReason,
+    mut goes: impl FnMut(&RetainedSegment, Option<&RetainedSegment>) -> bool,
 ) {
     while let Some(segment) = log.segments.get(reasons.len()) {
         let next = log.segments.get(reasons.len() + 1);
@@ -92,9 +96,9 @@ mod tests {
     const NEVER: RetentionRules = RetentionRules { deletes: true, retention_ms: -1, retention_bytes: -1 };
 
     /// Four of ten records, 100 bytes and a second each; the last is active.
-    fn segments() -> Vec<Retained> {
+    fn segments() -> Vec<RetainedSegment> {
         (0..4)
-            .map(|index| Retained {
+            .map(|index| RetainedSegment {
                 base_offset: Offset(index * 10),
                 size_bytes: 100,
                 largest_timestamp: Timestamp(index * 1000),
@@ -102,7 +106,12 @@ mod tests {
             .collect()
     }
 
-    fn expired_of(segments: &[Retained], ends: (i64, i64), rules: RetentionRules, now: i64) -> Vec<Reason> {
+    fn expired_of(
+        segments: &[RetainedSegment],
+        ends: (i64, i64),
+        rules: RetentionRules,
+        now: i64,
+    ) -> Vec<DeletionReason> {
         let (log_start, high_watermark) = (Offset(ends.0), Offset(ends.1));
         let log = RetainedLog { segments, log_start, log_end: Offset(40), high_watermark, is_follower: false };
         expired(&log, &rules, Some(Timestamp(now)))
@@ -117,9 +126,12 @@ mod tests {
             expired(&log, &rules, Some(Timestamp(99_999)))
         };
         assert_eq!(of_follower(Offset(0), rules), []);
-        assert_eq!(of_follower(Offset(39), rules), [Reason::LogStart; 3]);
-        assert_eq!(of_follower(end, rules), [Reason::LogStart, Reason::LogStart, Reason::LogStart, Reason::Time]);
-        assert_eq!(of_follower(Offset(0), RetentionRules { retention_bytes: 300, ..rules }), [Reason::Size]);
+        assert_eq!(of_follower(Offset(39), rules), [DeletionReason::LogStart; 3]);
+        assert_eq!(
+            of_follower(end, rules),
+            [DeletionReason::LogStart, DeletionReason::LogStart, DeletionReason::LogStart, DeletionReason::Time]
+        );
+        assert_eq!(of_follower(Offset(0), RetentionRules { retention_bytes: 300, ..rules }), [DeletionReason::Size]);
     }
 
     #[test]
@@ -133,16 +145,16 @@ mod tests {
             is_follower: false,
         };
         let rules = RetentionRules { deletes: true, retention_ms: 0, retention_bytes: 300 };
-        assert_eq!(expired(&log, &rules, None), [Reason::Size]);
+        assert_eq!(expired(&log, &rules, None), [DeletionReason::Size]);
     }
 
     #[test]
     fn segments_wholly_below_the_log_start_go_whatever_the_policy() {
         let compacted = RetentionRules { deletes: false, retention_ms: 0, retention_bytes: 0 };
-        assert_eq!(expired_of(&segments(), (19, 40), compacted, 99_999), [Reason::LogStart]);
-        assert_eq!(expired_of(&segments(), (20, 40), compacted, 99_999), [Reason::LogStart; 2]);
+        assert_eq!(expired_of(&segments(), (19, 40), compacted, 99_999), [DeletionReason::LogStart]);
+        assert_eq!(expired_of(&segments(), (20, 40), compacted, 99_999), [DeletionReason::LogStart; 2]);
         // The active segment is not below the log start before something follows it.
-        assert_eq!(expired_of(&segments(), (40, 40), compacted, 99_999), [Reason::LogStart; 3]);
+        assert_eq!(expired_of(&segments(), (40, 40), compacted, 99_999), [DeletionReason::LogStart; 3]);
     }
 
     #[test]
@@ -150,36 +162,36 @@ mod tests {
         let rules = |retention_bytes| RetentionRules { retention_bytes, ..NEVER };
         assert_eq!(expired_of(&segments(), (0, 40), rules(400), 0), []);
         assert_eq!(expired_of(&segments(), (0, 40), rules(301), 0), []);
-        assert_eq!(expired_of(&segments(), (0, 40), rules(300), 0), [Reason::Size]);
-        assert_eq!(expired_of(&segments(), (0, 40), rules(0), 0), [Reason::Size; 4]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules(300), 0), [DeletionReason::Size]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules(0), 0), [DeletionReason::Size; 4]);
     }
 
     #[test]
     fn time_stops_at_the_first_young_segment_and_a_future_timestamp_holds_all_behind_it() {
         let rules = RetentionRules { retention_ms: 500, ..NEVER };
-        assert_eq!(expired_of(&segments(), (0, 40), rules, 1500), [Reason::Time]);
-        assert_eq!(expired_of(&segments(), (0, 40), rules, 1501), [Reason::Time; 2]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules, 1500), [DeletionReason::Time]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules, 1501), [DeletionReason::Time; 2]);
         let mut future = segments();
         future[1].largest_timestamp = Timestamp(i64::MAX);
-        assert_eq!(expired_of(&future, (0, 40), rules, 99_999), [Reason::Time]);
+        assert_eq!(expired_of(&future, (0, 40), rules, 99_999), [DeletionReason::Time]);
         // Even the active one, unless it is empty.
-        assert_eq!(expired_of(&segments(), (0, 40), rules, 99_999), [Reason::Time; 4]);
+        assert_eq!(expired_of(&segments(), (0, 40), rules, 99_999), [DeletionReason::Time; 4]);
         let mut empty = segments();
         empty[3].size_bytes = 0;
-        assert_eq!(expired_of(&empty, (0, 40), rules, 99_999), [Reason::Time; 3]);
+        assert_eq!(expired_of(&empty, (0, 40), rules, 99_999), [DeletionReason::Time; 3]);
     }
 
     #[test]
     fn nothing_goes_that_is_not_below_the_high_watermark() {
         let rules = RetentionRules { retention_ms: 0, ..NEVER };
-        assert_eq!(expired_of(&segments(), (0, 19), rules, 99_999), [Reason::Time]);
-        assert_eq!(expired_of(&segments(), (0, 39), rules, 99_999), [Reason::Time; 3]);
+        assert_eq!(expired_of(&segments(), (0, 19), rules, 99_999), [DeletionReason::Time]);
+        assert_eq!(expired_of(&segments(), (0, 39), rules, 99_999), [DeletionReason::Time; 3]);
     }
 
     #[test]
     fn the_passes_follow_each_other() {
         let rules = RetentionRules { deletes: true, retention_bytes: 200, retention_ms: 1500 };
-        let expected = [Reason::LogStart, Reason::Size, Reason::Time];
+        let expected = [DeletionReason::LogStart, DeletionReason::Size, DeletionReason::Time];
         assert_eq!(expired_of(&segments(), (10, 40), rules, 3501), expected);
     }
 }

@@ -30,7 +30,7 @@ pub struct RollState {
 
 /// What is about to be appended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Incoming {
+pub struct IncomingBatch {
     pub size_bytes: usize,
     pub max_timestamp: Timestamp,
     pub last_offset: Offset,
@@ -51,7 +51,7 @@ const TIME_ENTRY_BYTES: u32 = 12;
 
 /// Whether `incoming` must go to a new segment. The check of time comes with the data: a partition that nobody writes
 /// to does not roll, as in Kafka.
-pub fn should_roll(state: &RollState, incoming: &Incoming, rules: &RollRules, now: Timestamp) -> Option<Roll> {
+pub fn should_roll(state: &RollState, incoming: &IncomingBatch, rules: &RollRules, now: Timestamp) -> Option<Roll> {
     let empty = state.size_bytes == 0;
     // An empty segment takes a batch of any size: where else should it go? Kafka refuses batches beyond
     // `segment.bytes` before it comes here.
@@ -76,7 +76,7 @@ pub fn should_roll(state: &RollState, incoming: &Incoming, rules: &RollRules, no
 
 /// How long the segment has been filled: by the records' own clock where they have one, so that replayed old data rolls
 /// as it did when it was new.
-fn waited_ms(state: &RollState, incoming: &Incoming, now: Timestamp) -> i64 {
+fn waited_ms(state: &RollState, incoming: &IncomingBatch, now: Timestamp) -> i64 {
     if state.first_timestamp.is_none() {
         now.since(state.created)
     } else {
@@ -96,23 +96,23 @@ mod tests {
         offset_entries: 3,
         time_entries: 2,
     };
-    const INCOMING: Incoming =
-        Incoming { size_bytes: 200, max_timestamp: Timestamp(11_000), last_offset: Offset(1010) };
+    const INCOMING: IncomingBatch =
+        IncomingBatch { size_bytes: 200, max_timestamp: Timestamp(11_000), last_offset: Offset(1010) };
     const RULES: RollRules = RollRules { segment_bytes_max: 1000, segment_ms: 1000, jitter_ms: 0, index_bytes_max: 48 };
     const NOW: Timestamp = Timestamp(60_000);
 
     #[test]
     fn a_segment_takes_what_just_fits_and_no_byte_more() {
         assert_eq!(should_roll(&STATE, &INCOMING, &RULES, NOW), None);
-        let incoming = Incoming { size_bytes: 201, ..INCOMING };
+        let incoming = IncomingBatch { size_bytes: 201, ..INCOMING };
         assert_eq!(should_roll(&STATE, &incoming, &RULES, NOW), Some(Roll::Size));
         let empty = RollState { size_bytes: 0, ..STATE };
-        assert_eq!(should_roll(&empty, &Incoming { size_bytes: 5000, ..INCOMING }, &RULES, NOW), None);
+        assert_eq!(should_roll(&empty, &IncomingBatch { size_bytes: 5000, ..INCOMING }, &RULES, NOW), None);
     }
 
     #[test]
     fn time_goes_by_the_records_and_by_the_clock_only_where_they_have_none() {
-        let later = Incoming { max_timestamp: Timestamp(11_001), ..INCOMING };
+        let later = IncomingBatch { max_timestamp: Timestamp(11_001), ..INCOMING };
         assert_eq!(should_roll(&STATE, &later, &RULES, NOW), Some(Roll::Time));
         let jitter = RollRules { jitter_ms: 1, ..RULES };
         assert_eq!(should_roll(&STATE, &INCOMING, &jitter, NOW), Some(Roll::Time));
@@ -129,9 +129,9 @@ mod tests {
         assert_eq!(should_roll(&offsets, &INCOMING, &RULES, NOW), Some(Roll::IndexFull));
         let times = RollState { time_entries: 3, ..STATE };
         assert_eq!(should_roll(&times, &INCOMING, &RULES, NOW), Some(Roll::IndexFull));
-        let far = Incoming { last_offset: Offset(1000 + i64::from(i32::MAX)), ..INCOMING };
+        let far = IncomingBatch { last_offset: Offset(1000 + i64::from(i32::MAX)), ..INCOMING };
         assert_eq!(should_roll(&STATE, &far, &RULES, NOW), None);
-        let further = Incoming { last_offset: far.last_offset.next(), ..INCOMING };
+        let further = IncomingBatch { last_offset: far.last_offset.next(), ..INCOMING };
         assert_eq!(should_roll(&STATE, &further, &RULES, NOW), Some(Roll::OffsetOverflow));
     }
 }

@@ -20,9 +20,9 @@ const NAMED_MAX: usize = 20;
 
 /// How many directories are set aside. The number is kept in memory, so that no health check waits for a disk.
 #[derive(Default)]
-pub(crate) struct Count(AtomicUsize);
+pub(crate) struct SetAsideCount(AtomicUsize);
 
-impl Count {
+impl SetAsideCount {
     pub fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }

@@ -2,28 +2,28 @@
 //! (`max.message.bytes`, timestamps, codecs) are `validate::Rules`; they are looked at before the engine is.
 use std::time::Duration;
 
-use crate::rare_states::Rare;
+use crate::rare_states::RareState;
 #[cfg(feature = "mutants")]
-use crate::rare_states::Reached;
+use crate::rare_states::RareStateCounts;
 
 /// Settings of one log directory. Only those of compaction can change while it is open.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The size of a journal file. A group never spans two.
-    pub lane_file_bytes: u64,
+    pub journal_file_bytes: u64,
     /// The journal grows file by file up to this. It must be more than four times `checkpoint_bytes`, or commits wait
     /// for checkpoints.
-    pub lane_bytes_max: u64,
+    pub journal_bytes_max: u64,
     /// A checkpoint begins once the journal has grown by this much since the last.
     pub checkpoint_bytes: u64,
     /// A group takes at most this much, or one batch if that is larger.
-    pub group_bytes_max: usize,
+    pub commit_bytes_max: usize,
     /// The memory of all tails together. Beyond it [`crate::LogDir::admits`] says no.
     pub memory_bytes_max: usize,
     /// A tail is written to its segment once it has this much.
-    pub piece_bytes: usize,
+    pub segment_write_bytes: usize,
     /// A smaller tail is written after this time.
-    pub piece_age: Duration,
+    pub segment_write_delay: Duration,
     /// A snapshot of a log's producers is written each time that this much was appended.
     pub snapshot_bytes: u64,
     /// A group without a successor is sealed by an empty one after this time.
@@ -51,19 +51,19 @@ pub struct Settings {
     pub mutant: Option<Mutant>,
     /// Counts rare states.
     #[cfg(feature = "mutants")]
-    pub reached: Reached,
+    pub reached: RareStateCounts,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            lane_file_bytes: 32 << 20,
-            lane_bytes_max: 1 << 30,
+            journal_file_bytes: 32 << 20,
+            journal_bytes_max: 1 << 30,
             checkpoint_bytes: 256 << 20,
-            group_bytes_max: 4 << 20,
+            commit_bytes_max: 4 << 20,
             memory_bytes_max: 512 << 20,
-            piece_bytes: 256 << 10,
-            piece_age: Duration::from_secs(1),
+            segment_write_bytes: 256 << 10,
+            segment_write_delay: Duration::from_secs(1),
             snapshot_bytes: 32 << 20,
             seal_after: Duration::from_millis(5),
             direct_bytes: 256 << 10,
@@ -77,7 +77,7 @@ impl Default for Settings {
             #[cfg(feature = "mutants")]
             mutant: None,
             #[cfg(feature = "mutants")]
-            reached: Reached::default(),
+            reached: RareStateCounts::default(),
         }
     }
 }
@@ -94,13 +94,13 @@ impl Settings {
         if bytes == 0 || bytes >= VOLUME_BYTES {
             return self;
         }
-        let lane_file_bytes = (bytes / 64).clamp(1 << 20, self.lane_file_bytes) / BLOCK * BLOCK;
-        let lane_bytes_max = (bytes / 4).clamp(8 * lane_file_bytes, self.lane_bytes_max);
+        let journal_file_bytes = (bytes / 64).clamp(1 << 20, self.journal_file_bytes) / BLOCK * BLOCK;
+        let journal_bytes_max = (bytes / 4).clamp(8 * journal_file_bytes, self.journal_bytes_max);
         Self {
-            lane_file_bytes,
-            lane_bytes_max,
-            checkpoint_bytes: self.checkpoint_bytes.min(lane_bytes_max / 5),
-            group_bytes_max: self.group_bytes_max.min(lane_file_bytes as usize / 2),
+            journal_file_bytes,
+            journal_bytes_max,
+            checkpoint_bytes: self.checkpoint_bytes.min(journal_bytes_max / 5),
+            commit_bytes_max: self.commit_bytes_max.min(journal_file_bytes as usize / 2),
             free_bytes_min: self.free_bytes_min.min(bytes / 32),
             ..self
         }
@@ -290,10 +290,10 @@ impl Settings {
 
     /// Notes that the engine is in this state. Does nothing in a build without the feature.
     #[cfg(feature = "mutants")]
-    pub(crate) fn reached(&self, rare: Rare) {
+    pub(crate) fn reached(&self, rare: RareState) {
         self.reached.note(rare);
     }
 
     #[cfg(not(feature = "mutants"))]
-    pub(crate) const fn reached(&self, _rare: Rare) {}
+    pub(crate) const fn reached(&self, _rare: RareState) {}
 }

@@ -4,37 +4,37 @@ use env::Disk as _;
 use env::sim::{Chance, Disk};
 use storage::Settings;
 
-use crate::harness::{self, Rig, append, batch, contents, settings};
+use crate::harness::{self, Harness, append, batch, contents, settings};
 
 /// A journal without a file to spare: recycled files are written over at once.
-fn small_lane() -> Settings {
-    Settings { lane_file_bytes: 32 << 10, lane_bytes_max: 96 << 10, checkpoint_bytes: 48 << 10, ..settings() }
+fn small_journal() -> Settings {
+    Settings { journal_file_bytes: 32 << 10, journal_bytes_max: 96 << 10, checkpoint_bytes: 48 << 10, ..settings() }
 }
 
 /// Kills the engine at some moment, takes one of its checkpoints, and compares every log with what was appended.
 fn lose_one_checkpoint(seed: u64, settings: &Settings) {
     let mut chance = Chance::new(seed);
-    let rig = Rig::new(settings.clone());
-    let logs = ["a", "b", "c"].map(|topic| rig.create(topic));
+    let test = Harness::new(settings.clone());
+    let logs = ["a", "b", "c"].map(|topic| test.create(topic));
     for tag in 0..60 + chance.in_range(0..60) {
         append(&logs[chance.index(logs.len())], &batch(tag, 1, 500 + chance.index(6000))).unwrap();
         if chance.happens(0.7) {
-            rig.run();
+            test.run();
         }
     }
-    rig.run();
-    assert!(rig.dir.counters().recycled_files > 0, "seed {seed}: the journal was never reused");
+    test.run();
+    assert!(test.dir.counters().recycled_files > 0, "seed {seed}: the journal was never reused");
     let expected = logs.each_ref().map(|log| contents(log));
-    let disk = rig.disk.kill();
-    rig.world.end();
+    let disk = test.disk.kill();
+    test.process.end();
     let which = chance.index(2);
     destroy(&disk, which);
-    let rig = Rig::on(disk, settings.clone()).unwrap();
-    assert_eq!(rig.dir.faulty_ranges(), 0, "seed {seed}, without checkpoint {which}");
+    let test = Harness::on(disk, settings.clone()).unwrap();
+    assert_eq!(test.dir.faulty_ranges(), 0, "seed {seed}, without checkpoint {which}");
     for (topic, expected) in ["a", "b", "c"].iter().zip(&expected) {
-        assert!(contents(&rig.log(topic)) == *expected, "seed {seed}, without checkpoint {which}: {topic}");
+        assert!(contents(&test.log(topic)) == *expected, "seed {seed}, without checkpoint {which}: {topic}");
     }
-    rig.world.end();
+    test.process.end();
 }
 
 fn destroy(disk: &Disk, which: usize) {
@@ -47,7 +47,7 @@ fn destroy(disk: &Disk, which: usize) {
 #[test]
 fn either_checkpoint_may_rot() {
     for seed in 0..60 {
-        lose_one_checkpoint(seed, &small_lane());
+        lose_one_checkpoint(seed, &small_journal());
     }
 }
 
@@ -56,7 +56,7 @@ fn either_checkpoint_may_rot() {
 #[test]
 fn planted_bugs_of_checkpoints_are_found() {
     for mutant in storage::Mutant::OF_CHECKPOINTS {
-        let settings = Settings { mutant: Some(mutant), ..small_lane() };
+        let settings = Settings { mutant: Some(mutant), ..small_journal() };
         let is_found = |seed| std::panic::catch_unwind(|| lose_one_checkpoint(seed, &settings)).is_err();
         assert!((0..60).any(is_found), "not found: {mutant:?}");
     }

@@ -8,8 +8,8 @@ use storage::producer_state::TransactionVersion;
 use storage::{Log, LogConfig, Settings};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
-use crate::harness::{self, NOW, Rig, contents, idempotent_batch, settings};
-use crate::transaction_model::{DELETE_RETENTION_MS, Found, Model, config};
+use crate::harness::{self, Harness, NOW, contents, idempotent_batch, settings};
+use crate::transaction_model::{Coverage, DELETE_RETENTION_MS, Model, config};
 
 fn quick() -> Settings {
     let check = Duration::from_millis(300);
@@ -18,7 +18,7 @@ fn quick() -> Settings {
     settings
 }
 
-fn compact_at_random(seed: u64) -> Found {
+fn compact_at_random(seed: u64) -> Coverage {
     let mut chance = Chance::new(seed);
     // With many snapshots a cut begins with a young one; with few it reads much of what was compacted.
     let snapshot_bytes = *chance.pick(&[3 << 10, 60 << 10]);
@@ -36,7 +36,7 @@ fn compact_at_random(seed: u64) -> Found {
         }
         match chance.index(240) {
             0 => model.crash(None, &mut chance),
-            1..=4 => model.cut(&mut chance),
+            1..=4 => model.truncate(&mut chance),
             5 => model.advance_log_start(&mut chance),
             6..=10 => model.follow(&mut chance),
             11..=28 => model.pass(&mut chance),
@@ -44,7 +44,7 @@ fn compact_at_random(seed: u64) -> Found {
             89..=136 => model.end_transaction(id, chance.happens(0.5)),
             _ => model.write(Some(id), value, &mut chance),
         }
-        model.rig.run();
+        model.test.run();
         if chance.happens(0.4) {
             model.check(&mut chance);
         }
@@ -55,7 +55,7 @@ fn compact_at_random(seed: u64) -> Found {
 #[test]
 fn readers_get_the_newest_committed_record_of_each_key_and_nothing_aborted() {
     let factor = std::env::var("OTTLA_ENUMERATION").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
-    let mut all = Found::default();
+    let mut all = Coverage::default();
     for seed in 0..60 * factor {
         println!("seed {seed}"); // The last seed printed is the one that fails.
         all += compact_at_random(seed);
@@ -63,23 +63,23 @@ fn readers_get_the_newest_committed_record_of_each_key_and_nothing_aborted() {
     println!("{all:?}");
     // If markers no longer go, or nothing happens to the log, the test proves less than it did.
     assert!(all.aborted_gone > all.aborted / 2 && all.markers_gone > all.markers / 2, "{all:?}");
-    assert!([all.crashes, all.cuts, all.copies].iter().all(|count| *count > 100), "{all:?}");
+    assert!([all.crashes, all.truncations, all.copies].iter().all(|count| *count > 100), "{all:?}");
 }
 
 /// Appends keys that come again and again, until everything from before is closed and compacted.
-fn fill(rig: &Rig, log: &Log) {
+fn fill(test: &Harness, log: &Log) {
     for key in 0..60_u8 {
         append(log, plain(Some(&[key % 4]), Some(&[0; 200])), CLIENT).unwrap();
-        rig.run();
+        test.run();
     }
     log.learn_high_watermark(log.ends().durable_end);
-    rig.run_for(Duration::from_millis(500));
+    test.run_for(Duration::from_millis(500));
 }
 
 #[test]
-fn of_an_aborted_transaction_the_records_go_first_then_the_word_to_readers_then_the_marker() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("t", LogConfig { producer_expiration_ms: i64::MAX, ..config() });
+fn an_aborted_transaction_loses_its_records_then_its_list_entry_then_its_marker() {
+    let test = Harness::new(quick());
+    let log = test.create_with("t", LogConfig { producer_expiration_ms: i64::MAX, ..config() });
     append(&log, transactional(1, 0, 0, Some(b"k"), Some(b"aborted")), CLIENT).unwrap();
     append(&log, end(1, 1, false), MARKER).unwrap();
     // The producer's epoch is in a later marker too.
@@ -94,22 +94,22 @@ fn of_an_aborted_transaction_the_records_go_first_then_the_word_to_readers_then_
             seen.push(now);
         }
         assert!(has(2), "the newest epoch of a producer that is known");
-        rig.world.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
-        fill(&rig, &log);
+        test.process.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
+        fill(&test, &log);
     }
     assert_eq!(seen, [[true; 3], [false, true, true], [false, false, true], [false; 3]]);
 }
 
 #[test]
 fn what_a_transaction_wrote_does_not_come_back_when_its_tombstone_goes() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("t", config());
+    let test = Harness::new(quick());
+    let log = test.create_with("t", config());
     append(&log, transactional(1, 0, 0, Some(b"k"), Some(b"committed")), CLIENT).unwrap();
     append(&log, end(1, 1, true), MARKER).unwrap();
     append(&log, plain(Some(b"k"), None), CLIENT).unwrap();
     for pass in 0..6 {
-        rig.world.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
-        fill(&rig, &log);
+        test.process.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
+        fill(&test, &log);
         let (mut seen, mut at) = (Vec::new(), Offset(0));
         while at < log.ends().log_end {
             at = fetch(&log, at, 4000, &mut seen);
@@ -123,24 +123,24 @@ fn what_a_transaction_wrote_does_not_come_back_when_its_tombstone_goes() {
 /// A snapshot of the producers from inside the transaction would leave it open for ever.
 #[test]
 fn a_truncation_finds_no_transaction_open_whose_marker_was_compacted() {
-    let rig = Rig::new(Settings { snapshot_bytes: 1 << 30, ..quick() });
-    let log = rig.create_with("t", LogConfig { producer_expiration_ms: 1000, ..config() });
+    let test = Harness::new(Settings { snapshot_bytes: 1 << 30, ..quick() });
+    let log = test.create_with("t", LogConfig { producer_expiration_ms: 1000, ..config() });
     append(&log, transactional(1, 0, 0, Some(&[0]), Some(b"v")), CLIENT).unwrap();
     append(&log, transactional(1, 0, 1, Some(&[0]), Some(b"v")), CLIENT).unwrap();
-    rig.run_for(Duration::from_secs(2));
-    assert_eq!(rig.wait(log.truncate_to(Offset(1))), Ok(Offset(1)));
+    test.run_for(Duration::from_secs(2));
+    assert_eq!(test.wait(log.truncate_to(Offset(1))), Ok(Offset(1)));
     let snapshot = log.directory().join("00000000000000000001.snapshot");
-    assert!(rig.disk.visible(&snapshot).is_some(), "the test is none without it");
+    assert!(test.disk.visible(&snapshot).is_some(), "the test is none without it");
     append(&log, end(1, 1, true), MARKER).unwrap();
     for pass in 0..8 {
-        rig.world.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
+        test.process.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
         // One producer is always known, or else a truncation would have nothing to read.
         harness::append(&log, &idempotent_batch(0, 9, pass as i32)).unwrap();
-        fill(&rig, &log);
+        fill(&test, &log);
     }
     assert!(Batches::new(&contents(&log)).all(|batch| !batch.unwrap().is_control()), "the marker stays for ever");
     let end = log.ends().log_end;
     append(&log, transactional(2, 0, 0, Some(&[0]), Some(b"v")), CLIENT).unwrap();
-    assert_eq!(rig.wait(log.truncate_to(end)), Ok(end));
+    assert_eq!(test.wait(log.truncate_to(end)), Ok(end));
     assert_eq!(log.first_unstable_offset(), None);
 }

@@ -9,7 +9,7 @@ use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset, Records};
 use storage::{Log, LogConfig, LogListener, Settings, TruncateError};
 
-use crate::harness::{self, NOW, Rig, append, checked, contents, contents_from, keyed_batch, settings};
+use crate::harness::{self, Harness, NOW, append, checked, contents, contents_from, keyed_batch, settings};
 
 const SEGMENT_BYTES: u32 = 4000;
 
@@ -44,34 +44,34 @@ fn count(bytes: &[u8]) -> usize {
 }
 
 /// Appends a record for each tag, over ten keys, all below the high watermark.
-fn fill(rig: &Rig, log: &Log, tags: std::ops::Range<u64>) {
+fn fill(test: &Harness, log: &Log, tags: std::ops::Range<u64>) {
     for tag in tags {
         append(log, &keyed_batch(tag, &format!("key-{}", tag % 10), Some(100))).unwrap();
-        rig.run();
+        test.run();
     }
     log.learn_high_watermark(log.ends().durable_end);
 }
 
-fn names(rig: &Rig, log: &Log) -> Vec<String> {
+fn names(test: &Harness, log: &Log) -> Vec<String> {
     let directory = format!("{}/{}-0.{:x}", harness::ROOT, log.name().topic, log.log_id());
-    let entries = env::Disk::read_dir(&rig.disk, std::path::Path::new(&directory)).unwrap();
+    let entries = env::Disk::read_dir(&test.disk, std::path::Path::new(&directory)).unwrap();
     entries.into_iter().map(|entry| entry.name).filter(|name| name.ends_with(".log")).collect()
 }
 
 #[test]
 fn the_newest_of_every_key_is_left_and_survives_every_end() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", config());
-    fill(&rig, &log, 0..500);
+    let test = Harness::new(quick());
+    let log = test.create_with("a", config());
+    fill(&test, &log, 0..500);
     let before = contents(&log);
-    let segments = names(&rig, &log).len();
+    let segments = names(&test, &log).len();
     assert!(segments > 10, "{segments}");
-    rig.run_for(Duration::from_secs(2));
+    test.run_for(Duration::from_secs(2));
     let after = contents(&log);
     assert_eq!(newest(&after), newest(&before));
     assert!(count(&after) < 60, "{} of {} batches are left", count(&after), count(&before));
     assert_eq!(log.ends().log_end, Offset(500));
-    let left = names(&rig, &log);
+    let left = names(&test, &log);
     assert!(left.len() <= 5, "{left:?}");
     assert!(left.iter().all(|name| name != "00000000000000000000.log"), "{left:?}");
     // A read may begin anywhere.
@@ -80,38 +80,38 @@ fn the_newest_of_every_key_is_left_and_survives_every_end() {
         assert_eq!(newest(&contents_from(&log, Offset(from))), expected, "from {from}");
     }
     // More records come, and the compacted part is compacted again.
-    fill(&rig, &log, 500..900);
-    rig.run_for(Duration::from_secs(2));
+    fill(&test, &log, 500..900);
+    test.run_for(Duration::from_secs(2));
     let after = contents(&log);
     assert_eq!(newest(&after).len(), 10);
-    assert_ne!(names(&rig, &log)[0], left[0], "the next generation");
+    assert_ne!(names(&test, &log)[0], left[0], "the next generation");
     assert!(count(&after) < 60, "{} batches are left", count(&after));
     for kill in [true, false] {
-        let disk = if kill { rig.disk.fork().kill() } else { rig.disk.fork().power_loss(&mut Chance::new(7)) };
-        let again = Rig::on(disk, quick()).unwrap();
+        let disk = if kill { test.disk.fork().kill() } else { test.disk.fork().power_loss(&mut Chance::new(7)) };
+        let again = Harness::on(disk, quick()).unwrap();
         assert!(contents(&again.log("a")) == after);
-        again.world.end();
+        again.process.end();
     }
-    rig.close();
-    let again = Rig::on(rig.disk.kill(), quick()).unwrap();
+    test.close();
+    let again = Harness::on(test.disk.kill(), quick()).unwrap();
     assert!(contents(&again.log("a")) == after);
 }
 
 /// A replica that does not know where an epoch began takes what an old leader wrote behind it for committed records.
 #[test]
 fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", config());
+    let test = Harness::new(quick());
+    let log = test.create_with("a", config());
     for tag in 0..400 {
         let bytes = keyed_batch(tag, &format!("key-{}", tag % 10), Some(100));
         log.append(&checked(&bytes), &bytes, LeaderEpoch(1 + tag as i32 / 100), NOW).unwrap();
-        rig.run();
+        test.run();
     }
     log.learn_high_watermark(log.ends().durable_end);
-    rig.run_for(Duration::from_secs(2));
+    test.run_for(Duration::from_secs(2));
     let left = contents(&log);
     assert!(count(&left) < 60, "{} batches are left", count(&left));
-    let copy = rig.create("copy");
+    let copy = test.create("copy");
     copy.append_as_follower(&left.into(), NOW).unwrap();
     for epoch in 1..=4 {
         let end = Some((LeaderEpoch(epoch), Offset(i64::from(epoch) * 100)));
@@ -124,19 +124,19 @@ fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
 #[test]
 fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
     for (crashes, to) in [false, true].into_iter().flat_map(|crashes| [1, 5, 30, 100, 119].map(|to| (crashes, to))) {
-        let mut rig = Rig::new(quick());
-        let mut log = rig.create_with("a", config());
+        let mut test = Harness::new(quick());
+        let mut log = test.create_with("a", config());
         // The first keys come again only near the end.
         for tag in 0..120 {
             let key = if tag < 10 || (100..110).contains(&tag) { tag % 10 } else { tag };
             append(&log, &keyed_batch(tag, &format!("key-{key}"), Some(200))).unwrap();
-            rig.run();
+            test.run();
         }
         append(&log, &keyed_batch(120, "last", Some(SEGMENT_BYTES as usize - 200))).unwrap();
         append(&log, &keyed_batch(121, "tail", Some(8))).unwrap();
         for _ in 0..3 {
-            rig.dir.checkpoint();
-            rig.run_for(Duration::from_millis(10));
+            test.dir.checkpoint();
+            test.run_for(Duration::from_millis(10));
         }
         let expected: Newest = {
             let all = contents(&log);
@@ -145,82 +145,82 @@ fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
         };
         // The checkpoints do not have this high watermark, so the crash forgets it.
         log.learn_high_watermark(Offset(121));
-        rig.dir.compact();
+        test.dir.compact();
         while log.rewrites() == 0 {
-            assert!(rig.world.step_any(), "the compaction does not begin");
+            assert!(test.process.step_any(), "the compaction does not begin");
         }
         assert!(!newest(&contents(&log)).values().any(|(offset, _)| offset.0 < 10));
-        assert!(names(&rig, &log).iter().filter(|name| !name.ends_with(".1.log")).count() > 5, "the run is over");
+        assert!(names(&test, &log).iter().filter(|name| !name.ends_with(".1.log")).count() > 5, "the run is over");
         if crashes {
-            rig = Rig::on(rig.disk.kill(), quick()).unwrap();
-            log = rig.log("a");
+            test = Harness::on(test.disk.kill(), quick()).unwrap();
+            log = test.log("a");
             assert_eq!(log.high_watermark_learned(), Offset(0));
         }
         // The policy may have changed since. That also ends the run.
         log.configure(LogConfig { compacts: false, ..config() });
-        assert_eq!(rig.wait(log.truncate_to(Offset(121))), Ok(Offset(121)), "an uncommitted tail needs no reset");
-        match rig.wait(log.truncate_and_set_aside(Offset(to as i64))) {
+        assert_eq!(test.wait(log.truncate_to(Offset(121))), Ok(Offset(121)), "an uncommitted tail needs no reset");
+        match test.wait(log.truncate_and_set_aside(Offset(to as i64))) {
             Ok(_) => assert!(newest(&contents(&log)) == expected, "to {to}, crashes: {crashes}"),
-            Err(error) => assert_eq!(error, TruncateError::OnlyReset),
+            Err(error) => assert_eq!(error, TruncateError::ResetRequired),
         }
-        assert_eq!(rig.wait(log.reset_and_set_aside(Offset(0))), Ok(Offset(0)));
+        assert_eq!(test.wait(log.reset_and_set_aside(Offset(0))), Ok(Offset(0)));
     }
 }
 
 /// The leader has compacted, so this log's own segments do not show that older values are gone.
 #[test]
 fn a_copy_of_a_compacted_log_is_reset_and_not_truncated_below_its_high_watermark() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", config());
-    fill(&rig, &log, 0..200);
-    rig.run_for(Duration::from_secs(2));
-    let copy = rig.create_with("copy", LogConfig { segment_bytes: 1 << 20, ..config() });
+    let test = Harness::new(quick());
+    let log = test.create_with("a", config());
+    fill(&test, &log, 0..200);
+    test.run_for(Duration::from_secs(2));
+    let copy = test.create_with("copy", LogConfig { segment_bytes: 1 << 20, ..config() });
     copy.append_as_follower(&contents(&log).into(), NOW).unwrap();
     copy.learn_high_watermark(Offset(200));
-    assert_eq!(rig.wait(copy.truncate_committed_to(Offset(100))), Err(TruncateError::OnlyReset));
+    assert_eq!(test.wait(copy.truncate_committed_to(Offset(100))), Err(TruncateError::ResetRequired));
 }
 
 #[test]
 fn readers_go_on_while_segments_are_replaced_under_them() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", config());
-    fill(&rig, &log, 0..300);
+    let test = Harness::new(quick());
+    let log = test.create_with("a", config());
+    fill(&test, &log, 0..300);
     let newest_before = newest(&contents(&log));
     let end = log.ends().log_end;
     let held = log.read_blocking(Offset(3), 1000, end, true).unwrap();
     let mut slices = held.slices.into_iter();
     let Some(storage::Slice::File(old)) = slices.next() else { panic!("it lies in a file") };
     let old_bytes = old.read_checked().unwrap();
-    rig.world.set_now(env::Clock::now(&*rig.world) + Duration::from_millis(60));
+    test.process.set_now(env::Clock::now(&*test.process) + Duration::from_millis(60));
     let mut steps = 0;
-    while rig.world.step_any() {
+    while test.process.step_any() {
         steps += 1;
         assert_eq!(newest(&contents(&log)), newest_before, "after {steps} steps");
     }
-    rig.run_for(Duration::from_secs(1));
-    assert!(rig.dir.counters().compactions > 0);
+    test.run_for(Duration::from_secs(1));
+    assert!(test.dir.counters().compactions > 0);
     assert!(old.read_checked().unwrap() == old_bytes, "an open file stays as it was");
     assert_eq!(newest(&contents(&log)), newest_before);
 }
 
 #[test]
 fn tombstones_go_when_their_time_is_over() {
-    let rig = Rig::new(quick());
+    let test = Harness::new(quick());
     let config = LogConfig { delete_retention_ms: 1000, dirty_ratio_min: 0.0, ..config() };
-    let log = rig.create_with("a", config);
-    fill(&rig, &log, 0..40);
+    let log = test.create_with("a", config);
+    fill(&test, &log, 0..40);
     append(&log, &keyed_batch(40, "key-3", None)).unwrap();
-    fill(&rig, &log, 41..80);
+    fill(&test, &log, 41..80);
     // `key-3` has come again since its tombstone; `gone` does not.
     append(&log, &keyed_batch(80, "gone", Some(8))).unwrap();
     append(&log, &keyed_batch(81, "gone", None)).unwrap();
-    fill(&rig, &log, 82..160);
-    rig.run_for(Duration::from_secs(1));
+    fill(&test, &log, 82..160);
+    test.run_for(Duration::from_secs(1));
     assert_eq!(newest(&contents(&log))["gone"], (Offset(81), None));
-    rig.world.set_wall_ms(NOW.0 + 1001);
+    test.process.set_wall_ms(NOW.0 + 1001);
     // A compaction needs something dirty.
-    fill(&rig, &log, 160..240);
-    rig.run_for(Duration::from_secs(1));
+    fill(&test, &log, 160..240);
+    test.run_for(Duration::from_secs(1));
     let left = newest(&contents(&log));
     assert!(!left.contains_key("gone"), "{left:?}");
     assert_eq!(left.len(), 10);
@@ -228,121 +228,121 @@ fn tombstones_go_when_their_time_is_over() {
 
 #[test]
 fn what_a_crash_has_left_of_a_compaction_is_removed() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", config());
-    fill(&rig, &log, 0..300);
-    rig.dir.checkpoint();
-    rig.run_for(Duration::from_millis(20));
-    rig.dir.checkpoint();
-    rig.run_for(Duration::from_millis(20));
+    let test = Harness::new(quick());
+    let log = test.create_with("a", config());
+    fill(&test, &log, 0..300);
+    test.dir.checkpoint();
+    test.run_for(Duration::from_millis(20));
+    test.dir.checkpoint();
+    test.run_for(Duration::from_millis(20));
     let before = contents(&log);
-    rig.dir.compact();
+    test.dir.compact();
     // Runs until the new file is there.
     let mut steps = 0;
-    while !names(&rig, &log).iter().any(|name| name.ends_with(".1.log")) {
-        assert!(rig.world.step_any() && steps < 1000);
+    while !names(&test, &log).iter().any(|name| name.ends_with(".1.log")) {
+        assert!(test.process.step_any() && steps < 1000);
         steps += 1;
     }
-    let rig = Rig::on(rig.disk.kill(), quick()).unwrap();
-    let log: Arc<Log> = rig.log("a");
-    assert!(names(&rig, &log).iter().any(|name| name.ends_with(".1.log")), "left behind");
+    let test = Harness::on(test.disk.kill(), quick()).unwrap();
+    let log: Arc<Log> = test.log("a");
+    assert!(names(&test, &log).iter().any(|name| name.ends_with(".1.log")), "left behind");
     assert!(contents(&log) == before);
     // The ratio keeps the log from being compacted: only leftovers are removed.
     log.configure(LogConfig { dirty_ratio_min: 1.0, ..config() });
-    rig.run_for(Duration::from_secs(1));
-    assert!(names(&rig, &log).iter().all(|name| !name.ends_with(".1.log")), "{:?}", names(&rig, &log));
+    test.run_for(Duration::from_secs(1));
+    assert!(names(&test, &log).iter().all(|name| !name.ends_with(".1.log")), "{:?}", names(&test, &log));
     assert!(contents(&log) == before);
     log.configure(config());
-    rig.run_for(Duration::from_secs(1));
+    test.run_for(Duration::from_secs(1));
     assert_eq!(newest(&contents(&log)), newest(&before));
     assert!(count(&contents(&log)) < count(&before) / 4);
 }
 
 #[test]
 fn nothing_above_the_high_watermark_and_nothing_that_is_too_young() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", config());
+    let test = Harness::new(quick());
+    let log = test.create_with("a", config());
     for tag in 0..200 {
         append(&log, &keyed_batch(tag, "key", Some(100))).unwrap();
-        rig.run();
+        test.run();
     }
     let before = contents(&log);
-    rig.run_for(Duration::from_secs(1));
+    test.run_for(Duration::from_secs(1));
     assert!(contents(&log) == before, "nothing is known to be committed");
     log.configure(LogConfig { compaction_lag_ms_min: 10_000, ..config() });
     log.learn_high_watermark(log.ends().durable_end);
-    rig.run_for(Duration::from_secs(1));
+    test.run_for(Duration::from_secs(1));
     assert!(contents(&log) == before, "too young");
-    rig.world.set_wall_ms(NOW.0 + 10_001);
-    rig.run_for(Duration::from_secs(1));
+    test.process.set_wall_ms(NOW.0 + 10_001);
+    test.run_for(Duration::from_secs(1));
     assert!(count(&contents(&log)) < 60);
 }
 
 #[test]
 fn a_relaxed_log_is_compacted_too() {
-    let rig = Rig::new(quick());
-    let log = rig.create_with("a", LogConfig { durability: storage::Durability::Relaxed, ..config() });
-    rig.run();
+    let test = Harness::new(quick());
+    let log = test.create_with("a", LogConfig { durability: storage::Durability::Relaxed, ..config() });
+    test.run();
     for tag in 0..300 {
         append(&log, &keyed_batch(tag, &format!("key-{}", tag % 10), Some(100))).unwrap();
     }
-    rig.run_for(Duration::from_secs(2));
+    test.run_for(Duration::from_secs(2));
     log.learn_high_watermark(log.ends().durable_end);
     let before = newest(&contents(&log));
-    rig.run_for(Duration::from_secs(2));
+    test.run_for(Duration::from_secs(2));
     let after = contents(&log);
     assert_eq!(newest(&after), before);
     assert!(count(&after) < 60, "{}", count(&after));
-    let again = Rig::on(rig.disk.power_loss(&mut Chance::new(3)), quick()).unwrap();
+    let again = Harness::on(test.disk.power_loss(&mut Chance::new(3)), quick()).unwrap();
     assert!(contents(&again.log("a")) == after);
 }
 
-struct Nobody;
+struct NoListener;
 
-impl LogListener for Nobody {
+impl LogListener for NoListener {
     fn acknowledged_end_advanced(&self, _acknowledged_end: Offset) {}
 
     fn went_offline(&self) {}
 }
 
 #[test]
-fn a_copy_of_what_was_compacted_since_is_not_gone_on_with_even_where_the_policy_has_changed() {
+fn a_future_log_is_not_resumed_if_its_source_was_compacted_even_after_a_policy_change() {
     for compacts in [false, true] {
-        let rig = Rig::new(quick());
-        let source = rig.create_with("source", LogConfig { compacts, ..config() });
-        let copy = rig.create_with("copy", LogConfig { compacts: false, ..config() });
-        fill(&rig, &source, 0..200);
-        fill(&rig, &copy, 0..120); // The same records.
-        rig.run_for(Duration::from_secs(2));
+        let test = Harness::new(quick());
+        let source = test.create_with("source", LogConfig { compacts, ..config() });
+        let copy = test.create_with("copy", LogConfig { compacts: false, ..config() });
+        fill(&test, &source, 0..200);
+        fill(&test, &copy, 0..120); // The same records.
+        test.run_for(Duration::from_secs(2));
         assert_eq!(count(&contents(&source)) < 200, compacts);
         source.configure(LogConfig { compacts: false, ..config() });
-        assert_eq!(rig.dir.adopt_copy(&copy, &source, Arc::new(Nobody)), !compacts);
+        assert_eq!(test.dir.adopt_copy(&copy, &source, Arc::new(NoListener)), !compacts);
         // The answer is the same after a start, which knows only what is on the disk.
-        rig.close();
-        let again = Rig::on(rig.disk.kill(), quick()).unwrap();
+        test.close();
+        let again = Harness::on(test.disk.kill(), quick()).unwrap();
         let (source, copy) = (again.log("source"), again.log("copy"));
         source.configure(LogConfig { compacts: false, ..config() });
-        assert_eq!(again.dir.adopt_copy(&copy, &source, Arc::new(Nobody)), !compacts);
+        assert_eq!(again.dir.adopt_copy(&copy, &source, Arc::new(NoListener)), !compacts);
     }
 }
 
 #[test]
-fn a_copy_of_what_was_lost_and_written_anew_is_not_gone_on_with() {
+fn a_future_log_is_not_resumed_if_its_source_was_lost_and_written_again() {
     for epoch in [1, 3] {
-        let rig = Rig::new(quick());
-        let source = rig.create_with("source", LogConfig { compacts: false, ..config() });
-        let copy = rig.create_with("copy", LogConfig { compacts: false, ..config() });
+        let test = Harness::new(quick());
+        let source = test.create_with("source", LogConfig { compacts: false, ..config() });
+        let copy = test.create_with("copy", LogConfig { compacts: false, ..config() });
         for (log, epochs) in [(&source, [1, epoch]), (&copy, [1, 1])] {
             for (tag, epoch) in (0..).zip(epochs) {
                 let batch = keyed_batch(tag, "key", Some(100));
                 log.append(&checked(&batch), &batch, LeaderEpoch(epoch), NOW).unwrap();
             }
         }
-        rig.run();
-        assert_eq!(rig.dir.adopt_copy(&copy, &source, Arc::new(Nobody)), epoch == 1);
+        test.run();
+        assert_eq!(test.dir.adopt_copy(&copy, &source, Arc::new(NoListener)), epoch == 1);
         // The answer is the same after a start.
-        rig.close();
-        let again = Rig::on(rig.disk.kill(), quick()).unwrap();
-        assert_eq!(again.dir.adopt_copy(&again.log("copy"), &again.log("source"), Arc::new(Nobody)), epoch == 1);
+        test.close();
+        let again = Harness::on(test.disk.kill(), quick()).unwrap();
+        assert_eq!(again.dir.adopt_copy(&again.log("copy"), &again.log("source"), Arc::new(NoListener)), epoch == 1);
     }
 }

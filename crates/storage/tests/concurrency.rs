@@ -22,11 +22,11 @@ const TOPICS: [&str; 3] = ["flush", "rolling", "relaxed"];
 
 /// The acknowledged end: it only grows, and never beyond what was appended.
 #[derive(Default)]
-struct Heard {
+struct RecordingListener {
     acknowledged_end: AtomicI64,
 }
 
-impl LogListener for Heard {
+impl LogListener for RecordingListener {
     fn acknowledged_end_advanced(&self, end: Offset) {
         let before = self.acknowledged_end.fetch_max(end.0, Ordering::SeqCst);
         assert!(before < end.0, "told {end} after {before}");
@@ -45,25 +45,25 @@ fn config(topic: &str) -> LogConfig {
 
 fn small() -> Settings {
     Settings {
-        lane_file_bytes: 128 << 10,
-        lane_bytes_max: 8 << 20,
+        journal_file_bytes: 128 << 10,
+        journal_bytes_max: 8 << 20,
         checkpoint_bytes: 200 << 10,
-        piece_bytes: 4 << 10,
+        segment_write_bytes: 4 << 10,
         direct_bytes: 16 << 10,
         direct_batch_bytes: 0,
         free_bytes_min: 0,
-        piece_age: Duration::from_millis(3),
+        segment_write_delay: Duration::from_millis(3),
         ..settings()
     }
 }
 
 /// The bytes that were appended, by offset: reads are held against them.
-type Truth = Mutex<BTreeMap<Offset, Vec<u8>>>;
+type AppendedBatches = Mutex<BTreeMap<Offset, Vec<u8>>>;
 
-struct Shop {
+struct Workload {
     logs: Vec<Arc<Log>>,
-    heard: Vec<Arc<Heard>>,
-    truths: Vec<Truth>,
+    heard: Vec<Arc<RecordingListener>>,
+    truths: Vec<AppendedBatches>,
     directory: LogDir,
     runtime: env::real::Runtime,
     seed: u64,
@@ -76,17 +76,17 @@ fn open(disk: &Disk, runtime: &env::real::Runtime) -> LogDir {
     LogDir::open(&env, Path::new(ROOT), &identity(), small()).unwrap()
 }
 
-fn append_all(shop: &Shop, appender: u64) {
-    let mut chance = Chance::new(shop.seed * 1000 + appender);
+fn append_all(workload: &Workload, appender: u64) {
+    let mut chance = Chance::new(workload.seed * 1000 + appender);
     for number in 0..BATCHES {
         let index = chance.index(TOPICS.len());
         let bytes = harness::batch(appender << 32 | number, 1, 8 + chance.index(3000));
         let base = loop {
             // The append and its entry in the truth must be one step, as under the partition's lock.
-            let mut truth = shop.truths[index].lock();
-            match append(&shop.logs[index], &bytes) {
+            let mut truth = workload.truths[index].lock();
+            match append(&workload.logs[index], &bytes) {
                 Ok(appended) => {
-                    truth.insert(appended.base_offset, bytes[rig_body()..].to_vec());
+                    truth.insert(appended.base_offset, bytes[body_start()..].to_vec());
                     break appended.base_offset;
                 }
                 Err(AppendError::Paused) => {}
@@ -96,11 +96,11 @@ fn append_all(shop: &Shop, appender: u64) {
             std::thread::yield_now();
         };
         if chance.index(40) == 0 {
-            shop.directory.checkpoint();
+            workload.directory.checkpoint();
         }
         if chance.index(8) == 0 {
             // This producer waits for its acknowledgement.
-            let log = &shop.logs[index];
+            let log = &workload.logs[index];
             while log.acknowledged_end() <= base {
                 std::thread::yield_now();
             }
@@ -109,22 +109,22 @@ fn append_all(shop: &Shop, appender: u64) {
 }
 
 /// Where the bytes begin that the log does not fill in: behind base offset, length and leader epoch.
-const fn rig_body() -> usize {
+const fn body_start() -> usize {
     16
 }
 
-fn read_again_and_again(shop: &Shop, reader: u64) {
-    let mut chance = Chance::new(shop.seed * 1000 + 100 + reader);
-    while !shop.is_over.load(Ordering::SeqCst) {
+fn read_again_and_again(workload: &Workload, reader: u64) {
+    let mut chance = Chance::new(workload.seed * 1000 + 100 + reader);
+    while !workload.is_over.load(Ordering::SeqCst) {
         let index = chance.index(TOPICS.len());
-        let log = &shop.logs[index];
+        let log = &workload.logs[index];
         let ends = log.ends();
         assert!(ends.durable_end <= ends.log_end, "{ends:?}");
         let from = Offset(ends.log_start.0 + chance.index((ends.log_end - ends.log_start) as usize + 1) as i64);
         let read = match log.read(from, 20_000, ends.log_end, true) {
-            Err(ReadError::Cold) => shop
+            Err(ReadError::Cold) => workload
                 .runtime
-                .block_on(shop.directory.read_cold(log, from, 20_000, ends.log_end, true))
+                .block_on(workload.directory.read_cold(log, from, 20_000, ends.log_end, true))
                 .expect("an answer"),
             read => read,
         };
@@ -135,52 +135,62 @@ fn read_again_and_again(shop: &Shop, reader: u64) {
                 Slice::File(slice) => match slice.read_cached().unwrap() {
                     Some(part) => bytes.extend_from_slice(&part),
                     None => {
-                        let part = shop.runtime.block_on(shop.directory.read_slice_cold(slice)).expect("an answer");
+                        let part =
+                            workload.runtime.block_on(workload.directory.read_slice_cold(slice)).expect("an answer");
                         bytes.extend_from_slice(&part.unwrap());
                     }
                 },
             }
         }
         assert_eq!(bytes.is_empty(), from == ends.log_end, "{log:?} at {from} of {ends:?}");
-        let truth = shop.truths[index].lock();
+        let truth = workload.truths[index].lock();
         let mut expected = from;
         for batch in Batches::new(&bytes) {
             let batch = batch.unwrap();
             assert_eq!(batch.base_offset(), expected, "{log:?}: in order, without a gap");
-            assert!(truth[&expected] == batch.bytes()[rig_body()..], "{log:?}: wrong bytes at {expected}");
+            assert!(truth[&expected] == batch.bytes()[body_start()..], "{log:?}: wrong bytes at {expected}");
             expected = batch.next_offset();
         }
-        shop.reads.fetch_add(1, Ordering::Relaxed);
+        workload.reads.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 /// Fails the power again and again: what was acknowledged before is there after it.
-fn fail_again_and_again(shop: &Shop, disk: &Disk) {
-    let mut chance = Chance::new(shop.seed * 1000 + 200);
+fn fail_again_and_again(workload: &Workload, disk: &Disk) {
+    let mut chance = Chance::new(workload.seed * 1000 + 200);
     let mut images = 0;
-    while !shop.is_over.load(Ordering::SeqCst) || images == 0 {
+    while !workload.is_over.load(Ordering::SeqCst) || images == 0 {
         std::thread::sleep(Duration::from_millis(5));
         // A relaxed log may lose what was acknowledged, but not what is durable.
-        let owed = |(log, heard): (&Arc<Log>, &Arc<Heard>)| match log.name().topic.as_ref() {
+        let required = |(log, heard): (&Arc<Log>, &Arc<RecordingListener>)| match log.name().topic.as_ref() {
             "relaxed" => log.ends().durable_end.0,
             _ => heard.acknowledged_end.load(Ordering::SeqCst),
         };
-        let owed: Vec<i64> = shop.logs.iter().zip(&shop.heard).map(owed).collect();
+        let required: Vec<i64> = workload.logs.iter().zip(&workload.heard).map(required).collect();
         let image = disk.fork().power_loss(&mut chance);
-        let rig = harness::Rig::with_seed(image, small(), 3).unwrap();
+        let test = harness::Harness::with_seed(image, small(), 3).unwrap();
         for (index, topic) in TOPICS.iter().enumerate() {
-            let Some(log) = rig.dir.log(topic_id(topic), 0) else {
-                assert_eq!(owed[index], 0, "{topic} is gone");
+            let Some(log) = test.dir.log(topic_id(topic), 0) else {
+                assert_eq!(required[index], 0, "{topic} is gone");
                 continue;
             };
-            assert!(log.ends().log_end.0 >= owed[index], "{topic}: {:?}, and {} was durable", log.ends(), owed[index]);
-            let truth = shop.truths[index].lock();
+            assert!(
+                log.ends().log_end.0 >= required[index],
+                "{topic}: {:?}, and {} was durable",
+                log.ends(),
+                required[index]
+            );
+            let truth = workload.truths[index].lock();
             for batch in Batches::new(&harness::contents(&log)) {
                 let batch = batch.unwrap();
-                assert!(truth[&batch.base_offset()] == batch.bytes()[rig_body()..], "{topic}: {}", batch.base_offset());
+                assert!(
+                    truth[&batch.base_offset()] == batch.bytes()[body_start()..],
+                    "{topic}: {}",
+                    batch.base_offset()
+                );
             }
         }
-        rig.world.end();
+        test.process.end();
         images += 1;
     }
 }
@@ -198,46 +208,46 @@ fn meet(seed: u64) {
     disk.set_cold_probability(0.2);
     let runtime = env::real::Runtime::new(2).unwrap();
     let directory = open(&disk, &runtime);
-    let heard: Vec<Arc<Heard>> = TOPICS.iter().map(|_| Arc::default()).collect();
-    let create = |(topic, heard): (&&str, &Arc<Heard>)| {
+    let heard: Vec<Arc<RecordingListener>> = TOPICS.iter().map(|_| Arc::default()).collect();
+    let create = |(topic, heard): (&&str, &Arc<RecordingListener>)| {
         let name = TopicPartition::new(*topic, 0);
         directory.create_log(name, topic_id(topic), config(topic), Some(heard.clone())).unwrap()
     };
     let logs: Vec<Arc<Log>> = TOPICS.iter().zip(&heard).map(create).collect();
-    let truths = TOPICS.iter().map(|_| Truth::default()).collect();
+    let truths = TOPICS.iter().map(|_| AppendedBatches::default()).collect();
     let (is_over, reads) = (AtomicBool::new(false), AtomicU64::new(0));
-    let shop = Shop { logs, heard, truths, directory, runtime, seed, is_over, reads };
+    let workload = Workload { logs, heard, truths, directory, runtime, seed, is_over, reads };
     std::thread::scope(|scope| {
         let appenders: Vec<_> = (0..APPENDERS)
             .map(|appender| {
                 scope.spawn({
-                    let shop = &shop;
-                    move || append_all(shop, appender)
+                    let workload = &workload;
+                    move || append_all(workload, appender)
                 })
             })
             .collect();
         for reader in 0..2 {
-            let shop = &shop;
-            scope.spawn(move || read_again_and_again(shop, reader));
+            let workload = &workload;
+            scope.spawn(move || read_again_and_again(workload, reader));
         }
-        scope.spawn(|| fail_again_and_again(&shop, &disk));
+        scope.spawn(|| fail_again_and_again(&workload, &disk));
         let ended: Vec<_> = appenders.into_iter().map(|appender| appender.join()).collect();
-        shop.is_over.store(true, Ordering::SeqCst);
+        workload.is_over.store(true, Ordering::SeqCst);
         assert!(ended.iter().all(Result::is_ok), "an appender has failed");
     });
-    shop.runtime.block_on(shop.directory.close()).unwrap().unwrap();
-    let counters = shop.directory.counters();
+    workload.runtime.block_on(workload.directory.close()).unwrap().unwrap();
+    let counters = workload.directory.counters();
     assert_eq!(counters.appended_batches, APPENDERS * BATCHES);
-    assert!(counters.checkpoints > 1 && counters.pieces > 10 && counters.groups > 20, "{counters:?}");
-    assert!(shop.reads.load(Ordering::Relaxed) > 20);
-    println!("{counters:?}, {} reads", shop.reads.load(Ordering::Relaxed));
+    assert!(counters.checkpoints > 1 && counters.segment_writes > 10 && counters.commits > 20, "{counters:?}");
+    assert!(workload.reads.load(Ordering::Relaxed) > 20);
+    println!("{counters:?}, {} reads", workload.reads.load(Ordering::Relaxed));
 
-    let rig = harness::Rig::with_seed(disk.kill().durable_image(), small(), 3).unwrap();
-    assert!(rig.dir.facts().was_clean);
+    let test = harness::Harness::with_seed(disk.kill().durable_image(), small(), 3).unwrap();
+    assert!(test.dir.properties().was_clean);
     for (index, topic) in TOPICS.iter().enumerate() {
-        let contents = harness::contents(&rig.log(topic));
+        let contents = harness::contents(&test.log(topic));
         let read: Vec<Offset> = Batches::new(&contents).map(|batch| batch.unwrap().base_offset()).collect();
-        let expected: Vec<Offset> = shop.truths[index].lock().keys().copied().collect();
+        let expected: Vec<Offset> = workload.truths[index].lock().keys().copied().collect();
         assert_eq!(read, expected, "{topic}");
     }
 }

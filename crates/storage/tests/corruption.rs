@@ -14,8 +14,8 @@ use env::{Disk as _, OpenOptions};
 use record::{Batches, Offset, Timestamp};
 use storage::{AppendError, ReadError, Settings};
 
-use crate::corruption_harness::{self, Image, Outcome, Tried};
-use crate::harness::{self, Rig, append, batch};
+use crate::corruption_harness::{self, Image, Outcome, OutcomeCounts};
+use crate::harness::{self, Harness, append, batch};
 
 /// One of this many bits is flipped, unless `OTTLA_DAMAGE` asks for more.
 const BITS_SAMPLED: u64 = 190;
@@ -46,120 +46,129 @@ fn chance() -> Chance {
 }
 
 fn flip_bits(image: &Image) {
-    let (mut tried, mut chance) = (Tried::default(), chance());
+    let (mut counts, mut chance) = (OutcomeCounts::default(), chance());
     for (path, content) in image.files() {
         let bits = content.len() as u64 * 8;
         for bit in (0..bits).filter(|bit| image.means_something(&path, &content, bit / 8)) {
             if is_drawn(bit, &mut chance, BITS_SAMPLED) {
-                flip_bit(image, &mut tried, &path, bit);
+                flip_bit(image, &mut counts, &path, bit);
             }
         }
     }
-    println!("{}: {tried}", image.name);
-    tried.assert_started(&["meta.properties"]);
-    tried.assert_marked();
+    println!("{}: {counts}", image.name);
+    counts.assert_started(&["meta.properties"]);
+    counts.assert_marked();
 }
 
 /// `bit` is counted from the file's start.
-fn flip_bit(image: &Image, tried: &mut Tried, path: &str, bit: u64) {
+fn flip_bit(image: &Image, counts: &mut OutcomeCounts, path: &str, bit: u64) {
     let (at, bit) = (bit / 8, bit % 8);
     let what = format!("{}: bit {bit} of byte {at} of {path}", image.name);
-    tried.count(path, told(&what, || image.judge(|disk| corruption_harness::flip(disk, path, at, 1 << bit))));
+    counts.count(
+        path,
+        with_label(&what, || image.check_recovery(|disk| corruption_harness::flip(disk, path, at, 1 << bit))),
+    );
 }
 
 fn cut_files(image: &Image) {
-    let (mut tried, mut chance) = (Tried::default(), chance());
+    let (mut counts, mut chance) = (OutcomeCounts::default(), chance());
     for (path, content) in image.files() {
         let len = content.len() as u64;
         let always = [0, 1, len / 2, len.saturating_sub(1), len.saturating_sub(4096)];
         for length in 0..len {
             if always.contains(&length) || is_drawn(length, &mut chance, LENGTHS_SAMPLED) {
                 let what = format!("{}: {path} cut to {length} of {len}", image.name);
-                tried.count(&path, told(&what, || image.judge(|disk| corruption_harness::cut(disk, &path, length))));
+                counts.count(
+                    &path,
+                    with_label(&what, || image.check_recovery(|disk| corruption_harness::cut(disk, &path, length))),
+                );
             }
         }
     }
-    println!("{}: {tried}", image.name);
-    tried.assert_started(&["meta.properties"]);
-    tried.assert_marked();
+    println!("{}: {counts}", image.name);
+    counts.assert_started(&["meta.properties"]);
+    counts.assert_marked();
 }
 
 #[test]
-fn any_flipped_bit_after_a_stop_is_survived_or_said() {
+fn any_flipped_bit_after_a_shutdown_is_survived_or_reported() {
     flip_bits(&Image::stopped());
 }
 
 #[test]
-fn any_flipped_bit_after_a_kill_is_survived_or_said() {
+fn any_flipped_bit_after_a_kill_is_survived_or_reported() {
     flip_bits(&Image::killed());
 }
 
 #[test]
-fn any_file_that_is_cut_short_after_a_stop_is_survived_or_said() {
+fn any_truncated_file_after_a_shutdown_is_survived_or_reported() {
     cut_files(&Image::stopped());
 }
 
 #[test]
-fn any_file_that_is_cut_short_after_a_kill_is_survived_or_said() {
+fn any_truncated_file_after_a_kill_is_survived_or_reported() {
     cut_files(&Image::killed());
 }
 
 /// If the checksum of a record fails, even the record's kind may be damaged: nothing is concluded from it.
 #[test]
-fn any_flipped_bit_in_the_kind_of_a_record_is_survived_or_said() {
+fn any_flipped_bit_in_the_kind_of_a_record_is_survived_or_reported() {
     const KIND_AT: u64 = 512 + 8;
     let image = Image::killed();
-    let mut tried = Tried::default();
+    let mut counts = OutcomeCounts::default();
     for (path, content) in image.files().into_iter().filter(|(path, _)| path.starts_with("lane/lane-")) {
         let kinds = (KIND_AT..content.len() as u64).step_by(4096).filter(|at| content[*at as usize] != 0);
-        kinds.flat_map(|at| at * 8..at * 8 + 8).for_each(|bit| flip_bit(&image, &mut tried, &path, bit));
+        kinds.flat_map(|at| at * 8..at * 8 + 8).for_each(|bit| flip_bit(&image, &mut counts, &path, bit));
     }
-    println!("{}: {tried}", image.name);
-    tried.assert_marked();
+    println!("{}: {counts}", image.name);
+    counts.assert_marked();
 }
 
 /// A flipped bit may turn a record's log id into that of a log that ends at the same offset.
 #[test]
-fn any_flipped_bit_in_a_group_of_several_logs_is_survived_or_said() {
+fn any_flipped_bit_in_a_commit_of_several_logs_is_survived_or_reported() {
     let image = Image::killed();
-    let mut tried = Tried::default();
+    let mut counts = OutcomeCounts::default();
     let (path, content) = image.files().into_iter().find(|(path, _)| path == "lane/lane-00000").unwrap();
-    let of_group = |at: &usize| content[*at..].starts_with(b"OTTLAGRP");
-    let groups: Vec<usize> = (0..content.len()).step_by(4096).filter(of_group).collect();
-    for group in groups {
-        let size = u64::from_be_bytes(content[group + 32..group + 40].try_into().unwrap()) as usize;
+    let of_commit = |at: &usize| content[*at..].starts_with(b"OTTLAGRP");
+    let commits: Vec<usize> = (0..content.len()).step_by(4096).filter(of_commit).collect();
+    for commit in commits {
+        let size = u64::from_be_bytes(content[commit + 32..commit + 40].try_into().unwrap()) as usize;
         // Enough of the group to have the first of its many records.
-        for bit in (group + 512) * 8..(group + size.min(1100)) * 8 {
-            flip_bit(&image, &mut tried, &path, bit as u64);
+        for bit in (commit + 512) * 8..(commit + size.min(1100)) * 8 {
+            flip_bit(&image, &mut counts, &path, bit as u64);
         }
     }
-    println!("{}: {tried}", image.name);
-    tried.assert_marked();
+    println!("{}: {counts}", image.name);
+    counts.assert_marked();
 }
 
 /// No checksum covers a leader epoch, and only the files know that of a relaxed log that was never synced.
 #[test]
-fn any_flipped_bit_in_the_first_leader_epoch_of_a_log_is_survived_or_said() {
+fn any_flipped_bit_in_the_first_leader_epoch_of_a_log_is_survived_or_reported() {
     let image = Image::killed();
-    let mut tried = Tried::default();
+    let mut counts = OutcomeCounts::default();
     for (path, _) in image.files().into_iter().filter(|(path, content)| path.ends_with(".log") && content.len() > 16) {
-        (12 * 8..16 * 8).for_each(|bit| flip_bit(&image, &mut tried, &path, bit));
+        (12 * 8..16 * 8).for_each(|bit| flip_bit(&image, &mut counts, &path, bit));
     }
-    println!("{}: {tried}", image.name);
-    tried.assert_marked();
+    println!("{}: {counts}", image.name);
+    counts.assert_marked();
 }
 
 #[test]
-fn any_file_that_is_gone_is_survived_or_said() {
+fn any_missing_file_is_survived_or_reported() {
     for image in [Image::stopped(), Image::killed()] {
-        let mut tried = Tried::default();
+        let mut counts = OutcomeCounts::default();
         for (path, _) in image.files() {
             let what = format!("{}: without {path}", image.name);
-            tried.count(&path, told(&what, || image.judge(|disk| corruption_harness::remove(disk, &path))));
+            counts.count(
+                &path,
+                with_label(&what, || image.check_recovery(|disk| corruption_harness::remove(disk, &path))),
+            );
         }
-        println!("{}: {tried}", image.name);
-        tried.assert_started(&["meta.properties"]);
-        tried.assert_marked();
+        println!("{}: {counts}", image.name);
+        counts.assert_started(&["meta.properties"]);
+        counts.assert_marked();
     }
 }
 
@@ -167,137 +176,138 @@ fn any_file_that_is_gone_is_survived_or_said() {
 /// and once when that is full, since only one file is allowed until a group needs a second.
 #[test]
 fn the_last_file_of_the_journal_is_missed() {
-    for (lane_bytes_max, value_bytes) in [(64 << 10, 5000), (32 << 10, 40_000)] {
-        let settings = Settings { lane_bytes_max, direct_bytes: usize::MAX, ..corruption_harness::settings() };
-        let rig = Rig::on(Disk::new(1), settings.clone()).unwrap();
-        rig.create("a");
+    for (journal_bytes_max, value_bytes) in [(64 << 10, 5000), (32 << 10, 40_000)] {
+        let settings = Settings { journal_bytes_max, direct_bytes: usize::MAX, ..corruption_harness::settings() };
+        let test = Harness::on(Disk::new(1), settings.clone()).unwrap();
+        test.create("a");
         let mut batches = 0;
         let is_in_second = |disk: &Disk| {
             let content = disk.visible(format!("{}/lane/lane-00001", harness::ROOT));
             content.is_some_and(|content| content.starts_with(b"OTTLAGRP"))
         };
-        while !is_in_second(&rig.disk) {
-            append(&rig.log("a"), &batch(batches, 1, if batches == 0 { 100 } else { value_bytes })).unwrap();
-            rig.run();
+        while !is_in_second(&test.disk) {
+            append(&test.log("a"), &batch(batches, 1, if batches == 0 { 100 } else { value_bytes })).unwrap();
+            test.run();
             batches += 1;
-            assert!(batches < 10, "{lane_bytes_max}: the second file is never used");
+            assert!(batches < 10, "{journal_bytes_max}: the second file is never used");
         }
-        let disk = rig.disk.kill().durable_image();
-        let rig = Rig::on(disk.fork().kill(), settings.clone()).unwrap();
-        assert_eq!(Batches::new(&harness::contents(&rig.log("a"))).count() as u64, batches);
-        rig.world.end();
+        let disk = test.disk.kill().durable_image();
+        let test = Harness::on(disk.fork().kill(), settings.clone()).unwrap();
+        assert_eq!(Batches::new(&harness::contents(&test.log("a"))).count() as u64, batches);
+        test.process.end();
 
         corruption_harness::remove(&disk, "lane/lane-00001");
         let report = corruption_harness::verify(&disk);
-        assert!(report.findings.iter().any(|finding| finding.is_damage()), "{lane_bytes_max}: {report:?}");
-        let rig = Rig::on(disk, settings.clone()).unwrap();
-        let appended = append(&rig.log("a"), &batch(99, 1, 10));
-        assert!(matches!(appended, Err(AppendError::Suspect { .. })), "{lane_bytes_max}: {appended:?}");
-        rig.run_for(Duration::from_secs(2));
-        rig.dir.checkpoint();
-        rig.run_for(Duration::from_millis(20));
-        rig.world.end();
-        let rig = Rig::on(rig.disk.kill(), settings).unwrap();
-        assert!(append(&rig.log("a"), &batch(99, 1, 10)).is_err(), "not by starting again");
-        rig.world.end();
+        assert!(report.findings.iter().any(|finding| finding.is_damage()), "{journal_bytes_max}: {report:?}");
+        let test = Harness::on(disk, settings.clone()).unwrap();
+        let appended = append(&test.log("a"), &batch(99, 1, 10));
+        assert!(matches!(appended, Err(AppendError::UnknownEnd { .. })), "{journal_bytes_max}: {appended:?}");
+        test.run_for(Duration::from_secs(2));
+        test.dir.checkpoint();
+        test.run_for(Duration::from_millis(20));
+        test.process.end();
+        let test = Harness::on(test.disk.kill(), settings).unwrap();
+        assert!(append(&test.log("a"), &batch(99, 1, 10)).is_err(), "not by starting again");
+        test.process.end();
     }
 }
 
 /// After a clean stop that leaves tails in the journal, the replay meets the cut again, while the mark is in the
 /// checkpoint.
 #[test]
-fn a_mark_that_was_made_behind_a_cut_is_not_cut_off_by_the_next_start() {
-    let settings = Settings { lane_file_bytes: 1 << 20, lane_bytes_max: 16 << 20, ..corruption_harness::settings() };
-    let rig = Rig::new(settings.clone());
-    let log = rig.create("a");
+fn a_faulty_range_found_after_a_truncation_survives_the_next_recovery() {
+    let settings =
+        Settings { journal_file_bytes: 1 << 20, journal_bytes_max: 16 << 20, ..corruption_harness::settings() };
+    let test = Harness::new(settings.clone());
+    let log = test.create("a");
     for tag in 0..8 {
         append(&log, &batch(tag, 1, 1000)).unwrap();
     }
-    assert_eq!(rig.wait(log.truncate_to(Offset(2))), Ok(Offset(2)));
+    assert_eq!(test.wait(log.truncate_to(Offset(2))), Ok(Offset(2)));
     for tag in 0..8 {
         append(&log, &batch(tag, 1, 1000)).unwrap();
     }
-    rig.run_for(Duration::from_secs(2));
-    rig.disk.rot(log.directory().join("00000000000000000000.log"), 5 * 1100, 1);
-    let read = rig.wait(rig.dir.read_cold(&log, Offset(0), 1 << 20, Offset(10), true));
+    test.run_for(Duration::from_secs(2));
+    test.disk.rot(log.directory().join("00000000000000000000.log"), 5 * 1100, 1);
+    let read = test.wait(test.dir.read_cold(&log, Offset(0), 1 << 20, Offset(10), true));
     assert!(read.is_ok(), "up to the damage");
     let marks = log.faulty_ranges();
     assert_eq!(marks.len(), 1, "{marks:?}");
     for number in 0..200 {
-        append(&rig.create(&format!("t{number}")), &batch(number, 1, 10)).unwrap();
+        append(&test.create(&format!("t{number}")), &batch(number, 1, 10)).unwrap();
     }
-    rig.close();
-    let rig = Rig::on(rig.disk.kill(), settings).unwrap();
-    assert!(rig.dir.facts().was_clean);
-    assert_eq!(rig.log("a").faulty_ranges(), marks);
+    test.close();
+    let test = Harness::on(test.disk.kill(), settings).unwrap();
+    assert!(test.dir.properties().was_clean);
+    assert_eq!(test.log("a").faulty_ranges(), marks);
 }
 
 /// A replica learns of producers when it takes another's place. Nothing that it holds itself would tell it again.
 #[test]
 fn what_a_log_was_told_of_producers_is_durable_when_either_checkpoint_has_it() {
-    let source = Rig::new(corruption_harness::settings());
+    let source = Harness::new(corruption_harness::settings());
     let whole = source.create("a");
     append(&whole, &harness::idempotent_batch(1, 7, 0)).unwrap();
     append(&whole, &batch(2, 1, 10)).unwrap();
-    let rig = Rig::new(corruption_harness::settings());
-    let log = rig.create("a");
+    let test = Harness::new(corruption_harness::settings());
+    let log = test.create("a");
     let left = Bytes::from(harness::contents_from(&whole, Offset(1)));
     log.append_as_follower(&left, Timestamp(0)).unwrap();
-    rig.run();
+    test.run();
     assert!(log.active_producers().is_empty(), "compaction has taken the first batch");
 
-    log.remember_producers_of(&whole);
+    log.inherit_producers_of(&whole);
     assert!(!log.has_durable_producers());
-    let before = rig.dir.counters().checkpoints;
-    rig.run();
+    let before = test.dir.counters().checkpoints;
+    test.run();
     assert!(log.has_durable_producers());
-    assert_eq!(rig.dir.counters().checkpoints - before, 2);
-    log.remember_producers_of(&whole);
+    assert_eq!(test.dir.counters().checkpoints - before, 2);
+    log.inherit_producers_of(&whole);
     assert!(log.has_durable_producers(), "it knew");
     for damaged in [None, Some("checkpoint-0"), Some("checkpoint-1")] {
-        let disk = rig.disk.fork().power_loss(&mut Chance::new(1));
+        let disk = test.disk.fork().power_loss(&mut Chance::new(1));
         if let Some(checkpoint) = damaged {
             corruption_harness::flip(&disk, checkpoint, 100, 1);
         }
-        let rig = Rig::on(disk, corruption_harness::settings()).unwrap();
-        assert_eq!(rig.log("a").active_producers(), whole.active_producers(), "{damaged:?} damaged");
+        let test = Harness::on(disk, corruption_harness::settings()).unwrap();
+        assert_eq!(test.log("a").active_producers(), whole.active_producers(), "{damaged:?} damaged");
     }
 }
 
 #[test]
 fn what_others_put_into_a_directory_does_no_harm() {
     for image in [Image::stopped(), Image::killed()] {
-        for plant in corruption_harness::PLANTS {
+        for plant in corruption_harness::FOREIGN_FILES {
             let what = format!("{}: with {}", image.name, plant.path);
-            let outcome = told(&what, || image.judge(|disk| corruption_harness::plant(disk, plant)));
+            let outcome = with_label(&what, || image.check_recovery(|disk| corruption_harness::plant(disk, plant)));
             // A file with the name of a journal file could be one that was cut, and the next group could have been in
             // it.
-            let may_be_lane = plant.path.starts_with("lane/lane-") && !plant.path.ends_with(".new");
-            assert!(outcome == Outcome::Sound || may_be_lane && outcome == Outcome::Marked, "{what}: {outcome:?}");
+            let may_be_journal = plant.path.starts_with("lane/lane-") && !plant.path.ends_with(".new");
+            assert!(outcome == Outcome::Intact || may_be_journal && outcome == Outcome::Marked, "{what}: {outcome:?}");
         }
     }
 }
 
 #[test]
-fn looking_finds_nothing_where_nothing_is_wrong_and_changes_nothing() {
+fn verify_finds_nothing_where_nothing_is_wrong_and_changes_nothing() {
     for image in [Image::stopped(), Image::killed()] {
         let disk = image.copy();
         let report = corruption_harness::verify(&disk);
         assert_eq!(report.findings, [], "{}", image.name);
         assert!(
-            report.logs.len() >= 4 && report.logs.iter().all(|log| log.batches > 0 || log.lane_bytes > 0),
+            report.logs.len() >= 4 && report.logs.iter().all(|log| log.batches > 0 || log.journal_bytes > 0),
             "{report:?}"
         );
         assert!(image.is_as_it_was(&disk), "{}", image.name);
-        let rig = corruption_harness::open(disk.clone()).unwrap();
-        let found = storage::inspect::hold(&disk, Path::new(harness::ROOT));
+        let test = corruption_harness::open(disk.clone()).unwrap();
+        let found = storage::inspect::lock(&disk, Path::new(harness::ROOT));
         assert!(matches!(found, Err(storage::OpenError::Locked { .. })), "a broker runs");
-        rig.world.end();
+        test.process.end();
     }
 }
 
 #[test]
-fn looking_tells_a_flipped_bit_of_a_batch_with_file_and_range() {
+fn verify_reports_a_flipped_bit_of_a_batch_with_file_and_range() {
     let image = Image::stopped();
     let files = image.files();
     let (path, _) = files.iter().find(|(path, content)| path.ends_with(".log") && content.len() > 500).unwrap();
@@ -311,8 +321,8 @@ fn looking_tells_a_flipped_bit_of_a_batch_with_file_and_range() {
 }
 
 /// Names what was done to the directory when something panics.
-fn told(what: &str, judge: impl FnOnce() -> Outcome) -> Outcome {
-    match catch_unwind(AssertUnwindSafe(judge)) {
+fn with_label(what: &str, check_recovery: impl FnOnce() -> Outcome) -> Outcome {
+    match catch_unwind(AssertUnwindSafe(check_recovery)) {
         Ok(outcome) => outcome,
         Err(panic) => {
             eprintln!("{what}");
@@ -329,39 +339,39 @@ fn a_log_that_may_have_lost_its_end_takes_nothing_until_somebody_accepts_that() 
     for (path, _) in image.files().iter().filter(|(path, _)| path.starts_with("lane/")) {
         corruption_harness::cut(&disk, path, 0);
     }
-    let rig = corruption_harness::open(disk).unwrap();
-    let log = rig.log("b");
+    let test = corruption_harness::open(disk).unwrap();
+    let log = test.log("b");
     let end = log.ends().log_end;
-    assert!(matches!(append(&log, &batch(1, 1, 10)), Err(AppendError::Suspect { end: at }) if at == end));
+    assert!(matches!(append(&log, &batch(1, 1, 10)), Err(AppendError::UnknownEnd { end: at }) if at == end));
     assert!(matches!(log.read(end, 100, end, true), Err(ReadError::Faulty { .. })));
     let before = harness::contents(&log);
     assert!(!before.is_empty());
-    rig.dir.checkpoint();
-    rig.run_for(Duration::from_secs(2));
-    rig.world.end();
+    test.dir.checkpoint();
+    test.run_for(Duration::from_secs(2));
+    test.process.end();
 
-    let rig = corruption_harness::open(rig.disk.kill()).unwrap();
-    assert!(append(&rig.log("b"), &batch(1, 1, 10)).is_err(), "not by starting again");
-    rig.world.end();
-    let disk = rig.disk.kill();
+    let test = corruption_harness::open(test.disk.kill()).unwrap();
+    assert!(append(&test.log("b"), &batch(1, 1, 10)).is_err(), "not by starting again");
+    test.process.end();
+    let disk = test.disk.kill();
     let accept = Path::new(harness::ROOT).join("accept-loss");
     disk.open(&accept, OpenOptions::CREATE_NEW).unwrap();
-    let rig = corruption_harness::open(disk).unwrap();
-    assert_eq!(append(&rig.log("b"), &batch(1, 1, 10)).unwrap().base_offset, end);
-    assert_eq!(rig.dir.faulty_ranges(), 0);
-    rig.run_for(Duration::from_secs(2));
-    assert!(rig.disk.open(&accept, OpenOptions::READ).is_err(), "it is gone");
-    rig.world.end();
-    let rig = corruption_harness::open(rig.disk.kill()).unwrap();
-    assert_eq!(append(&rig.log("b"), &batch(2, 1, 10)).unwrap().base_offset, end + 1);
-    rig.world.end();
+    let test = corruption_harness::open(disk).unwrap();
+    assert_eq!(append(&test.log("b"), &batch(1, 1, 10)).unwrap().base_offset, end);
+    assert_eq!(test.dir.faulty_ranges(), 0);
+    test.run_for(Duration::from_secs(2));
+    assert!(test.disk.open(&accept, OpenOptions::READ).is_err(), "it is gone");
+    test.process.end();
+    let test = corruption_harness::open(test.disk.kill()).unwrap();
+    assert_eq!(append(&test.log("b"), &batch(2, 1, 10)).unwrap().base_offset, end + 1);
+    test.process.end();
 }
 
 #[test]
-fn the_judge_sees_what_it_is_to_see() {
+fn the_recovery_check_notices_a_missing_batch() {
     let image = Image::killed();
-    let outcome = image.judge(|_| {});
-    assert_eq!(outcome, Outcome::Sound);
-    let lost = catch_unwind(AssertUnwindSafe(|| image.without_a_batch().judge(|_| {})));
+    let outcome = image.check_recovery(|_| {});
+    assert_eq!(outcome, Outcome::Intact);
+    let lost = catch_unwind(AssertUnwindSafe(|| image.without_a_batch().check_recovery(|_| {})));
     assert!(lost.is_err(), "a log that is shorter than it must be goes unnoticed");
 }

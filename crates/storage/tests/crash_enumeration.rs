@@ -21,7 +21,7 @@ fn print(name: &str, report: &Report) {
 #[test]
 fn every_sequence_of_one_and_two_operations_survives() {
     let mut report = Report::default();
-    let bounds = Bounds { fates_max: 8 * factor() as usize, second_crashes: 1, seed: 1 };
+    let bounds = Bounds { outcomes_max: 8 * factor() as usize, second_crashes: 1, seed: 1 };
     for length in 1..=2 {
         enumerate(OPS, length, &bounds, &mut report);
     }
@@ -31,7 +31,7 @@ fn every_sequence_of_one_and_two_operations_survives() {
 #[test]
 fn every_sequence_of_three_operations_survives() {
     let mut report = Report::default();
-    let bounds = Bounds { fates_max: 2 * factor() as usize, second_crashes: 0, seed: 2 };
+    let bounds = Bounds { outcomes_max: 2 * factor() as usize, second_crashes: 0, seed: 2 };
     if factor() < 10 {
         sample(OPS, 3, 300 * factor(), &bounds, &mut report);
     } else {
@@ -43,7 +43,7 @@ fn every_sequence_of_three_operations_survives() {
 #[test]
 fn sampled_sequences_of_four_and_five_operations_survive() {
     let mut report = Report::default();
-    let bounds = Bounds { fates_max: 3, second_crashes: 1, seed: 3 };
+    let bounds = Bounds { outcomes_max: 3, second_crashes: 1, seed: 3 };
     sample(OPS, 4, 60 * factor(), &bounds, &mut report);
     sample(OPS, 5, 60 * factor(), &bounds, &mut report);
     print("four and five", &report);
@@ -56,7 +56,7 @@ fn one_sequence_survives_many_crashes() {
     let find = |name: &str| *OPS.iter().find(|op| format!("{op:?}") == name).unwrap_or_else(|| panic!("no {name}"));
     let sequence: Vec<Op> = asked.split_whitespace().map(find).collect();
     let mut report = Report::default();
-    let bounds = Bounds { fates_max: 20, second_crashes: 2, seed: 3 };
+    let bounds = Bounds { outcomes_max: 20, second_crashes: 2, seed: 3 };
     crash_model::run_one(&sequence, &bounds, &mut report);
     print(&asked, &report);
 }

@@ -11,8 +11,8 @@ use record::control::EndTxnMarker;
 use record::{
     BatchBuilder, BatchMut, Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, builder,
 };
-use storage::inspect::{Depth, Line};
-use storage::segment::{BatchPlace, FileKind, IndexSettings, OpenFiles, Segment, Summary};
+use storage::inspect::{DumpDepth, Line};
+use storage::segment::{BatchPosition, FileKind, IndexSettings, OpenFiles, Segment, SegmentSummary};
 
 use crate::java::{self, Directory};
 
@@ -136,7 +136,8 @@ fn record_count(batch: &[u8]) -> usize {
 
 fn segment(directory: &Path) -> Arc<Segment> {
     let files = OpenFiles::new(Arc::new(env::real::Disk), 100);
-    let segment = Segment::new(&files, directory.into(), Summary::empty(BASE, Timestamp(0)), IndexSettings::default());
+    let segment =
+        Segment::new(&files, directory.into(), SegmentSummary::empty(BASE, Timestamp(0)), IndexSettings::default());
     segment.create().unwrap();
     segment
 }
@@ -146,12 +147,12 @@ fn append(segment: &Segment, mut bytes: Vec<u8>) {
     let mut batch = BatchMut::parse(&mut bytes).unwrap();
     batch.set_base_offset(end.offset);
     batch.set_partition_leader_epoch(LeaderEpoch(5));
-    segment.note(&BatchPlace::of(&batch.view(), end.position));
+    segment.note(&BatchPosition::of(&batch.view(), end.position));
     segment.write_at(&[IoSlice::new(&bytes)], end.position).unwrap();
 }
 
 fn our_dump(path: &Path) -> Vec<String> {
-    let depth = Depth { records: true, contents: true };
+    let depth = DumpDepth { records: true, contents: true };
     let mut lines = Vec::new();
     let mut out = |line: Line| {
         lines.push(line.to_string());

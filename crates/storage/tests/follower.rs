@@ -9,15 +9,15 @@ use env::sim::Chance;
 use record::{Batches, LeaderEpoch, Offset};
 use storage::{AppendError, Log, LogConfig, TruncateError};
 
-use crate::harness::{self, NOW, Rig, append, batch, contents, idempotent_batch, set_aside, settings};
+use crate::harness::{self, Harness, NOW, append, batch, contents, idempotent_batch, set_aside, settings};
 
 /// A log with small segments, so that a cut takes whole ones.
-fn filled(rig: &Rig, topic: &str, batches: u64) -> Arc<Log> {
-    let log = rig.create_with(topic, LogConfig { segment_bytes: 3000, ..LogConfig::default() });
+fn filled(test: &Harness, topic: &str, batches: u64) -> Arc<Log> {
+    let log = test.create_with(topic, LogConfig { segment_bytes: 3000, ..LogConfig::default() });
     for tag in 0..batches {
         append(&log, &batch(tag, 1, 1000)).unwrap();
     }
-    rig.run();
+    test.run();
     log
 }
 
@@ -26,22 +26,22 @@ fn each(bytes: &[u8]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn sound_batches_of_a_leader_are_taken_and_nothing_else() {
-    let rig = Rig::new(settings());
-    let sent = contents(&filled(&rig, "leader", 6));
+fn valid_batches_of_a_leader_are_taken_and_nothing_else() {
+    let test = Harness::new(settings());
+    let sent = contents(&filled(&test, "leader", 6));
     let size_bytes = sent.len() / 6;
-    let log = rig.create("follower");
+    let log = test.create("follower");
     let take = |bytes: &[u8]| log.append_as_follower(&Bytes::copy_from_slice(bytes), NOW).map(|taken| taken.end);
 
     let mut damaged = sent[..3 * size_bytes].to_vec();
     damaged[size_bytes + 500] ^= 1;
-    assert_eq!(take(&damaged), Err(AppendError::NotWhole { position: size_bytes }));
+    assert_eq!(take(&damaged), Err(AppendError::CorruptBatch { position: size_bytes }));
     assert_eq!(log.ends().log_end, Offset(0), "all or none");
     let repeated = [&sent[..size_bytes], &sent[..size_bytes]].concat();
-    assert_eq!(take(&repeated), Err(AppendError::NotNext { expected: Offset(1), found: Offset(0) }));
+    assert_eq!(take(&repeated), Err(AppendError::NotContiguous { expected: Offset(1), found: Offset(0) }));
     assert_eq!(take(&sent[..11]), Ok(Offset(0)), "the only one is cut off");
     assert_eq!(take(&sent[..2 * size_bytes + 700]), Ok(Offset(2)), "the last is cut off");
-    assert_eq!(take(&sent[size_bytes..]), Err(AppendError::NotNext { expected: Offset(2), found: Offset(1) }));
+    assert_eq!(take(&sent[size_bytes..]), Err(AppendError::NotContiguous { expected: Offset(2), found: Offset(1) }));
     assert_eq!(take(&sent[3 * size_bytes..4 * size_bytes]), Ok(Offset(4)), "compaction leaves gaps");
     log.assign_epoch(LeaderEpoch(2), Offset(4));
     let old = AppendError::OldEpoch { latest: LeaderEpoch(2), found: LeaderEpoch(1) };
@@ -50,28 +50,28 @@ fn sound_batches_of_a_leader_are_taken_and_nothing_else() {
 }
 
 #[test]
-fn committed_records_that_are_cut_are_set_aside_and_the_high_watermark_falls() {
+fn truncated_committed_records_are_set_aside_and_the_high_watermark_falls() {
     for (is_written, to) in [(false, 4), (true, 4), (false, 6), (true, 7)] {
-        let rig = Rig::new(settings());
-        let log = filled(&rig, "a", 10);
+        let test = Harness::new(settings());
+        let log = filled(&test, "a", 10);
         if is_written {
-            rig.run_for(Duration::from_secs(2));
+            test.run_for(Duration::from_secs(2));
         }
         log.learn_high_watermark(Offset(8));
         let before = each(&contents(&log));
         let refused = TruncateError::BelowHighWatermark { high_watermark: Offset(8) };
-        assert_eq!(rig.wait(log.truncate_to(Offset(to))), Err(refused));
-        assert_eq!(rig.wait(log.truncate_committed_to(Offset(to))), Ok(Offset(to)));
+        assert_eq!(test.wait(log.truncate_to(Offset(to))), Err(refused));
+        assert_eq!(test.wait(log.truncate_committed_to(Offset(to))), Ok(Offset(to)));
         let (left, cut) = before.split_at(to as usize);
         assert_eq!(each(&contents(&log)), left);
-        assert!(set_aside(&rig.disk) == cut, "cut at {to}, written: {is_written}");
+        assert!(set_aside(&test.disk) == cut, "cut at {to}, written: {is_written}");
         assert_eq!(log.high_watermark_learned(), Offset(to));
 
         // Batches that come to these offsets now are not committed yet, also for the next start.
         append(&log, &batch(77, 1, 1000)).unwrap();
-        rig.run();
+        test.run();
         let after = contents(&log);
-        let again = Rig::on(rig.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
+        let again = Harness::on(test.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
         let log = again.log("a");
         assert!(contents(&log) == after);
         assert_eq!(log.high_watermark_learned(), Offset(to));
@@ -82,17 +82,17 @@ fn committed_records_that_are_cut_are_set_aside_and_the_high_watermark_falls() {
 #[test]
 fn records_above_the_high_watermark_are_set_aside_on_request_and_counted_until_they_are_removed() {
     for resets in [false, true] {
-        let rig = Rig::new(settings());
-        let log = filled(&rig, "a", 10);
+        let test = Harness::new(settings());
+        let log = filled(&test, "a", 10);
         let before = each(&contents(&log));
-        assert_eq!(rig.wait(log.truncate_to(Offset(9))), Ok(Offset(9)));
-        assert_eq!(rig.dir.set_aside_count(), 0);
+        assert_eq!(test.wait(log.truncate_to(Offset(9))), Ok(Offset(9)));
+        assert_eq!(test.dir.set_aside_count(), 0);
         let to = if resets { 0 } else { 4 };
         let ticket = if resets { log.reset_and_set_aside(Offset(to)) } else { log.truncate_and_set_aside(Offset(to)) };
-        assert_eq!(rig.wait(ticket), Ok(Offset(to)));
-        assert_eq!(rig.dir.set_aside_count(), 1);
+        assert_eq!(test.wait(ticket), Ok(Offset(to)));
+        assert_eq!(test.dir.set_aside_count(), 1);
 
-        let again = Rig::on(rig.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
+        let again = Harness::on(test.disk.power_loss(&mut Chance::new(1)), settings()).unwrap();
         let kept = |topic| {
             let partition = record::TopicPartition::new(topic, 0);
             storage::set_aside::batches(&again.disk, harness::ROOT.as_ref(), &partition).unwrap()
@@ -108,46 +108,46 @@ fn records_above_the_high_watermark_are_set_aside_on_request_and_counted_until_t
 
 #[test]
 fn a_start_that_repeats_a_reset_does_not_need_the_directory_that_the_operator_has_removed() {
-    let rig = Rig::new(settings());
-    let log = filled(&rig, "a", 10);
-    assert_eq!(rig.wait(log.reset_and_set_aside(Offset(0))), Ok(Offset(0)));
+    let test = Harness::new(settings());
+    let log = filled(&test, "a", 10);
+    assert_eq!(test.wait(log.reset_and_set_aside(Offset(0))), Ok(Offset(0)));
     for tag in 0..10 {
         append(&log, &batch(tag, 1, 1000)).unwrap();
     }
-    rig.run_for(Duration::from_secs(2));
+    test.run_for(Duration::from_secs(2));
     let after = contents(&log);
-    env::disk::remove_dir_all(&rig.disk, "/data/set-aside".as_ref()).unwrap();
-    let again = Rig::on(rig.disk.kill(), settings()).unwrap();
+    env::disk::remove_dir_all(&test.disk, "/data/set-aside".as_ref()).unwrap();
+    let again = Harness::on(test.disk.kill(), settings()).unwrap();
     assert!(contents(&again.log("a")) == after);
 }
 
 #[test]
 fn retention_leaves_a_log_alone_that_has_become_a_stray() {
-    let rig = Rig::new(storage::Settings { retention_check: Duration::from_secs(1), ..settings() });
-    let [stray, served] = ["a", "b"].map(|topic| filled(&rig, topic, 10));
+    let test = Harness::new(storage::Settings { retention_check: Duration::from_secs(1), ..settings() });
+    let [stray, served] = ["a", "b"].map(|topic| filled(&test, topic, 10));
     for log in [&stray, &served] {
         log.learn_high_watermark(Offset(10));
         log.configure(LogConfig { retention_ms: 1, ..LogConfig::default() });
     }
-    rig.dir.keep_stray(&stray);
-    rig.world.set_wall_ms(NOW.0 + 1000);
-    rig.run_for(Duration::from_secs(3));
+    test.dir.keep_stray(&stray);
+    test.process.set_wall_ms(NOW.0 + 1000);
+    test.run_for(Duration::from_secs(3));
     assert_eq!([&stray, &served].map(|log| log.ends().log_start), [Offset(0), Offset(10)]);
 }
 
 #[test]
-fn a_log_begins_anew_where_it_is_told_to() {
+fn a_reset_log_is_empty_and_begins_at_the_given_offset() {
     for start in [0, 5, 10, 1000] {
-        let rig = Rig::new(settings());
-        let log = filled(&rig, "a", 9);
+        let test = Harness::new(settings());
+        let log = filled(&test, "a", 9);
         append(&log, &idempotent_batch(9, 7, 0)).unwrap();
-        rig.run();
+        test.run();
         log.learn_high_watermark(Offset(7));
         let before = each(&contents(&log));
         let start = Offset(start);
         let reset = log.reset_to(start);
         assert_eq!(append(&log, &batch(1, 1, 1)), Err(AppendError::Paused));
-        assert_eq!(rig.wait(reset), Ok(start));
+        assert_eq!(test.wait(reset), Ok(start));
         let is_empty_at = |log: &Log, offset: Offset| {
             let ends = log.ends();
             assert_eq!([ends.log_start, ends.log_end, ends.durable_end, log.high_watermark_learned()], [offset; 4]);
@@ -155,15 +155,15 @@ fn a_log_begins_anew_where_it_is_told_to() {
         };
         is_empty_at(&log, start);
         // Even committed records that the leader still has were taken: they are kept for people.
-        assert!(set_aside(&rig.disk) == if start < Offset(7) { before } else { Vec::new() }, "{start}");
-        let crashed = Rig::on(rig.disk.fork().power_loss(&mut Chance::new(2)), settings()).unwrap();
+        assert!(set_aside(&test.disk) == if start < Offset(7) { before } else { Vec::new() }, "{start}");
+        let crashed = Harness::on(test.disk.fork().power_loss(&mut Chance::new(2)), settings()).unwrap();
         is_empty_at(&crashed.log("a"), start);
-        crashed.world.end();
+        crashed.process.end();
 
         assert_eq!(append(&log, &batch(20, 2, 1000)).unwrap().base_offset, start);
-        rig.run_for(Duration::from_secs(2));
+        test.run_for(Duration::from_secs(2));
         let after = contents(&log);
-        let again = Rig::on(rig.disk.kill(), settings()).unwrap();
+        let again = Harness::on(test.disk.kill(), settings()).unwrap();
         assert!(contents(&again.log("a")) == after);
         assert_eq!(again.log("a").ends().log_start, start);
     }
@@ -171,25 +171,25 @@ fn a_log_begins_anew_where_it_is_told_to() {
 
 /// The rest would lack records that compaction has removed in favour of newer ones, which would go now.
 #[test]
-fn a_log_is_not_cut_below_its_start() {
-    let rig = Rig::new(settings());
-    let log = filled(&rig, "a", 10);
-    assert_eq!(rig.wait(log.advance_log_start(Offset(5))), Ok(Offset(5)));
-    assert_eq!(rig.wait(log.truncate_committed_to(Offset(3))), Err(TruncateError::OnlyReset));
+fn a_log_is_not_truncated_below_its_start() {
+    let test = Harness::new(settings());
+    let log = filled(&test, "a", 10);
+    assert_eq!(test.wait(log.advance_log_start(Offset(5))), Ok(Offset(5)));
+    assert_eq!(test.wait(log.truncate_committed_to(Offset(3))), Err(TruncateError::ResetRequired));
     assert_eq!(log.ends().log_end, Offset(10));
-    assert_eq!(rig.wait(log.reset_to(Offset(3))), Ok(Offset(3)));
+    assert_eq!(test.wait(log.reset_to(Offset(3))), Ok(Offset(3)));
 }
 
 /// A later log start may be on its way to the journal when the log is cut.
 #[test]
 fn a_log_does_not_end_before_its_start() {
-    let rig = Rig::new(settings());
-    let log = filled(&rig, "a", 10);
+    let test = Harness::new(settings());
+    let log = filled(&test, "a", 10);
     log.learn_high_watermark(Offset(4));
     let moved = log.advance_log_start(Offset(8));
     let cut = log.truncate_to(Offset(6));
-    while rig.world.step_named("flusher") {}
-    assert_eq!((rig.wait(moved), rig.wait(cut)), (Ok(Offset(8)), Err(TruncateError::Paused)));
-    assert_eq!(rig.wait(log.truncate_to(Offset(6))), Err(TruncateError::OnlyReset));
+    while test.process.step_named("flusher") {}
+    assert_eq!((test.wait(moved), test.wait(cut)), (Ok(Offset(8)), Err(TruncateError::Paused)));
+    assert_eq!(test.wait(log.truncate_to(Offset(6))), Err(TruncateError::ResetRequired));
     assert_eq!((log.ends().log_start, log.ends().log_end), (Offset(8), Offset(10)));
 }

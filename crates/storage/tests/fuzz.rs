@@ -9,7 +9,7 @@ use std::path::Path;
 use env::sim::Disk;
 use env::{Disk as _, OpenOptions};
 use record::{Batches, Decompressor, LeaderEpoch, Timestamp};
-use storage::inspect::{Depth, Line, Value, dump};
+use storage::inspect::{DumpDepth, Line, Value, dump};
 use storage::validate::{Origin, Rules, validate};
 
 /// What a dump says of a file of this name that holds these bytes.
@@ -20,7 +20,7 @@ fn dumped(name: &str, bytes: &[u8]) -> Vec<Line> {
     let file = disk.open(Path::new(&path), OpenOptions::CREATE_NEW).unwrap();
     file.write_all_at(&[IoSlice::new(bytes)], 0).unwrap();
     let mut lines = Vec::new();
-    let depth = Depth { records: true, contents: true };
+    let depth = DumpDepth { records: true, contents: true };
     let mut out = |line: Line| {
         let _ = line.to_string();
         lines.push(line);
@@ -45,7 +45,7 @@ const CRC_AT: usize = 17;
 const COVERED_FROM: usize = 21;
 
 /// Mends the checksum of each batch, and lengths that do not fit.
-fn mend_batches(bytes: &mut [u8]) {
+fn fix_batches(bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(head) = bytes.get(at..at + record::HEADER_BYTES) {
         let said = i32::from_be_bytes(head[LENGTH_AT..LENGTH_AT + 4].try_into().unwrap());
@@ -60,7 +60,7 @@ fn mend_batches(bytes: &mut [u8]) {
 }
 
 /// Mends the length, and the checksum at the end.
-fn mend_checkpoint(bytes: &mut [u8]) {
+fn fix_checkpoint(bytes: &mut [u8]) {
     if bytes.len() < 92 {
         return;
     }
@@ -71,7 +71,7 @@ fn mend_checkpoint(bytes: &mut [u8]) {
 }
 
 /// Mends the checksums of every group's header and records.
-fn mend_lane(bytes: &mut [u8]) {
+fn fix_journal(bytes: &mut [u8]) {
     for at in (0..bytes.len().saturating_sub(511)).step_by(4096) {
         let block = &mut bytes[at..];
         block[..8].copy_from_slice(b"OTTLAGRP");
@@ -93,7 +93,7 @@ fn mend_lane(bytes: &mut [u8]) {
 }
 
 /// Mends both lengths and both checksums.
-fn mend_snapshot(bytes: &mut [u8]) {
+fn fix_snapshot(bytes: &mut [u8]) {
     let len = bytes.len();
     if len < 60 {
         return;
@@ -111,7 +111,7 @@ fn as_they_are(_: &mut [u8]) {}
 
 #[test]
 fn any_bytes_as_a_segment() {
-    mutate::run("segment", mend_batches, |bytes| {
+    mutate::run("segment", fix_batches, |bytes| {
         let lines = dumped("00000000000000000000.log", bytes);
         let mut end = 0;
         for line in lines.iter().filter(|line| !line.is_inner) {
@@ -126,7 +126,7 @@ fn any_bytes_as_a_segment() {
 fn any_bytes_as_batches_of_a_produce() {
     let (mut taken, mut refused) = (0, 0);
     let mut decompressor = Decompressor::default();
-    mutate::run("segment", mend_batches, |bytes| {
+    mutate::run("segment", fix_batches, |bytes| {
         let bytes = bytes::Bytes::copy_from_slice(bytes);
         let origin = Origin::Client { produce_version: 9 };
         let first = Batches::new(&bytes).next().and_then(Result::ok).map_or(0, |batch| batch.size_bytes());
@@ -164,7 +164,7 @@ fn any_bytes_as_an_index_of_times() {
 #[test]
 fn any_bytes_as_a_checkpoint() {
     let mut taken = 0;
-    mutate::run("checkpoint", mend_checkpoint, |bytes| {
+    mutate::run("checkpoint", fix_checkpoint, |bytes| {
         taken += usize::from(number(&dumped("checkpoint-0", bytes)[0], "sequence").is_some());
     });
     assert!(taken > 0, "none is a checkpoint");
@@ -172,18 +172,18 @@ fn any_bytes_as_a_checkpoint() {
 
 #[test]
 fn any_bytes_as_a_journal_file() {
-    let mut groups = 0;
-    mutate::run("lane", mend_lane, |bytes| {
+    let mut commits = 0;
+    mutate::run("lane", fix_journal, |bytes| {
         let lines = dumped("lane-00000", bytes);
-        groups += lines.iter().filter(|line| number(line, "group").is_some()).count();
+        commits += lines.iter().filter(|line| number(line, "group").is_some()).count();
     });
-    assert!(groups > 0, "no groups");
+    assert!(commits > 0, "no groups");
 }
 
 #[test]
 fn any_bytes_as_a_snapshot_of_producers() {
     let mut producers = 0;
-    mutate::run("snapshot", mend_snapshot, |bytes| {
+    mutate::run("snapshot", fix_snapshot, |bytes| {
         let lines = dumped("00000000000000000000.snapshot", bytes);
         producers += lines.iter().filter(|line| number(line, "producerId").is_some()).count();
     });

@@ -11,7 +11,7 @@ use record::{
     BatchBuilder, BatchView, Compression, CompressionError, Decompressor, Offset, ProducerEpoch, ProducerId, Records,
     Sequence, Timestamp, TimestampType, TopicPartition,
 };
-use storage::producer_state::{Checked, ProducerError, ProducerState};
+use storage::producer_state::{ProducerCheck, ProducerError, ProducerState};
 use storage::validate::{CompressionPolicy, Origin, Rules, ValidateError, validate};
 
 use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
@@ -21,7 +21,7 @@ const LOGS: usize = 30;
 const APPENDS: usize = 120;
 
 #[test]
-fn kafka_s_log_answers_the_same() {
+fn kafka_s_log_gives_the_same_results() {
     let Some(jars) = java::jars("broker", "kafka_2.13-4.4") else { return };
     let directory = Directory::new("kafka-append");
     let mut kafka = Oracle::start(&jars, &directory.0);
@@ -29,7 +29,7 @@ fn kafka_s_log_answers_the_same() {
     for seed in 0..LOGS {
         let mut chance = Chance::new(seed as u64);
         let (rules, properties) = configuration(&mut chance);
-        kafka.ask_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
+        kafka.request_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
         let partition = TopicPartition::new("t", seed as i32);
         let mut ottla = Ottla::new(rules);
         let mut producers = Producers::default();
@@ -38,7 +38,7 @@ fn kafka_s_log_answers_the_same() {
             let (version, now) = (*chance.pick(&[3, 6, 7, 9, 12]), NOW + chance.in_range(0..1000) as i64);
             let bytes = producers.batch(&mut chance, now);
             let asked = [b"A", &i16::to_be_bytes(version)[..], &now.to_be_bytes(), &sized(&bytes)].concat();
-            let expected = kafka.ask_text(&asked);
+            let expected = kafka.request_text(&asked);
             let answer = ottla.append(version, Timestamp(now), &bytes, &partition);
             let kind = answer.code().to_string();
             history.push(format!("{kind} {:?}", BatchView::parse(&bytes)));
@@ -51,7 +51,7 @@ fn kafka_s_log_answers_the_same() {
             }
             *seen.entry(kind).or_default() += 1;
         }
-        let kept = kafka.ask(b"D");
+        let kept = kafka.request(b"D");
         compare_logs(&ottla.log, &kept, &format!("log {seed}, {properties}"));
     }
     println!("{seen:?}");
@@ -152,7 +152,7 @@ impl Producers {
             builder.log_append_time = Some(Timestamp(now));
         }
         let bytes = builder.build();
-        if chance.happens(0.3) { spoiled(bytes, chance) } else { bytes }
+        if chance.happens(0.3) { corrupted(bytes, chance) } else { bytes }
     }
 
     /// The producer goes on from here.
@@ -166,7 +166,7 @@ impl Producers {
 }
 
 /// Spoils a batch, mostly under a right checksum.
-fn spoiled(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
+fn corrupted(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
     let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
     match chance.index(15) {
         0 => put(0, &7i64.to_be_bytes()),
@@ -223,7 +223,7 @@ struct Ottla {
 }
 
 #[derive(Debug)]
-enum Answer {
+enum Response {
     Appended { first: i64, last: i64, append_time: i64 },
     Duplicate { first: i64, last: i64, append_time: i64 },
     Refused { code: &'static str, message: String, differs: Differs },
@@ -244,7 +244,7 @@ impl Ottla {
         Ottla { rules, producers: ProducerState::new(Offset(0)), decompressor: Decompressor::new(), log: Vec::new() }
     }
 
-    fn append(&mut self, produce_version: i16, now: Timestamp, bytes: &[u8], partition: &TopicPartition) -> Answer {
+    fn append(&mut self, produce_version: i16, now: Timestamp, bytes: &[u8], partition: &TopicPartition) -> Response {
         let origin = Origin::Client { produce_version };
         let validated = match validate(bytes, &self.rules, origin, now, &mut self.decompressor) {
             Ok(validated) => validated,
@@ -254,11 +254,11 @@ impl Ottla {
         let append_time = validated.log_append_time.map_or(-1, |time| time.0);
         if let Some(producer) = &validated.producer {
             match self.producers.check_client(producer, base, None) {
-                Ok(Checked::Append) => {}
-                Ok(Checked::Duplicate(original)) => {
+                Ok(ProducerCheck::Append) => {}
+                Ok(ProducerCheck::Duplicate(original)) => {
                     let (first, last) = (original.first_offset().0, original.last_offset.0);
                     // Kafka gives the original's timestamp; the response hides it on topics of CreateTime.
-                    return Answer::Duplicate { first, last, append_time: original.timestamp.0 };
+                    return Response::Duplicate { first, last, append_time: original.timestamp.0 };
                 }
                 Err(error) => return producer_refused(&error, partition),
             }
@@ -270,29 +270,29 @@ impl Ottla {
         }
         self.log.extend_from_slice(validated.header_at(base, LEADER_EPOCH).as_bytes());
         self.log.extend_from_slice(validated.body(bytes));
-        Answer::Appended { first: base.0, last: last.0, append_time }
+        Response::Appended { first: base.0, last: last.0, append_time }
     }
 }
 
-impl Answer {
+impl Response {
     fn is_ok(&self) -> bool {
-        matches!(self, Answer::Appended { .. })
+        matches!(self, Response::Appended { .. })
     }
 
     fn code(&self) -> &str {
         match self {
-            Answer::Appended { .. } => "ok",
-            Answer::Duplicate { .. } => "duplicate",
-            Answer::Refused { code, .. } => code,
+            Response::Appended { .. } => "ok",
+            Response::Duplicate { .. } => "duplicate",
+            Response::Refused { code, .. } => code,
         }
     }
 
     fn agrees_with(&self, kafka: &str) -> bool {
         match self {
-            Answer::Appended { first, last, append_time } | Answer::Duplicate { first, last, append_time } => {
+            Response::Appended { first, last, append_time } | Response::Duplicate { first, last, append_time } => {
                 kafka == format!("ok {first} {last} {append_time}")
             }
-            Answer::Refused { code, message, differs } => {
+            Response::Refused { code, message, differs } => {
                 let (kafka_code, kafka_message) = kafka.split_once('\n').unwrap_or((kafka, ""));
                 match differs {
                     Differs::Nothing => kafka_code == *code && kafka_message == message,
@@ -305,7 +305,7 @@ impl Answer {
 }
 
 /// The refusal of a batch, with the code that is named at the error's variant.
-fn refused(error: &ValidateError, partition: &TopicPartition) -> Answer {
+fn refused(error: &ValidateError, partition: &TopicPartition) -> Response {
     let (code, differs) = match error {
         ValidateError::BaseOffset { .. }
         | ValidateError::ControlBatch
@@ -334,16 +334,16 @@ fn refused(error: &ValidateError, partition: &TopicPartition) -> Answer {
             for (index, text) in faults.record_errors(partition) {
                 message.push_str(&format!("\n{index} {text}"));
             }
-            return Answer::Refused { code, message, differs: Differs::Nothing };
+            return Response::Refused { code, message, differs: Differs::Nothing };
         }
         ValidateError::TooLarge { .. } => ("MESSAGE_TOO_LARGE", Differs::Nothing),
         ValidateError::TooLargeForSegment { .. } => ("RECORD_LIST_TOO_LARGE", Differs::Nothing),
         ValidateError::ZstdNotAllowed { .. } => ("UNSUPPORTED_COMPRESSION_TYPE", Differs::Nothing),
     };
-    Answer::Refused { code, message: error.message(partition), differs }
+    Response::Refused { code, message: error.message(partition), differs }
 }
 
-fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Answer {
+fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Response {
     let code = match error {
         ProducerError::CoordinatorFenced { .. } => "TRANSACTION_COORDINATOR_FENCED",
         ProducerError::Epoch { .. } => "INVALID_PRODUCER_EPOCH",
@@ -356,7 +356,7 @@ fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Answer
     // Kafka prints the offset with a segment that it does not know yet.
     let is_open = matches!(error, ProducerError::TransactionOpen { .. });
     let differs = if is_open { Differs::Words } else { Differs::Nothing };
-    Answer::Refused { code, message: error.message(partition), differs }
+    Response::Refused { code, message: error.message(partition), differs }
 }
 
 /// Compares two logs batch by batch: they must have the same header fields and the same records, and the same bytes

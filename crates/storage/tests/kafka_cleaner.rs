@@ -19,7 +19,7 @@ use storage::producer_state::TransactionVersion;
 use storage::validate::{Origin, Rules, validate};
 use storage::{Log, LogConfig};
 
-use crate::harness::{Rig, contents, settings};
+use crate::harness::{Harness, contents, settings};
 use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
 
 const NOW: i64 = 1_700_000_000_000;
@@ -33,11 +33,11 @@ fn kafka_s_cleaner_leaves_the_same() {
     let Some(jars) = java::jars("broker", "kafka_2.13-4.4") else { return };
     let directory = Directory::new("kafka-clean");
     let mut kafka = Oracle::start(&jars, &directory.0);
-    let mut seen = Seen::default();
+    let mut seen = BatchCounts::default();
     for seed in 0..2 * LOGS {
         let mut chance = Chance::new(seed);
         let is_append_time = seed % 4 == 3;
-        let mut both = Both::new(&mut kafka, is_append_time);
+        let mut both = LogPair::new(&mut kafka, is_append_time);
         both.has_transactions = seed >= LOGS;
         for round in 0..ROUNDS {
             for _ in 0..chance.in_range(10..80) {
@@ -52,7 +52,7 @@ fn kafka_s_cleaner_leaves_the_same() {
             both.append(&mut chance);
             both.now += chance.in_range(0..1500) as i64;
             both.clean();
-            let (ours, theirs) = (contents(&both.log), both.kafka.ask(b"D"));
+            let (ours, theirs) = (contents(&both.log), both.kafka.request(b"D"));
             let [data, markers] = described(&ours);
             let [their_data, their_markers] = described(&theirs);
             assert_eq!(data, their_data, "log {seed}, round {round}");
@@ -64,14 +64,14 @@ fn kafka_s_cleaner_leaves_the_same() {
     }
     println!("{seen:?}");
     // If the generator no longer reaches one of these, the test proves less than it did.
-    let Seen { empty, with_horizon, with_gaps, tombstones, batches, markers, markers_more } = seen;
+    let BatchCounts { empty, with_horizon, with_gaps, tombstones, batches, markers, markers_more } = seen;
     assert!(markers > 50 && markers_more < markers / 2, "{markers_more} of {markers} markers are too many");
     assert!([empty, with_horizon, with_gaps, tombstones].iter().all(|count| *count >= 10), "{batches} batches");
 }
 
 /// How many batches and records of each kind were left.
 #[derive(Debug, Default)]
-struct Seen {
+struct BatchCounts {
     batches: usize,
     empty: usize,
     with_horizon: usize,
@@ -82,7 +82,7 @@ struct Seen {
     markers_more: usize,
 }
 
-impl Seen {
+impl BatchCounts {
     fn note(&mut self, bytes: &[u8]) {
         for batch in Batches::new(bytes) {
             let batch = batch.unwrap();
@@ -108,9 +108,9 @@ struct Transaction {
 }
 
 /// The same log in Kafka and in Ottla.
-struct Both<'a> {
+struct LogPair<'a> {
     kafka: &'a mut Oracle,
-    rig: Rig,
+    test: Harness,
     log: std::sync::Arc<Log>,
     rules: Rules,
     now: i64,
@@ -121,20 +121,20 @@ struct Both<'a> {
     rolls: bool,
 }
 
-impl<'a> Both<'a> {
-    fn new(kafka: &'a mut Oracle, is_append_time: bool) -> Both<'a> {
+impl<'a> LogPair<'a> {
+    fn new(kafka: &'a mut Oracle, is_append_time: bool) -> LogPair<'a> {
         let timestamp_type = if is_append_time { TimestampType::LogAppendTime } else { TimestampType::CreateTime };
         let name = if is_append_time { "LogAppendTime" } else { "CreateTime" };
         let properties = format!(
             "cleanup.policy=compact\nmessage.timestamp.type={name}\ndelete.retention.ms={DELETE_RETENTION_MS}\n"
         );
-        kafka.ask_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
-        let rig = Rig::new(settings());
-        let log = rig.create_with("a", config(false));
+        kafka.request_text(&[b"L", &sized(properties.as_bytes())[..]].concat());
+        let test = Harness::new(settings());
+        let log = test.create_with("a", config(false));
         let rules = Rules { compacted: true, timestamp_type, ..Rules::default() };
-        Both {
+        LogPair {
             kafka,
-            rig,
+            test,
             log,
             rules,
             now: NOW,
@@ -149,7 +149,7 @@ impl<'a> Both<'a> {
     fn roll(&mut self) {
         // Kafka's log does nothing on a roll of an empty segment; Ottla's rolls with the next append.
         if !self.rolls {
-            self.kafka.ask(b"R");
+            self.kafka.request(b"R");
             self.rolls = true;
         }
     }
@@ -183,7 +183,7 @@ impl<'a> Both<'a> {
     }
 
     fn append_to_both(&mut self, bytes: &Bytes, asked: &[u8], origin: Origin) {
-        let answer = self.kafka.ask_text(asked);
+        let answer = self.kafka.request_text(asked);
         assert!(answer.starts_with("ok "), "{answer}");
         let now = Timestamp(self.now);
         let validated = validate(bytes, &self.rules, origin, now, &mut Decompressor::default()).unwrap();
@@ -219,20 +219,20 @@ impl<'a> Both<'a> {
 
     fn clean(&mut self) {
         let asked = [b"C", &self.first_dirty.to_be_bytes()[..], &self.now.to_be_bytes()].concat();
-        self.first_dirty = self.kafka.ask_text(&asked).parse().unwrap();
-        self.rig.world.set_wall_ms(self.now);
+        self.first_dirty = self.kafka.request_text(&asked).parse().unwrap();
+        self.test.process.set_wall_ms(self.now);
         // Both checkpoints know the whole log first, so that one run does what Kafka's does.
         for _ in 0..2 {
-            self.rig.run_for(Duration::from_secs(2));
-            self.rig.dir.checkpoint();
-            self.rig.run_for(Duration::from_millis(10));
+            self.test.run_for(Duration::from_secs(2));
+            self.test.dir.checkpoint();
+            self.test.run_for(Duration::from_millis(10));
         }
         self.log.learn_high_watermark(self.log.ends().durable_end);
         self.log.configure(config(true));
-        let before = self.rig.dir.counters().compactions;
-        self.rig.dir.compact();
-        self.rig.run_for(Duration::from_millis(10));
-        assert_eq!(self.rig.dir.counters().compactions, before + 1);
+        let before = self.test.dir.counters().compactions;
+        self.test.dir.compact();
+        self.test.run_for(Duration::from_millis(10));
+        assert_eq!(self.test.dir.counters().compactions, before + 1);
         self.log.configure(config(false));
     }
 }

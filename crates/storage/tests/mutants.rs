@@ -53,7 +53,7 @@ fn is_found(mutant: Mutant) -> bool {
 
 /// Looks for a planted bug. Returns the judge's words if it is found.
 fn find(report: &mut Report, samples: &[(usize, u64)]) -> Option<String> {
-    let bounds = Bounds { fates_max: 6, second_crashes: 1, seed: 11 };
+    let bounds = Bounds { outcomes_max: 6, second_crashes: 1, seed: 11 };
     for length in 1..=2 {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| enumerate(&Op::ALL, length, &bounds, report))) {
             return Some(words(&*panic));

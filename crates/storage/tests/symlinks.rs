@@ -16,14 +16,14 @@ const TOPIC: &str = "flights";
 const GONE_WITHIN: Duration = Duration::from_secs(60);
 
 /// A log directory on the real disk, and a directory of somebody else beside it.
-struct Place {
+struct TestDirs {
     home: Directory,
     runtime: env::real::Runtime,
 }
 
-impl Place {
-    fn new(name: &str) -> Place {
-        let place = Place { home: Directory::new(name), runtime: env::real::Runtime::new(1).unwrap() };
+impl TestDirs {
+    fn new(name: &str) -> TestDirs {
+        let place = TestDirs { home: Directory::new(name), runtime: env::real::Runtime::new(1).unwrap() };
         fs::create_dir_all(place.others().join("below")).unwrap();
         fs::write(place.others().join("letter"), "dear").unwrap();
         fs::write(place.others().join("below/letter"), "dear").unwrap();
@@ -39,7 +39,7 @@ impl Place {
     }
 
     fn open(&self) -> LogDir {
-        let settings = storage::Settings { lane_file_bytes: 128 << 10, free_bytes_min: 0, ..harness::settings() };
+        let settings = storage::Settings { journal_file_bytes: 128 << 10, free_bytes_min: 0, ..harness::settings() };
         LogDir::open(&self.runtime.env(), &self.root(), &harness::identity(), settings).unwrap()
     }
 
@@ -84,7 +84,7 @@ impl Place {
 
 #[test]
 fn a_deleted_log_leaves_alone_what_links_in_its_directory_name() {
-    let place = Place::new("links-within");
+    let place = TestDirs::new("links-within");
     let directory = place.open();
     place.delete_a_log(&directory, |log| {
         symlink(place.others(), log.join("directory")).unwrap();
@@ -97,7 +97,7 @@ fn a_deleted_log_leaves_alone_what_links_in_its_directory_name() {
 
 #[test]
 fn a_link_with_the_name_of_a_deleted_log_costs_nobody_a_file() {
-    let place = Place::new("links-instead");
+    let place = TestDirs::new("links-instead");
     let directory = place.open();
     let path = place.delete_a_log(&directory, |_| {});
     place.runtime.block_on(directory.close()).unwrap().unwrap();

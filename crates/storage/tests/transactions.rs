@@ -7,10 +7,10 @@ use env::sim::Chance;
 use record::{BatchBuilder, Offset, ProducerEpoch, ProducerId, Sequence};
 use storage::producer_state::{ProducerBatch, ProducerError, TransactionVersion};
 use storage::validate::Origin;
-use storage::{AppendError, AppendedBatch, Guard, Log, LogConfig, Settings};
+use storage::{AppendError, AppendedBatch, Log, LogConfig, Settings, VerificationGuard};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
-use crate::harness::{NOW, Rig, settings};
+use crate::harness::{Harness, NOW, settings};
 
 fn data(id: i64, epoch: i16, sequence: i32, value: u64, value_bytes: usize) -> Vec<u8> {
     let mut bytes = value.to_be_bytes().to_vec();
@@ -35,23 +35,23 @@ struct History {
 
 fn read_at_random(seed: u64, settings: &Settings) {
     let mut chance = Chance::new(seed);
-    let mut rig = Rig::new(settings.clone());
+    let mut test = Harness::new(settings.clone());
     let config = LogConfig { segment_bytes: 6 << 10, ..LogConfig::default() };
-    rig.create_with("t", config.clone());
+    test.create_with("t", config.clone());
     let mut history = vec![(Offset::ZERO, History::default())];
     let mut epochs = BTreeMap::new();
     let mut aborted = 0;
     for value in 0..250_u64 {
-        let log = rig.log("t");
+        let log = test.log("t");
         let (_, mut now) = history.last().unwrap().clone();
         let id = 1 + chance.index(4) as i64;
         match chance.index(40) {
             0 => {
-                rig.run_for(std::time::Duration::from_secs(2));
-                let disk = if chance.happens(0.5) { rig.disk.kill() } else { rig.disk.power_loss(&mut chance) };
-                rig.world.end();
-                rig = Rig::on(disk, settings.clone()).unwrap();
-                rig.log("t").configure(config.clone());
+                test.run_for(std::time::Duration::from_secs(2));
+                let disk = if chance.happens(0.5) { test.disk.kill() } else { test.disk.power_loss(&mut chance) };
+                test.process.end();
+                test = Harness::on(disk, settings.clone()).unwrap();
+                test.log("t").configure(config.clone());
                 continue;
             }
             1 => {
@@ -60,7 +60,7 @@ fn read_at_random(seed: u64, settings: &Settings) {
                 if to < log.high_watermark_learned() || to < log.ends().log_start {
                     continue;
                 }
-                assert_eq!(rig.wait(log.truncate_to(to)), Ok(to), "seed {seed}");
+                assert_eq!(test.wait(log.truncate_to(to)), Ok(to), "seed {seed}");
                 history.truncate(history.len() - back);
                 // The coordinator does not know that its markers were in the log, and writes them again.
                 now = history.last().unwrap().1.clone();
@@ -75,7 +75,7 @@ fn read_at_random(seed: u64, settings: &Settings) {
                 let to = log.ends().log_start.0 + chance.in_range(0..20) as i64;
                 log.learn_high_watermark(Offset(to));
                 if to <= log.ends().log_end.0 {
-                    rig.wait(log.advance_log_start(Offset(to))).unwrap();
+                    test.wait(log.advance_log_start(Offset(to))).unwrap();
                 }
                 continue;
             }
@@ -105,13 +105,13 @@ fn read_at_random(seed: u64, settings: &Settings) {
             }
         }
         history.push((log.ends().log_end, now));
-        rig.run();
+        test.run();
         if chance.happens(0.3) {
             check(&log, &history.last().unwrap().1, &mut chance, seed);
         }
     }
     assert!(aborted > 10, "seed {seed}: only {aborted} transactions were aborted");
-    rig.world.end();
+    test.process.end();
 }
 
 fn check(log: &Log, history: &History, chance: &mut Chance, seed: u64) {
@@ -150,14 +150,14 @@ fn batch_of(id: i64, epoch: i16, sequence: i32) -> ProducerBatch {
     }
 }
 
-fn verified(guard: Option<Guard>) -> Origin {
-    Origin::Verified { produce_version: Some(12), guard: guard.unwrap_or(Guard::NONE) }
+fn verified(guard: Option<VerificationGuard>) -> Origin {
+    Origin::Verified { produce_version: Some(12), guard: guard.unwrap_or(VerificationGuard::NONE) }
 }
 
 #[test]
 fn a_transaction_begins_only_with_the_guard_that_still_holds() {
-    let rig = Rig::new(settings());
-    let log = rig.create("t");
+    let test = Harness::new(settings());
+    let log = test.create("t");
     let refused = |appended: Result<AppendedBatch, AppendError>| match appended {
         Err(AppendError::Producer(error)) => error,
         other => panic!("{other:?}"),
@@ -188,8 +188,8 @@ fn a_transaction_begins_only_with_the_guard_that_still_holds() {
 
 #[test]
 fn the_first_batch_of_a_transaction_is_the_one_with_the_lowest_sequence() {
-    let rig = Rig::new(settings());
-    let log = rig.create("t");
+    let test = Harness::new(settings());
+    let log = test.create("t");
     let guard = log.begin_verification(&batch_of(1, 0, 0), true).unwrap();
     assert_eq!(log.begin_verification(&batch_of(1, 0, 1), true).unwrap(), guard);
     let early = append(&log, data(1, 0, 1, 2, 0), verified(guard));
@@ -201,8 +201,8 @@ fn the_first_batch_of_a_transaction_is_the_one_with_the_lowest_sequence() {
 /// Offsets that are committed in a transaction have no sequences, so those of two transactions look alike.
 #[test]
 fn offsets_are_verified_in_each_transaction_of_an_epoch() {
-    let rig = Rig::new(settings());
-    let log = rig.create("t");
+    let test = Harness::new(settings());
+    let log = test.create("t");
     for transaction in 0..2 {
         let guard = log.begin_verification(&batch_of(1, 0, -1), false).unwrap();
         assert!(guard.is_some(), "transaction {transaction}");
@@ -215,8 +215,8 @@ fn offsets_are_verified_in_each_transaction_of_an_epoch() {
 /// The producer may not know yet that the transaction is over, and the coordinator must say so.
 #[test]
 fn a_repetition_after_the_end_of_its_transaction_is_verified_like_any_other_batch() {
-    let rig = Rig::new(settings());
-    let log = rig.create("t");
+    let test = Harness::new(settings());
+    let log = test.create("t");
     let guard = log.begin_verification(&batch_of(1, 0, 0), false).unwrap();
     append(&log, data(1, 0, 0, 1, 0), verified(guard)).unwrap();
     append(&log, end(1, 0, true), Origin::Marker(TransactionVersion::Legacy)).unwrap();
@@ -226,8 +226,8 @@ fn a_repetition_after_the_end_of_its_transaction_is_verified_like_any_other_batc
 /// The batch that is being verified comes again, and must still find its place.
 #[test]
 fn a_batch_outside_of_transactions_does_not_overtake_one_that_is_being_verified() {
-    let rig = Rig::new(settings());
-    let log = rig.create("t");
+    let test = Harness::new(settings());
+    let log = test.create("t");
     log.begin_verification(&batch_of(1, 0, 0), false).unwrap();
     let mut later = BatchBuilder::default().with_producer(ProducerId(1), ProducerEpoch(0), Sequence(1), false);
     later.append(NOW, None, Some(b"later"));

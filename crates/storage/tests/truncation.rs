@@ -7,7 +7,7 @@ use env::sim::Chance;
 use record::{LeaderEpoch, Offset};
 use storage::{Log, LogConfig, Settings};
 
-use crate::harness::{Rig, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
+use crate::harness::{Harness, append, batch, contents, idempotent_batch, settings, sized_idempotent_batch};
 
 fn small_snapshots() -> Settings {
     Settings { snapshot_bytes: 4 << 10, ..settings() }
@@ -20,33 +20,33 @@ fn producers(log: &Log) -> Vec<String> {
 
 /// Appends of three producers, truncations and crashes in any order: after each the log says of the producers what it said
 /// when it last ended there.
-fn cut_at_random(seed: u64, settings: &Settings) {
+fn truncate_at_random(seed: u64, settings: &Settings) {
     let mut chance = Chance::new(seed);
     let snapshot_bytes = [0, 3 << 10, 1 << 30][chance.index(3)];
     let settings = Settings { snapshot_bytes, ..settings.clone() };
-    let mut rig = Rig::new(settings.clone());
+    let mut test = Harness::new(settings.clone());
     let config = LogConfig { segment_bytes: 8 << 10, ..LogConfig::default() };
-    rig.create_with("cut", config.clone());
+    test.create_with("cut", config.clone());
     let mut sequences = [0; 3];
     // After each batch, what the log says of its producers, and their next sequences.
-    let mut history = vec![(producers(&rig.log("cut")), sequences)];
+    let mut history = vec![(producers(&test.log("cut")), sequences)];
     for tag in 0..120 {
-        let log = rig.log("cut");
+        let log = test.log("cut");
         match chance.index(20) {
             0 => {
                 let left = history.len() - 1 - chance.index(history.len().min(30));
-                assert_eq!(rig.wait(log.truncate_to(Offset(left as i64))), Ok(Offset(left as i64)), "seed {seed}");
+                assert_eq!(test.wait(log.truncate_to(Offset(left as i64))), Ok(Offset(left as i64)), "seed {seed}");
                 history.truncate(left + 1);
                 sequences = history[left].1;
             }
-            1 => rig.run_for(Duration::from_secs(2)),
-            2 => rig.run(),
+            1 => test.run_for(Duration::from_secs(2)),
+            2 => test.run(),
             3 => {
-                rig.run();
-                let disk = if chance.happens(0.5) { rig.disk.kill() } else { rig.disk.power_loss(&mut chance) };
-                rig.world.end();
-                rig = Rig::on(disk, settings.clone()).unwrap();
-                rig.log("cut").configure(config.clone());
+                test.run();
+                let disk = if chance.happens(0.5) { test.disk.kill() } else { test.disk.power_loss(&mut chance) };
+                test.process.end();
+                test = Harness::on(disk, settings.clone()).unwrap();
+                test.log("cut").configure(config.clone());
             }
             producer => {
                 let producer = producer % 3;
@@ -58,16 +58,16 @@ fn cut_at_random(seed: u64, settings: &Settings) {
             }
         }
         let (expected, _) = history.last().unwrap();
-        assert_eq!(producers(&rig.log("cut")), *expected, "seed {seed}, step {tag}");
+        assert_eq!(producers(&test.log("cut")), *expected, "seed {seed}, step {tag}");
     }
-    assert!(!rig.dir.is_offline());
-    rig.world.end();
+    assert!(!test.dir.is_offline());
+    test.process.end();
 }
 
 #[test]
 fn what_is_left_of_the_producers_is_what_they_were() {
     for seed in 0..40 {
-        cut_at_random(seed, &settings());
+        truncate_at_random(seed, &settings());
     }
 }
 
@@ -77,7 +77,7 @@ fn what_is_left_of_the_producers_is_what_they_were() {
 fn planted_bugs_of_truncations_are_found() {
     for mutant in storage::Mutant::OF_TRUNCATIONS {
         let settings = Settings { mutant: Some(mutant), ..settings() };
-        let is_found = |seed| std::panic::catch_unwind(|| cut_at_random(seed, &settings)).is_err();
+        let is_found = |seed| std::panic::catch_unwind(|| truncate_at_random(seed, &settings)).is_err();
         assert!((0..300).any(is_found), "not found: {mutant:?}");
     }
 }
@@ -85,101 +85,101 @@ fn planted_bugs_of_truncations_are_found() {
 /// The beginning of the log is damaged on the disk: whoever read it again would know less, and report the damage.
 #[test]
 fn neither_a_truncation_nor_the_start_after_it_reads_the_log_from_its_beginning() {
-    let rig = Rig::new(small_snapshots());
-    let log = rig.create_with("a", LogConfig { segment_bytes: 20 << 10, ..LogConfig::default() });
+    let test = Harness::new(small_snapshots());
+    let log = test.create_with("a", LogConfig { segment_bytes: 20 << 10, ..LogConfig::default() });
     append(&log, &idempotent_batch(0, 1, 0)).unwrap();
     for sequence in 0..100 {
         append(&log, &sized_idempotent_batch(1, 7, sequence, 1000)).unwrap();
-        rig.run_for(Duration::from_secs(1));
+        test.run_for(Duration::from_secs(1));
     }
     let first = log.directory().join("00000000000000000000.log");
-    rig.disk.rot(&first, 500, 0x55);
-    assert_eq!(rig.wait(log.truncate_to(Offset(95))), Ok(Offset(95)));
+    test.disk.rot(&first, 500, 0x55);
+    assert_eq!(test.wait(log.truncate_to(Offset(95))), Ok(Offset(95)));
     let left = producers(&log);
     assert!(left[0].starts_with("1:") && left[1].contains("last_sequence: Sequence(93)"), "{left:?}");
     // No checkpoint knows of the cut.
-    let rig = Rig::on(rig.disk.kill(), small_snapshots()).unwrap();
-    assert_eq!(producers(&rig.log("a")), left);
-    assert_eq!(rig.dir.faulty_ranges(), 0, "nobody has looked");
+    let test = Harness::on(test.disk.kill(), small_snapshots()).unwrap();
+    assert_eq!(producers(&test.log("a")), left);
+    assert_eq!(test.dir.faulty_ranges(), 0, "nobody has looked");
 }
 
 #[test]
 fn other_logs_are_written_while_a_truncation_reads_much() {
-    let rig = Rig::new(Settings { snapshot_bytes: u64::MAX, memory_bytes_max: 64 << 20, ..settings() });
-    let log = rig.create("a");
+    let test = Harness::new(Settings { snapshot_bytes: u64::MAX, memory_bytes_max: 64 << 20, ..settings() });
+    let log = test.create("a");
     append(&log, &idempotent_batch(0, 7, 0)).unwrap();
-    rig.run_for(Duration::from_secs(2));
+    test.run_for(Duration::from_secs(2));
     for sequence in 1..80 {
         append(&log, &sized_idempotent_batch(1, 7, sequence, 100_000)).unwrap();
-        rig.run();
+        test.run();
     }
-    rig.run_for(Duration::from_secs(2));
-    let other = rig.create("b");
+    test.run_for(Duration::from_secs(2));
+    let other = test.create("b");
     for tag in 0..100 {
         append(&other, &batch(tag, 1, 1000)).unwrap();
     }
-    while rig.world.step_named("committer") {}
+    while test.process.step_named("committer") {}
     let mut truncation = log.truncate_to(Offset(75));
-    let written = rig.dir.counters().piece_bytes;
-    while rig.dir.counters().piece_bytes == written {
-        assert!(rig.world.step_named("flusher"), "it has much to do");
+    let written = test.dir.counters().segment_write_bytes;
+    while test.dir.counters().segment_write_bytes == written {
+        assert!(test.process.step_named("flusher"), "it has much to do");
     }
     assert!(truncation.try_recv().is_err(), "the cut is not even planned");
-    assert_eq!(rig.wait(truncation), Ok(Offset(75)));
+    assert_eq!(test.wait(truncation), Ok(Offset(75)));
 }
 
 #[test]
-fn a_leader_that_has_written_nothing_is_forgotten_also_where_nothing_is_cut() {
-    let rig = Rig::new(settings());
-    let log = rig.create("a");
+fn an_empty_leader_epoch_is_forgotten_even_if_no_record_is_truncated() {
+    let test = Harness::new(settings());
+    let log = test.create("a");
     append(&log, &batch(1, 3, 10)).unwrap();
-    rig.run();
+    test.run();
     log.assign_epoch(LeaderEpoch(5), Offset(3));
     assert_eq!(log.latest_epoch(), Some(LeaderEpoch(5)));
-    assert_eq!(rig.wait(log.truncate_to(Offset(3))), Ok(Offset(3)));
+    assert_eq!(test.wait(log.truncate_to(Offset(3))), Ok(Offset(3)));
     assert_eq!(log.latest_epoch(), Some(LeaderEpoch(1)));
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch(1)), Some((LeaderEpoch(1), Offset(3))));
 }
 
 #[test]
-fn who_copies_a_log_sees_that_it_was_cut() {
-    let rig = Rig::new(settings());
-    let log = rig.create("a");
+fn a_replica_move_sees_that_its_source_was_truncated() {
+    let test = Harness::new(settings());
+    let log = test.create("a");
     for tag in 0..4 {
         append(&log, &batch(tag, 1, 10)).unwrap();
     }
     let before = log.begin_copy();
-    assert_eq!(rig.wait(log.truncate_to(Offset(4))), Ok(Offset(4)));
+    assert_eq!(test.wait(log.truncate_to(Offset(4))), Ok(Offset(4)));
     assert_eq!(log.rewrites(), before, "nothing was cut");
-    assert_eq!(rig.wait(log.truncate_to(Offset(2))), Ok(Offset(2)));
+    assert_eq!(test.wait(log.truncate_to(Offset(2))), Ok(Offset(2)));
     append(&log, &batch(8, 2, 10)).unwrap();
     assert_ne!(log.rewrites(), before);
 }
 
 #[test]
-fn a_log_that_is_deleted_while_it_is_cut_is_gone_and_the_directory_goes_on() {
+fn a_log_may_be_deleted_during_its_truncation() {
     for steps in 0..40 {
-        let rig = Rig::new(small_snapshots());
-        let log = rig.create("a");
+        let test = Harness::new(small_snapshots());
+        let log = test.create("a");
         for sequence in 0..30 {
             append(&log, &sized_idempotent_batch(1, 7, sequence, 1000)).unwrap();
         }
-        rig.run_for(Duration::from_secs(2));
+        test.run_for(Duration::from_secs(2));
         let mut chance = Chance::new(steps);
         let truncation = log.truncate_to(Offset(9));
         for _ in 0..steps / 2 {
-            let runnable = rig.world.runnable();
+            let runnable = test.process.runnable();
             if !runnable.is_empty() {
-                rig.world.step_at(*chance.pick(&runnable));
+                test.process.step_at(*chance.pick(&runnable));
             }
         }
-        assert_eq!(rig.wait(rig.dir.delete_log(&log)), Ok(()));
+        assert_eq!(test.wait(test.dir.delete_log(&log)), Ok(()));
         drop(truncation);
-        let other = rig.create("b");
+        let other = test.create("b");
         append(&other, &batch(1, 1, 10)).unwrap();
-        rig.run_for(Duration::from_secs(2));
-        assert!(!rig.dir.is_offline(), "after {steps} steps");
-        assert!(rig.disk.read_dir(log.directory().as_ref()).is_err(), "its files are gone");
+        test.run_for(Duration::from_secs(2));
+        assert!(!test.dir.is_offline(), "after {steps} steps");
+        assert!(test.disk.read_dir(log.directory().as_ref()).is_err(), "its files are gone");
         assert_eq!(contents(&other).len(), batch(1, 1, 10).len());
     }
 }

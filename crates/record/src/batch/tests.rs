@@ -55,7 +55,7 @@ fn batches_end_where_the_bytes_end_and_not_at_garbage_after_a_whole_batch() {
 }
 
 #[test]
-fn every_truncation_of_a_batch_is_told_as_one() {
+fn every_truncation_of_a_batch_is_reported_as_one() {
     let bytes = batch();
     for have in 0..bytes.len() {
         let needed = if have < LOG_OVERHEAD_BYTES { HEADER_BYTES } else { bytes.len() };

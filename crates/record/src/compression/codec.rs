@@ -11,7 +11,7 @@ use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation, OutBuffer};
 use super::{Compression, CompressionError, gzip, lz4, snappy};
 
 /// gzip and zstd give about this much at once. The blocks of lz4 and snappy are as large as their writer made them.
-pub(super) const PIECE_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
 /// `zstd`'s own limit for a decoder that was not told otherwise, and so Kafka's.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
@@ -24,7 +24,7 @@ pub(super) struct Decoders {
 }
 
 /// Where the codec stands in one body.
-pub(super) enum Source<'a> {
+pub(super) enum DecoderState<'a> {
     None(&'a [u8]),
     Gzip(Box<gzip::Members<'a>>),
     Snappy(snappy::Stream<'a>),
@@ -33,7 +33,7 @@ pub(super) enum Source<'a> {
 }
 
 /// What one call has read.
-pub(super) struct Piece {
+pub(super) struct Chunk {
     /// How many of the compressed bytes were read.
     pub read_bytes: usize,
     pub is_last: bool,
@@ -44,15 +44,15 @@ impl Decoders {
         &mut self,
         compression: Compression,
         bytes: &'a [u8],
-    ) -> Result<Source<'a>, CompressionError> {
+    ) -> Result<DecoderState<'a>, CompressionError> {
         Ok(match compression {
-            Compression::None => Source::None(bytes),
-            Compression::Gzip => Source::Gzip(Box::new(gzip::Members::new(bytes)?)),
-            Compression::Snappy => Source::Snappy(snappy::Stream::new(bytes)?),
-            Compression::Lz4 => Source::Lz4(lz4::Frame::new(bytes)?),
+            Compression::None => DecoderState::None(bytes),
+            Compression::Gzip => DecoderState::Gzip(Box::new(gzip::Members::new(bytes)?)),
+            Compression::Snappy => DecoderState::Snappy(snappy::Stream::new(bytes)?),
+            Compression::Lz4 => DecoderState::Lz4(lz4::Frame::new(bytes)?),
             Compression::Zstd => {
                 self.begin_zstd().map_err(|error| corrupt(Compression::Zstd, error))?;
-                Source::Zstd { bytes, read: 0 }
+                DecoderState::Zstd { bytes, read: 0 }
             }
         })
     }
@@ -61,19 +61,19 @@ impl Decoders {
     /// the caller would still take: a block that claims more is not even begun.
     pub(super) fn more(
         &mut self,
-        source: &mut Source<'_>,
+        source: &mut DecoderState<'_>,
         left_bytes_max: usize,
         out: &mut Vec<u8>,
-    ) -> Result<Piece, CompressionError> {
+    ) -> Result<Chunk, CompressionError> {
         match source {
-            Source::None(bytes) => {
+            DecoderState::None(bytes) => {
                 out.extend_from_slice(bytes);
-                Ok(Piece { read_bytes: std::mem::take(bytes).len(), is_last: true })
+                Ok(Chunk { read_bytes: std::mem::take(bytes).len(), is_last: true })
             }
-            Source::Gzip(members) => members.more(out),
-            Source::Snappy(stream) => stream.more(&mut self.snappy, left_bytes_max, out),
-            Source::Lz4(frame) => frame.more(out),
-            Source::Zstd { bytes, read } => self.zstd(bytes, read, out),
+            DecoderState::Gzip(members) => members.more(out),
+            DecoderState::Snappy(stream) => stream.more(&mut self.snappy, left_bytes_max, out),
+            DecoderState::Lz4(frame) => frame.more(out),
+            DecoderState::Zstd { bytes, read } => self.zstd(bytes, read, out),
         }
     }
 
@@ -89,12 +89,12 @@ impl Decoders {
         decoder.reinit()
     }
 
-    fn zstd(&mut self, bytes: &[u8], read: &mut usize, out: &mut Vec<u8>) -> Result<Piece, CompressionError> {
+    fn zstd(&mut self, bytes: &[u8], read: &mut usize, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         if bytes.is_empty() {
-            return Ok(Piece { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is whole.
+            return Ok(Chunk { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is whole.
         }
         let decoder = self.zstd.as_mut().expect("the body was begun");
-        out.reserve(PIECE_BYTES);
+        out.reserve(CHUNK_BYTES);
         let written = out.len();
         let mut input = InBuffer::around(&bytes[*read..]);
         // The buffer appends to the vector's spare capacity and sets its length.
@@ -108,7 +108,7 @@ impl Decoders {
             let reason = "the frame is cut off".to_string();
             return Err(CompressionError::Corrupt { compression: Compression::Zstd, reason });
         }
-        Ok(Piece { read_bytes, is_last })
+        Ok(Chunk { read_bytes, is_last })
     }
 }
 

@@ -3,7 +3,7 @@
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 
-use super::codec::{PIECE_BYTES, Piece};
+use super::codec::{CHUNK_BYTES, Chunk};
 use super::{Compression, CompressionError};
 
 const MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -32,11 +32,11 @@ impl<'a> Members<'a> {
     }
 
     /// Appends what comes next to `out`: about `PIECE_BYTES`, or nothing at the end of a member.
-    pub(super) fn more(&mut self, out: &mut Vec<u8>) -> Result<Piece, CompressionError> {
+    pub(super) fn more(&mut self, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         if self.is_read {
             return self.next_member();
         }
-        out.reserve(PIECE_BYTES);
+        out.reserve(CHUNK_BYTES);
         let (written, read) = (out.len(), self.inflate.total_in());
         let status = self.inflate.decompress_vec(self.rest, out, FlushDecompress::None);
         self.is_read = status.map_err(|error| corrupt(&error.to_string()))? == Status::StreamEnd;
@@ -46,10 +46,10 @@ impl<'a> Members<'a> {
         if !self.is_read && read_bytes == 0 && out.len() == written {
             return Err(cut_off());
         }
-        Ok(Piece { read_bytes, is_last: false })
+        Ok(Chunk { read_bytes, is_last: false })
     }
 
-    fn next_member(&mut self) -> Result<Piece, CompressionError> {
+    fn next_member(&mut self) -> Result<Chunk, CompressionError> {
         let (trailer, behind) = self.rest.split_first_chunk::<8>().ok_or_else(cut_off)?;
         let (checksum, length) = (self.checksum.sum(), self.checksum.amount());
         if u64::from_le_bytes(*trailer) != u64::from(length) << 32 | u64::from(checksum) {
@@ -64,7 +64,7 @@ impl<'a> Members<'a> {
             self.checksum.reset();
             self.is_read = false;
         }
-        Ok(Piece { read_bytes: left_before - self.rest.len(), is_last: next.is_none() })
+        Ok(Chunk { read_bytes: left_before - self.rest.len(), is_last: next.is_none() })
     }
 }
 

@@ -7,7 +7,7 @@ use std::io::Write;
 use lz4_flex::block::{DecompressError, decompress_into};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
-use super::codec::Piece;
+use super::codec::Chunk;
 use super::{Compression, CompressionError};
 
 const MAGIC: u32 = 0x184d_2204;
@@ -35,7 +35,7 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
 
 impl<'a> Frame<'a> {
     /// Appends the next block to `out`.
-    pub(super) fn more(&mut self, out: &mut Vec<u8>) -> Result<Piece, CompressionError> {
+    pub(super) fn more(&mut self, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         let left_before = self.rest.len();
         let header = take_u32(&mut self.rest)?;
         // A raw block of no byte ends the frame too.
@@ -45,7 +45,7 @@ impl<'a> Frame<'a> {
         } else if self.content_checksum {
             take_u32(&mut self.rest)?;
         }
-        Ok(Piece { read_bytes: left_before - self.rest.len(), is_last })
+        Ok(Chunk { read_bytes: left_before - self.rest.len(), is_last })
     }
 
     fn block(&mut self, header: u32, out: &mut Vec<u8>) -> Result<(), CompressionError> {

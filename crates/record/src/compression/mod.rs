@@ -126,7 +126,7 @@ impl Decompressor {
         size_bytes_max: usize,
     ) -> Result<&[u8], CompressionError> {
         let mut reader = BodyReader::begin(self, compression, bytes, size_bytes_max, true)?;
-        while !reader.is_all_there() {
+        while !reader.is_complete() {
             reader.more()?;
         }
         Ok(&self.buffer)

@@ -1,16 +1,16 @@
 //! Reads a body through its codec piece by piece, so that a piece is held and not the body. Knows what was taken and
 //! what comes next. The caller knows what the bytes mean, and where a record ends.
 
-use super::codec::Source;
+use super::codec::DecoderState;
 use super::{Compression, CompressionError, Decompressor, RETAINED_BYTES_MAX};
 use crate::batch::BatchView;
 
 pub struct BodyReader<'a> {
     decompressor: &'a mut Decompressor,
-    source: Source<'a>,
+    source: DecoderState<'a>,
     /// Bytes that were taken stay in the buffer, too.
     keeps_all: bool,
-    is_all_there: bool,
+    is_complete: bool,
     // taken_bytes <= the buffer's length, or the body's if it is not compressed
     taken_bytes: usize,
     left_bytes_max: usize,
@@ -28,7 +28,7 @@ impl<'a> BodyReader<'a> {
     ) -> Result<BodyReader<'a>, CompressionError> {
         let compression = batch.compression().map_err(CompressionError::Unknown)?;
         let mut reader = BodyReader::begin(decompressor, compression, batch.body(), size_bytes_max, keeps_all)?;
-        reader.is_all_there = compression == Compression::None;
+        reader.is_complete = compression == Compression::None;
         Ok(reader)
     }
 
@@ -42,8 +42,8 @@ impl<'a> BodyReader<'a> {
         decompressor.buffer.clear();
         decompressor.buffer.shrink_to(RETAINED_BYTES_MAX);
         let source = decompressor.codecs.begin(compression, bytes)?;
-        let (left_bytes_max, taken_bytes, is_all_there) = (size_bytes_max, 0, false);
-        Ok(BodyReader { decompressor, source, keeps_all, is_all_there, taken_bytes, left_bytes_max, size_bytes_max })
+        let (left_bytes_max, taken_bytes, is_complete) = (size_bytes_max, 0, false);
+        Ok(BodyReader { decompressor, source, keeps_all, is_complete, taken_bytes, left_bytes_max, size_bytes_max })
     }
 
     /// The bytes that are there and not taken.
@@ -54,14 +54,14 @@ impl<'a> BodyReader<'a> {
     /// The bytes that are there: all that ever were, if this reader keeps all.
     pub fn kept(&self) -> &[u8] {
         match &self.source {
-            Source::None(bytes) if !bytes.is_empty() => bytes,
+            DecoderState::None(bytes) if !bytes.is_empty() => bytes,
             _ => &self.decompressor.buffer,
         }
     }
 
     /// Whether nothing comes behind the window.
-    pub fn is_all_there(&self) -> bool {
-        self.is_all_there
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// Takes from the front of the window.
@@ -80,14 +80,14 @@ impl<'a> BodyReader<'a> {
         }
         let before = buffer.len();
         let too_large = CompressionError::TooLarge { size_bytes_max: self.size_bytes_max };
-        let piece = match codecs.more(&mut self.source, self.left_bytes_max, buffer) {
+        let chunk = match codecs.more(&mut self.source, self.left_bytes_max, buffer) {
             Err(CompressionError::TooLarge { .. }) => return Err(too_large),
-            piece => piece?,
+            chunk => chunk?,
         };
         let written_bytes = buffer.len() - before;
         self.left_bytes_max = self.left_bytes_max.checked_sub(written_bytes).ok_or(too_large)?;
-        self.is_all_there = piece.is_last;
-        Ok(piece.read_bytes.max(written_bytes))
+        self.is_complete = chunk.is_last;
+        Ok(chunk.read_bytes.max(written_bytes))
     }
 
     /// Gives up the body. The bytes in the decompressor are then of no use.

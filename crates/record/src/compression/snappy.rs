@@ -3,7 +3,7 @@
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
-use super::codec::Piece;
+use super::codec::Chunk;
 use super::{Compression, CompressionError};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -47,7 +47,7 @@ impl<'a> Stream<'a> {
         decoder: &mut Decoder,
         left_bytes_max: usize,
         out: &mut Vec<u8>,
-    ) -> Result<Piece, CompressionError> {
+    ) -> Result<Chunk, CompressionError> {
         let left_before = self.rest.len();
         if !self.is_framed {
             block(decoder, std::mem::take(&mut self.rest), left_bytes_max, out)?;
@@ -64,7 +64,7 @@ impl<'a> Stream<'a> {
             // Fewer bytes than a length has are passed over, as snappy-java does.
             self.rest = &[];
         }
-        Ok(Piece { read_bytes: left_before - self.rest.len(), is_last: self.rest.is_empty() })
+        Ok(Chunk { read_bytes: left_before - self.rest.len(), is_last: self.rest.is_empty() })
     }
 }
 

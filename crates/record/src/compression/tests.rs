@@ -94,7 +94,7 @@ fn snappy_streams_that_follow_one_another_are_read_as_one() {
 }
 
 #[test]
-fn the_version_of_a_snappy_stream_is_not_believed() {
+fn the_version_of_a_snappy_stream_is_ignored() {
     for version in [-1i32, 0, 2] {
         let mut packed = compressed(Compression::Snappy, b"content");
         packed[8..12].copy_from_slice(&version.to_be_bytes());
@@ -229,6 +229,6 @@ fn a_gzip_member_is_there_before_its_checksum_is_wrong() {
     let mut reader = BodyReader::begin(&mut decompressor, Compression::Gzip, &bytes, 100, true).unwrap();
     reader.more().unwrap();
     assert_eq!(reader.window(), b"one");
-    assert!(!reader.is_all_there());
+    assert!(!reader.is_complete());
     assert!(matches!(reader.more(), Err(CompressionError::Corrupt { .. })));
 }

@@ -5,28 +5,29 @@ use std::sync::atomic::Ordering;
 use env::Next;
 use record::{Offset, Timestamp};
 
-use super::{Compactor, Stage};
+use super::{CleanerStage, LogCleaner};
 use crate::compaction::{
-    Choice, ChoiceRules, Cleanable, CompactionRules, LastBatches, Make, Part, Run, by_dirt, choose,
+    CleanableRange, CleanableRules, CleanerInput, CleanerRun, CompactionRules, LastBatches, LogToClean, SegmentFactory,
+    by_dirty_ratio, find_cleanable,
 };
 use crate::log::Log;
-use crate::log::state::{Gate, LogState};
-use crate::segment::{Segment, Summary};
+use crate::log::state::{AppendGate, LogState};
+use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
 /// After this many checkpoints in a row both files cover every closed segment.
 const CHECKPOINTS: u32 = 3;
 
-impl Compactor {
+impl LogCleaner {
     pub(super) fn idle(&mut self) -> Next {
         let settings = self.settings();
         if !settings.is_enabled {
             return Next::Idle;
         }
         let is_wanted = self.shared.compaction_is_wanted.swap(false, Ordering::AcqRel);
-        let look_at = self.backoff_since.map(|since| since + settings.backoff);
-        if let Some(look_at) = look_at.filter(|at| self.now() < *at && !is_wanted) {
-            return Next::At(look_at);
+        let check_at = self.backoff_since.map(|since| since + settings.backoff);
+        if let Some(check_at) = check_at.filter(|at| self.now() < *at && !is_wanted) {
+            return Next::At(check_at);
         }
         let logs = self.registry.logs();
         if let Some(log) = logs.iter().find(|log| self.wants_sweep(log)) {
@@ -39,65 +40,65 @@ impl Compactor {
         }
         // Compaction both obeys delete horizons and sets them, so it waits while the cluster time is unknown.
         let Some(now) = self.shared.env.clock.expiry_ms().map(Timestamp) else { return Next::Again };
-        let mut is_held = false;
-        let mut filthiest: Option<(Choice, &Arc<Log>)> = None;
-        for log in logs.iter().filter(|log| !self.given_up.contains(&log.log_id())) {
+        let mut awaits_checkpoint = false;
+        let mut filthiest: Option<(CleanableRange, &Arc<Log>)> = None;
+        for log in logs.iter().filter(|log| !self.uncleanable_logs.contains(&log.log_id())) {
             let Some(choice) = choice(log, &log.state(), now) else { continue };
-            is_held |= choice.is_held;
-            if choice.is_due && filthiest.as_ref().is_none_or(|(best, _)| by_dirt(&choice, best).is_gt()) {
+            awaits_checkpoint |= choice.awaits_checkpoint;
+            if choice.is_due && filthiest.as_ref().is_none_or(|(best, _)| by_dirty_ratio(&choice, best).is_gt()) {
                 filthiest = Some((choice, log));
             }
         }
         if let Some((choice, log)) = filthiest {
             tracing::debug!(log = %log.name(), dirty_ratio = choice.dirty_ratio, "the compaction of a log begins");
             let run = self.begin(log, &choice, now);
-            self.stage = Stage::Run { log: log.clone(), run: Box::new(run) };
-        } else if is_held {
+            self.stage = CleanerStage::Cleaning { log: log.clone(), run: Box::new(run) };
+        } else if awaits_checkpoint {
             // The due segments may be replaced after two checkpoints. If they may not even then, something else is in
             // the way, and the compactor must not cause further checkpoints.
-            self.held_looks += 1;
-            self.shared.compaction_waits.store(self.held_looks < CHECKPOINTS, Ordering::Release);
+            self.blocked_checks += 1;
+            self.shared.compaction_waits.store(self.blocked_checks < CHECKPOINTS, Ordering::Release);
             self.shared.want_checkpoint();
             return Next::Again;
         }
-        self.held_looks = 0;
+        self.blocked_checks = 0;
         Next::Again
     }
 
-    fn begin(&mut self, log: &Arc<Log>, choice: &Choice, now: Timestamp) -> Run {
+    fn begin(&mut self, log: &Arc<Log>, choice: &CleanableRange, now: Timestamp) -> CleanerRun {
         let state = log.state();
         let forgotten_at = *self.forgotten_at.entry(log.log_id()).or_insert(state.ends().log_end);
         let first = state.files().index_of(state.ends().log_start);
         let below = state.files().segments.partition_point(|segment| segment.base_offset() < choice.end);
         let segments: Vec<Arc<Segment>> = state.files().segments.range(first.min(below)..below).cloned().collect();
         let (log_start, aborted) = (state.ends().log_start, state.producers.aborted());
-        let part = Part {
+        let part = CleanerInput {
             segments,
             first_dirty: choice.first_dirty,
             end: choice.end,
             last_batches: last_batches(&state),
             epoch_starts: state.epochs.iter().map(|epoch| epoch.start).filter(|start| *start > log_start).collect(),
             aborted: aborted.iter().filter(|aborted| aborted.first_offset < choice.end).copied().collect(),
-            is_list_exact: choice.first_dirty > forgotten_at,
+            is_aborted_list_durable: choice.first_dirty > forgotten_at,
         };
         let config = state.config().clone();
         drop(state);
         let forgets = self.shared.settings.has(Mutant::ForgetTombstonesEarly);
         // `now` is the earliest time that may be right. A new delete horizon must count from the latest one.
-        let doubt_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
+        let uncertainty_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
         let rules = CompactionRules {
-            delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(doubt_ms) },
+            delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(uncertainty_ms) },
             key_bytes_max: self.settings().key_bytes_max,
             segment_bytes_max: config.segment_bytes,
         };
         let log = log.clone();
-        let make: Make = Box::new(move |summary: Summary| log.make_segment(&config, summary));
-        Run::new(part, make, rules, now)
+        let make: SegmentFactory = Box::new(move |summary: SegmentSummary| log.make_segment(&config, summary));
+        CleanerRun::new(part, make, rules, now)
     }
 }
 
 /// `None` if the log is not to be compacted, or not now.
-fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<Choice> {
+fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange> {
     // The damaged range may have held the newest record of any key.
     if !state.faulty.is_empty() {
         return None;
@@ -105,19 +106,19 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<Choice> {
     if state.compaction.is_being_copied()
         || !state.config().compacts
         || !state.is_configured
-        || state.gate() != Gate::Open
-        || state.is_cutting()
+        || state.gate() != AppendGate::Open
+        || state.is_truncating()
     {
         return None;
     }
-    let segments: Vec<Summary> = state.files().segments.iter().map(|segment| segment.summary()).collect();
+    let segments: Vec<SegmentSummary> = state.files().segments.iter().map(|segment| segment.summary()).collect();
     let first_unstable = state.producers.first_unstable_offset().unwrap_or(Offset(i64::MAX));
     let bounds = [
         state.compaction.checkpointed.replaceable_below(),
         state.ends().synced.place.segment,
         state.files().sealed_below,
     ];
-    let cleanable = Cleanable {
+    let cleanable = LogToClean {
         segments: &segments,
         log_start: state.ends().log_start,
         log_end: state.ends().log_end,
@@ -125,12 +126,12 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<Choice> {
         last_stable: log.high_watermark_learned().min(first_unstable),
         replaceable_below: bounds.into_iter().min().expect("there are three"),
     };
-    let rules = ChoiceRules {
+    let rules = CleanableRules {
         dirty_ratio_min: state.config().dirty_ratio_min,
         lag_ms_min: state.config().compaction_lag_ms_min,
         lag_ms_max: state.config().compaction_lag_ms_max,
     };
-    Some(choose(&cleanable, &rules, now))
+    Some(find_cleanable(&cleanable, &rules, now))
 }
 
 fn last_batches(state: &LogState) -> LastBatches {

@@ -14,82 +14,82 @@ use env::{Instant, Next, Worker};
 use record::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::compaction::{CompactionError, Ended, Finished, Progress, Run};
-use crate::context::{Shared, Ticket};
+use crate::compaction::{CleanedSegment, CleanerProgress, CleanerRun, CompactionError, TransactionFindings};
+use crate::context::{LogDirContext, Ticket};
 use crate::log::Log;
-use crate::log_registry::Registry;
+use crate::log_registry::LogRegistry;
 use crate::producer_snapshots;
 use crate::segment::Segment;
 use crate::settings::{CompactionSettings, Mutant};
 
-pub(crate) struct Compactor {
-    shared: Arc<Shared>,
-    registry: Arc<Registry>,
-    stage: Stage,
+pub(crate) struct LogCleaner {
+    shared: Arc<LogDirContext>,
+    registry: Arc<LogRegistry>,
+    stage: CleanerStage,
     /// When the backoff before the next look began. `None` if the compactor is to look at once.
     backoff_since: Option<Instant>,
     /// Logs whose directories have been looked through for what a crash has left.
     swept: BTreeSet<u64>,
     /// Logs that cannot be compacted as they are: not tried again before the next start, as in Kafka.
-    given_up: BTreeSet<u64>,
+    uncleanable_logs: BTreeSet<u64>,
     /// Where a log ended when it last forgot an aborted transaction, or when this process first compacted it. A checkpoint or
     /// a snapshot of producers from before may still list the transaction. Nothing begins with one of these any more once
     /// everything up to here has been compacted: both checkpoints are younger then, and no truncation goes back so far.
     forgotten_at: BTreeMap<u64, Offset>,
     /// How many looks in a row found segments that were due and that no checkpoint had covered.
-    held_looks: u32,
+    blocked_checks: u32,
 }
 
-enum Stage {
+enum CleanerStage {
     Idle,
     Sweep { orphans: Vec<PathBuf> },
-    Run { log: Arc<Log>, run: Box<Run> },
-    SyncNames { log: Arc<Log>, run: Box<Run>, finished: Finished },
-    Replacing { log: Arc<Log>, run: Box<Run>, ticket: Ticket<()> },
+    Cleaning { log: Arc<Log>, run: Box<CleanerRun> },
+    SyncNames { log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment },
+    Replacing { log: Arc<Log>, run: Box<CleanerRun>, ticket: Ticket<()> },
     Discard { segment: Arc<Segment> },
 }
 
-impl Compactor {
-    pub fn new(shared: Arc<Shared>, registry: Arc<Registry>) -> Self {
+impl LogCleaner {
+    pub fn new(shared: Arc<LogDirContext>, registry: Arc<LogRegistry>) -> Self {
         let backoff_since = Some(shared.env.clock.now());
         Self {
             shared,
             registry,
-            stage: Stage::Idle,
+            stage: CleanerStage::Idle,
             backoff_since,
             swept: BTreeSet::new(),
-            given_up: BTreeSet::new(),
+            uncleanable_logs: BTreeSet::new(),
             forgotten_at: BTreeMap::new(),
-            held_looks: 0,
+            blocked_checks: 0,
         }
     }
 
     fn advance(&mut self) -> Next {
         let stops = !self.shared.takes_appends();
-        match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::Idle | Stage::Sweep { .. } if stops => {
-                self.shared.set_compactor_stopped();
+        match std::mem::replace(&mut self.stage, CleanerStage::Idle) {
+            CleanerStage::Idle | CleanerStage::Sweep { .. } if stops => {
+                self.shared.set_cleaner_stopped();
                 Next::Stop
             }
-            Stage::Run { run, .. } if stops => self.discard(run.unfinished().cloned()),
-            Stage::SyncNames { finished, .. } if stops => self.discard(Some(finished.target)),
-            Stage::Idle => self.idle(),
-            Stage::Sweep { orphans } => self.sweep_one(orphans),
-            Stage::Run { log, run } => self.run(log, run),
-            Stage::SyncNames { log, run, finished } => self.sync_names(log, run, finished),
-            Stage::Replacing { log, run, mut ticket } => match ticket.try_recv() {
+            CleanerStage::Cleaning { run, .. } if stops => self.discard(run.unfinished().cloned()),
+            CleanerStage::SyncNames { finished, .. } if stops => self.discard(Some(finished.target)),
+            CleanerStage::Idle => self.idle(),
+            CleanerStage::Sweep { orphans } => self.sweep_one(orphans),
+            CleanerStage::Cleaning { log, run } => self.run(log, run),
+            CleanerStage::SyncNames { log, run, finished } => self.sync_names(log, run, finished),
+            CleanerStage::Replacing { log, run, mut ticket } => match ticket.try_recv() {
                 Err(TryRecvError::Empty) => {
-                    self.stage = Stage::Replacing { log, run, ticket };
+                    self.stage = CleanerStage::Replacing { log, run, ticket };
                     Next::Idle
                 }
                 Ok(()) => {
-                    self.stage = Stage::Run { log, run };
+                    self.stage = CleanerStage::Cleaning { log, run };
                     Next::Again
                 }
                 // The log is gone, and all of its files with it.
                 Err(TryRecvError::Closed) => Next::Again,
             },
-            Stage::Discard { segment } => {
+            CleanerStage::Discard { segment } => {
                 if let Err(error) = segment.remove_files() {
                     tracing::warn!("an unfinished segment of a compaction cannot be removed: {error}");
                 }
@@ -98,13 +98,13 @@ impl Compactor {
         }
     }
 
-    fn run(&mut self, log: Arc<Log>, mut run: Box<Run>) -> Next {
+    fn run(&mut self, log: Arc<Log>, mut run: Box<CleanerRun>) -> Next {
         let progress = run.step();
         let io_bytes = run.take_io_bytes();
         match progress {
-            Ok(Progress::More) => self.stage = Stage::Run { log, run },
-            Ok(Progress::Segment(finished)) => self.stage = Stage::SyncNames { log, run, finished },
-            Ok(Progress::Done) => {
+            Ok(CleanerProgress::More) => self.stage = CleanerStage::Cleaning { log, run },
+            Ok(CleanerProgress::Segment(finished)) => self.stage = CleanerStage::SyncNames { log, run, finished },
+            Ok(CleanerProgress::Done) => {
                 self.shared.counters.compactions.add(1);
                 self.backoff_since = None;
             }
@@ -114,8 +114,8 @@ impl Compactor {
     }
 
     /// Syncs the names of the new files, and has the journal record the replacement.
-    fn sync_names(&mut self, log: Arc<Log>, run: Box<Run>, finished: Finished) -> Next {
-        if let Some(marker) = finished.ended.lost_marker
+    fn sync_names(&mut self, log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment) -> Next {
+        if let Some(marker) = finished.findings.dropped_marker
             && let Err(error) = self.remove_snapshots(&log, marker)
         {
             tracing::warn!(log = %log.name(), "an old snapshot of producers cannot be removed: {error}");
@@ -127,15 +127,15 @@ impl Compactor {
             self.shared.go_offline("a sync of a directory failed", &error);
             return Next::Stop;
         }
-        let Finished { sources, target, compacted_end, ended } = finished;
+        let CleanedSegment { sources, target, compacted_end, findings } = finished;
         let bytes = |segment: &Arc<Segment>| u64::from(segment.summary().size_bytes);
         let compacted_end = compacted_end.unwrap_or(Offset::ZERO);
         match log.begin_replace(&sources, target.clone(), compacted_end) {
             Some(ticket) => {
                 self.shared.counters.compacted_bytes_before.add(sources.iter().map(bytes).sum());
                 self.shared.counters.compacted_bytes_after.add(bytes(&target));
-                self.forget_aborted(&log, &ended);
-                self.stage = Stage::Replacing { log, run, ticket };
+                self.forget_aborted(&log, &findings);
+                self.stage = CleanerStage::Replacing { log, run, ticket };
                 Next::Again
             }
             // Retention was faster, or the log is being cut: the compaction is tried another time.
@@ -154,23 +154,23 @@ impl Compactor {
 
     /// Forgets aborted transactions of which only the markers are left. The markers stay for now: a start may bring
     /// back an older list.
-    fn forget_aborted(&mut self, log: &Log, ended: &Ended) {
-        if !ended.bare.is_empty() {
+    fn forget_aborted(&mut self, log: &Log, findings: &TransactionFindings) {
+        if !findings.marker_only.is_empty() {
             let mut state = log.state();
-            state.producers.forget_aborted(&ended.bare);
+            state.producers.forget_aborted(&findings.marker_only);
             self.forgotten_at.insert(log.log_id(), state.ends().log_end);
         }
     }
 
     fn discard(&mut self, segment: Option<Arc<Segment>>) -> Next {
         if let Some(segment) = segment {
-            self.stage = Stage::Discard { segment };
+            self.stage = CleanerStage::Discard { segment };
         }
         self.backoff_since = Some(self.now());
         Next::Again
     }
 
-    fn fail(&mut self, log: &Arc<Log>, run: &Run, error: &CompactionError) -> Next {
+    fn fail(&mut self, log: &Arc<Log>, run: &CleanerRun, error: &CompactionError) -> Next {
         match error {
             CompactionError::Segment(error) if error.is_out_of_space() => {
                 tracing::warn!(log = %log.name(), "no space for a compaction");
@@ -183,7 +183,7 @@ impl Compactor {
             }
             error => {
                 tracing::error!(log = %log.name(), "the log cannot be compacted: {error}");
-                self.given_up.insert(log.log_id());
+                self.uncleanable_logs.insert(log.log_id());
             }
         }
         self.discard(run.unfinished().cloned())
@@ -208,7 +208,7 @@ impl Compactor {
 const PAUSE_MIN: Duration = Duration::from_micros(50);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-impl Worker for Compactor {
+impl Worker for LogCleaner {
     fn step(&mut self) -> Next {
         if self.shared.is_offline() {
             return Next::Stop;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use env::Next;
 use record::Offset;
 
-use super::{Compactor, Stage};
+use super::{CleanerStage, LogCleaner};
 use crate::log::Log;
 use crate::segment::{FileKind, parse_file_name};
 
-impl Compactor {
+impl LogCleaner {
     pub(super) fn wants_sweep(&self, log: &Log) -> bool {
         if self.swept.contains(&log.log_id()) {
             return false;
@@ -44,7 +44,7 @@ impl Compactor {
         };
         let orphans = entries.iter().filter(|entry| !entry.is_dir && is_orphan(&entry.name));
         let orphans: Vec<PathBuf> = orphans.map(|entry| log.directory().join(&entry.name)).collect();
-        self.stage = Stage::Sweep { orphans };
+        self.stage = CleanerStage::Sweep { orphans };
         Next::Again
     }
 
@@ -56,7 +56,7 @@ impl Compactor {
             }
             _ => {}
         }
-        self.stage = Stage::Sweep { orphans };
+        self.stage = CleanerStage::Sweep { orphans };
         Next::Again
     }
 }

@@ -6,11 +6,11 @@ use record::{
     BatchBuilder, BatchMut, BatchView, Compression, Offset, Record, RecordError, Records, Timestamp, TimestampType,
 };
 
-use super::{KeyMap, LastBatches};
+use super::{LastBatches, OffsetMap};
 
 /// What has become of a batch. All but `Dropped` keep its last offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Rewritten {
+pub enum FilterResult {
     /// Nothing of it is left.
     Dropped,
     /// Only the header is left: the producer's sequence, the beginning of a leader epoch or the end of the segment must
@@ -29,8 +29,8 @@ pub struct RewriteError {
 }
 
 /// What decides whether records and batches survive.
-pub struct Survival<'a> {
-    pub keys: &'a KeyMap,
+pub struct RetainRules<'a> {
+    pub keys: &'a OffsetMap,
     pub last_batches: &'a LastBatches,
     /// Where the log's leader epochs begin. The batch at each of these offsets stays, if only as a header: whoever
     /// copies the log learns the epochs from its batches, and would take the records of an old leader for committed
@@ -46,29 +46,29 @@ pub struct Survival<'a> {
 pub fn rewrite(
     batch: &BatchView<'_>,
     body: &[u8],
-    survival: &Survival<'_>,
+    retain: &RetainRules<'_>,
     out: &mut Vec<u8>,
-) -> Result<Rewritten, RewriteError> {
+) -> Result<FilterResult, RewriteError> {
     let mut kept = 0;
     let mut has_tombstone = false;
     for record in records(batch, body)? {
         let record = record.map_err(|error| RewriteError { error })?;
-        if survival.keeps(batch, &record) {
+        if retain.keeps(batch, &record) {
             kept += 1;
             has_tombstone |= record.value.is_none();
         }
     }
     if kept == 0 {
-        return Ok(clear(batch, survival, out));
+        return Ok(clear(batch, retain, out));
     }
     // A tombstone's time runs from the first compaction that meets it.
     let horizon = match (batch.delete_horizon(), has_tombstone) {
-        (None, true) => Some(survival.horizon()),
+        (None, true) => Some(retain.horizon()),
         (horizon, _) => horizon,
     };
     if kept == batch.record_count() && horizon == batch.delete_horizon() {
         out.extend_from_slice(batch.bytes());
-        return Ok(Rewritten::Kept);
+        return Ok(FilterResult::Kept);
     }
     let mut builder = builder(batch, batch.compression().unwrap_or_default());
     builder.delete_horizon = horizon;
@@ -77,26 +77,26 @@ pub fn rewrite(
     }
     for record in records(batch, body)? {
         let record = record.map_err(|error| RewriteError { error })?;
-        if survival.keeps(batch, &record) {
+        if retain.keeps(batch, &record) {
             builder.skip_to(record.offset_delta);
             builder.append_record(&record);
         }
     }
     builder.skip_to(batch.last_offset_delta() + 1);
     builder.build_into(out);
-    Ok(Rewritten::Changed)
+    Ok(FilterResult::Changed)
 }
 
 /// Appends to `out` what is left of a batch without records.
-pub fn clear(batch: &BatchView<'_>, survival: &Survival<'_>, out: &mut Vec<u8>) -> Rewritten {
-    if !survival.keeps_empty(batch) {
-        return Rewritten::Dropped;
+pub fn clear(batch: &BatchView<'_>, retain: &RetainRules<'_>, out: &mut Vec<u8>) -> FilterResult {
+    if !retain.keeps_empty(batch) {
+        return FilterResult::Dropped;
     }
     put_empty(batch, out);
-    Rewritten::Emptied
+    FilterResult::Emptied
 }
 
-impl Survival<'_> {
+impl RetainRules<'_> {
     /// Until when tombstones and markers stay if their time begins now.
     pub fn horizon(&self) -> Timestamp {
         Timestamp(self.now.0.saturating_add(self.delete_retention_ms))

@@ -5,12 +5,12 @@ use std::cmp::Ordering;
 
 use record::{Offset, Timestamp};
 
-use crate::segment::Summary;
+use crate::segment::SegmentSummary;
 
 /// A log, as far as its compaction depends on it.
-pub struct Cleanable<'a> {
+pub struct LogToClean<'a> {
     /// The oldest first; the last one is the active one, and is never compacted.
-    pub segments: &'a [Summary],
+    pub segments: &'a [SegmentSummary],
     pub log_start: Offset,
     pub log_end: Offset,
     /// Everything below was compacted before.
@@ -22,7 +22,7 @@ pub struct Cleanable<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ChoiceRules {
+pub struct CleanableRules {
     /// `min.cleanable.dirty.ratio`
     pub dirty_ratio_min: f64,
     /// `min.compaction.lag.ms`
@@ -32,7 +32,7 @@ pub struct ChoiceRules {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Choice {
+pub struct CleanableRange {
     /// A run looks for newer records from here on.
     pub first_dirty: Offset,
     /// A run ends here, where a segment begins.
@@ -43,10 +43,10 @@ pub struct Choice {
     pub is_overdue: bool,
     pub is_due: bool,
     /// The part would be due if checkpoints covered more segments.
-    pub is_held: bool,
+    pub awaits_checkpoint: bool,
 }
 
-pub fn choose(log: &Cleanable<'_>, rules: &ChoiceRules, now: Timestamp) -> Choice {
+pub fn find_cleanable(log: &LogToClean<'_>, rules: &CleanableRules, now: Timestamp) -> CleanableRange {
     // If the compacted end lies outside the log, the log was reset or cut: all of it is dirty again.
     let is_known = (log.log_start..=log.log_end).contains(&log.compacted_end);
     let first_dirty = if is_known { log.compacted_end } else { log.log_start };
@@ -63,27 +63,33 @@ pub fn choose(log: &Cleanable<'_>, rules: &ChoiceRules, now: Timestamp) -> Choic
     let replaceable = replaceable.into_iter().find(|base| *base <= log.replaceable_below).unwrap_or(log.log_start);
     let by_kafka = due(log.segments, first_dirty, end, is_overdue, rules);
     let choice = due(log.segments, first_dirty, end.min(replaceable), is_overdue, rules);
-    Choice { is_held: by_kafka.is_due && !choice.is_due, ..choice }
+    CleanableRange { awaits_checkpoint: by_kafka.is_due && !choice.is_due, ..choice }
 }
 
 /// Orders two choices by their dirt.
-pub fn by_dirt(one: &Choice, other: &Choice) -> Ordering {
+pub fn by_dirty_ratio(one: &CleanableRange, other: &CleanableRange) -> Ordering {
     one.dirty_ratio.total_cmp(&other.dirty_ratio)
 }
 
-fn due(segments: &[Summary], first_dirty: Offset, end: Offset, is_overdue: bool, rules: &ChoiceRules) -> Choice {
-    let size = |segment: &Summary| u64::from(segment.size_bytes);
+fn due(
+    segments: &[SegmentSummary],
+    first_dirty: Offset,
+    end: Offset,
+    is_overdue: bool,
+    rules: &CleanableRules,
+) -> CleanableRange {
+    let size = |segment: &SegmentSummary| u64::from(segment.size_bytes);
     let clean_bytes: u64 = segments.iter().filter(|segment| segment.base_offset < first_dirty).map(size).sum();
     let dirty = inactive_from(segments, first_dirty.min(end)).filter(|segment| segment.base_offset < end);
     let dirty_bytes: u64 = if end > first_dirty { dirty.map(size).sum() } else { 0 };
     let all_bytes = clean_bytes + dirty_bytes;
     let dirty_ratio = if all_bytes == 0 { 0.0 } else { dirty_bytes as f64 / all_bytes as f64 };
     let is_due = dirty_bytes > 0 && (is_overdue || dirty_ratio > rules.dirty_ratio_min);
-    Choice { first_dirty, end, dirty_ratio, is_overdue, is_due, is_held: false }
+    CleanableRange { first_dirty, end, dirty_ratio, is_overdue, is_due, awaits_checkpoint: false }
 }
 
 /// From the segment that holds this offset on, without the active one (`LogSegments.nonActiveLogSegmentsFrom`).
-fn inactive_from(segments: &[Summary], offset: Offset) -> impl Iterator<Item = &Summary> {
+fn inactive_from(segments: &[SegmentSummary], offset: Offset) -> impl Iterator<Item = &SegmentSummary> {
     let inactive = &segments[..segments.len().saturating_sub(1)];
     let is_active = segments.last().is_none_or(|active| offset >= active.base_offset);
     let first = inactive.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
@@ -91,7 +97,7 @@ fn inactive_from(segments: &[Summary], offset: Offset) -> impl Iterator<Item = &
     inactive[first..].iter()
 }
 
-fn is_overdue<'a>(dirty: impl Iterator<Item = &'a Summary>, rules: &ChoiceRules, now: Timestamp) -> bool {
+fn is_overdue<'a>(dirty: impl Iterator<Item = &'a SegmentSummary>, rules: &CleanableRules, now: Timestamp) -> bool {
     let first = dirty.map(|segment| segment.first_timestamp.0).filter(|timestamp| *timestamp > 0).min();
     first.is_some_and(|first| first < now.0.saturating_sub(rules.lag_ms_max.max(0)))
 }

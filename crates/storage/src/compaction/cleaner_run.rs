@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use record::{BatchView, CompressionError, Decompressor, Offset, Timestamp};
 
-use super::batch_filter::{RewriteError, Rewritten, Survival, clear, rewrite};
+use super::batch_filter::{FilterResult, RetainRules, RewriteError, clear, rewrite};
 use super::segment_groups::groups;
 use super::transaction_markers::rewrite_marker;
-use super::transactions::{Ended, Transactions};
-use super::{CompactionRules, KeyMap, LastBatches};
+use super::transactions::{CleanedTransactions, TransactionFindings};
+use super::{CompactionRules, LastBatches, OffsetMap};
 use crate::producer_state::AbortedTransaction;
-use crate::segment::{BatchPlace, Fault, Segment, SegmentError, Summary, Written};
+use crate::segment::{BatchPosition, Fault, FilePosition, Segment, SegmentError, SegmentSummary};
 
 /// The part of a log that a run is about.
-pub struct Part {
+pub struct CleanerInput {
     /// The segments from the log's beginning on, one behind the other.
     pub segments: Vec<Arc<Segment>>,
     /// The run looks for newer records from here on.
@@ -31,27 +31,27 @@ pub struct Part {
     pub aborted: Vec<AbortedTransaction>,
     /// No start would bring back an aborted transaction that the list no longer has. Until that is so, abort markers
     /// stay, and the list forgets no more transactions, so that the waiting comes to an end.
-    pub is_list_exact: bool,
+    pub is_aborted_list_durable: bool,
 }
 
 /// Makes the empty segment that is to be written.
-pub type Make = Box<dyn FnMut(Summary) -> Arc<Segment> + Send>;
+pub type SegmentFactory = Box<dyn FnMut(SegmentSummary) -> Arc<Segment> + Send>;
 
 /// Looks at the next batch of an old segment, and says whether to go on.
-type Visit<'a> = dyn FnMut(&BatchView<'_>, BatchPlace) -> Result<ControlFlow<()>, CompactionError> + 'a;
+type Visit<'a> = dyn FnMut(&BatchView<'_>, BatchPosition) -> Result<ControlFlow<()>, CompactionError> + 'a;
 
 /// Where the reading has come to.
 #[derive(Clone, Copy)]
-struct Cursor {
+struct ReadCursor {
     source: usize,
-    written: Written,
+    written: FilePosition,
 }
 
-enum Phase {
+enum CleanerPhase {
     /// Learning which records are the newest.
-    Keys(Cursor),
+    Keys(ReadCursor),
     /// Writing what is left of them.
-    Rewrite(Cursor),
+    Rewrite(ReadCursor),
     /// Writing the indexes of the new segment.
     Seal,
     Sync,
@@ -59,15 +59,15 @@ enum Phase {
 }
 
 /// One run over some segments of a log.
-pub struct Run {
-    part: Part,
-    make: Make,
-    keys: KeyMap,
-    transactions: Transactions,
+pub struct CleanerRun {
+    part: CleanerInput,
+    make: SegmentFactory,
+    keys: OffsetMap,
+    transactions: CleanedTransactions,
     rules: CompactionRules,
     /// What the horizon of tombstones is reckoned from: one moment for the whole run.
     now: Timestamp,
-    phase: Phase,
+    phase: CleanerPhase,
     /// Ranges of indexes into the part's segments. Each is still to become one segment.
     groups: VecDeque<Range<usize>>,
     target: Option<Arc<Segment>>,
@@ -75,22 +75,22 @@ pub struct Run {
     // The batches that the present step writes into the new segment.
     out: Vec<u8>,
     // Where these batches will lie.
-    places: Vec<BatchPlace>,
+    places: Vec<BatchPosition>,
     io_bytes: u64,
 }
 
 /// A new segment, complete and synced. Its name is not synced yet.
-pub struct Finished {
+pub struct CleanedSegment {
     pub sources: Vec<Arc<Segment>>,
     pub target: Arc<Segment>,
     /// Only the last segment of a run has it: everything below is compacted when that segment is in its place.
     pub compacted_end: Option<Offset>,
-    pub ended: Ended,
+    pub findings: TransactionFindings,
 }
 
-pub enum Progress {
+pub enum CleanerProgress {
     More,
-    Segment(Finished),
+    Segment(CleanedSegment),
     Done,
 }
 
@@ -122,17 +122,17 @@ const STEP_BYTES: u32 = 1 << 20;
 /// gigabytes.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-impl Run {
-    pub fn new(part: Part, make: Make, rules: CompactionRules, now: Timestamp) -> Run {
+impl CleanerRun {
+    pub fn new(part: CleanerInput, make: SegmentFactory, rules: CompactionRules, now: Timestamp) -> CleanerRun {
         let first =
             part.segments.partition_point(|segment| segment.base_offset() <= part.first_dirty).saturating_sub(1);
         let phase = match part.segments.get(first) {
-            Some(segment) => Phase::Keys(Cursor { source: first, written: start_of(segment) }),
-            None => Phase::Done,
+            Some(segment) => CleanerPhase::Keys(ReadCursor { source: first, written: start_of(segment) }),
+            None => CleanerPhase::Done,
         };
-        Run {
-            keys: KeyMap::new(part.first_dirty, rules.key_bytes_max),
-            transactions: Transactions::new(part.aborted.iter().copied(), part.is_list_exact),
+        CleanerRun {
+            keys: OffsetMap::new(part.first_dirty, rules.key_bytes_max),
+            transactions: CleanedTransactions::new(part.aborted.iter().copied(), part.is_aborted_list_durable),
             part,
             make,
             rules,
@@ -148,21 +148,21 @@ impl Run {
     }
 
     /// Takes the next step, with at most one write or sync. After an error there is no next step.
-    pub fn step(&mut self) -> Result<Progress, CompactionError> {
+    pub fn step(&mut self) -> Result<CleanerProgress, CompactionError> {
         match self.phase {
-            Phase::Keys(cursor) => self.phase = self.read_keys(cursor)?,
-            Phase::Rewrite(cursor) => self.phase = self.rewrite_some(cursor)?,
-            Phase::Seal => {
+            CleanerPhase::Keys(cursor) => self.phase = self.read_keys(cursor)?,
+            CleanerPhase::Rewrite(cursor) => self.phase = self.rewrite_some(cursor)?,
+            CleanerPhase::Seal => {
                 self.target().seal().map_err(CompactionError::Segment)?;
-                self.phase = Phase::Sync;
+                self.phase = CleanerPhase::Sync;
             }
-            Phase::Sync => {
+            CleanerPhase::Sync => {
                 self.target().sync().map_err(CompactionError::Segment)?;
-                return Ok(Progress::Segment(self.finish_group()));
+                return Ok(CleanerProgress::Segment(self.finish_group()));
             }
-            Phase::Done => return Ok(Progress::Done),
+            CleanerPhase::Done => return Ok(CleanerProgress::Done),
         }
-        Ok(Progress::More)
+        Ok(CleanerProgress::More)
     }
 
     /// How much was read and written since the last call.
@@ -179,29 +179,30 @@ impl Run {
         self.target.as_ref().expect("a group is being written")
     }
 
-    fn finish_group(&mut self) -> Finished {
+    fn finish_group(&mut self) -> CleanedSegment {
         let group = self.groups.pop_front().expect("one is being written");
         let target = self.target.take().expect("it is being written");
         let compacted_end = self.groups.is_empty().then(|| self.keys.end());
-        let ended = self.transactions.take_ended();
+        let findings = self.transactions.take_findings();
         self.phase = self.begin_group();
-        Finished { sources: self.part.segments[group].to_vec(), target, compacted_end, ended }
+        CleanedSegment { sources: self.part.segments[group].to_vec(), target, compacted_end, findings }
     }
 
-    fn begin_group(&mut self) -> Phase {
-        let Some(group) = self.groups.front().cloned() else { return Phase::Done };
+    fn begin_group(&mut self) -> CleanerPhase {
+        let Some(group) = self.groups.front().cloned() else { return CleanerPhase::Done };
         let sources = &self.part.segments[group.clone()];
         let summaries = || sources.iter().map(|source| source.summary());
         let (first, last) = (&sources[0], sources.last().expect("a group has segments"));
         let generation = summaries().map(|summary| summary.generation).max().unwrap_or(0) + 1;
         // If no record has a timestamp, retention goes by the time of creation.
-        let summary = Summary { generation, ..Summary::empty(first.base_offset(), last.summary().created) };
+        let summary =
+            SegmentSummary { generation, ..SegmentSummary::empty(first.base_offset(), last.summary().created) };
         self.target = Some((self.make)(summary));
-        Phase::Rewrite(Cursor { source: group.start, written: start_of(first) })
+        CleanerPhase::Rewrite(ReadCursor { source: group.start, written: start_of(first) })
     }
 
-    fn read_keys(&mut self, mut cursor: Cursor) -> Result<Phase, CompactionError> {
-        let Run { part, keys, transactions, decompressor, io_bytes, .. } = self;
+    fn read_keys(&mut self, mut cursor: ReadCursor) -> Result<CleanerPhase, CompactionError> {
+        let CleanerRun { part, keys, transactions, decompressor, io_bytes, .. } = self;
         let mut is_full = false;
         cursor.scan(&part.segments, io_bytes, &mut |batch, _| {
             if batch.next_offset() <= part.first_dirty {
@@ -225,10 +226,10 @@ impl Run {
             Ok(if fits { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
         if !is_full {
-            let Some(segment) = cursor.read_through(&part.segments) else { return Ok(Phase::Keys(cursor)) };
+            let Some(segment) = cursor.read_through(&part.segments) else { return Ok(CleanerPhase::Keys(cursor)) };
             keys.reach(part.segments.get(segment + 1).map_or(part.end, |next| next.base_offset()));
             if cursor.advance(&part.segments) {
-                return Ok(Phase::Keys(cursor));
+                return Ok(CleanerPhase::Keys(cursor));
             }
         }
         let count = part.segments.partition_point(|segment| segment.base_offset() < keys.end());
@@ -237,12 +238,12 @@ impl Run {
         Ok(self.begin_group())
     }
 
-    fn rewrite_some(&mut self, mut cursor: Cursor) -> Result<Phase, CompactionError> {
+    fn rewrite_some(&mut self, mut cursor: ReadCursor) -> Result<CleanerPhase, CompactionError> {
         let group = self.groups.front().cloned().expect("one is being written");
         let target = self.target().clone();
-        let Run { part, keys, transactions, rules, now, decompressor, out, places, io_bytes, .. } = self;
+        let CleanerRun { part, keys, transactions, rules, now, decompressor, out, places, io_bytes, .. } = self;
         let start = target.summary().size_bytes;
-        let survival = Survival {
+        let retain = RetainRules {
             keys,
             last_batches: &part.last_batches,
             epoch_starts: &part.epoch_starts,
@@ -264,25 +265,25 @@ impl Run {
             }
             let before = out.len();
             let rewritten = if batch.is_control() {
-                rewrite_marker(batch, transactions, &survival, out)
+                rewrite_marker(batch, transactions, &retain, out)
             } else {
-                transactions.meet_batch(batch);
+                transactions.on_batch(batch);
                 if transactions.is_aborted(batch) {
-                    Ok(clear(batch, &survival, out))
+                    Ok(clear(batch, &retain, out))
                 } else if let Some(body) = body(decompressor, batch)? {
-                    rewrite(batch, body, &survival, out)
+                    rewrite(batch, body, &retain, out)
                 } else {
                     out.extend_from_slice(batch.bytes());
-                    Ok(Rewritten::Kept)
+                    Ok(FilterResult::Kept)
                 }
             };
             let rewritten =
                 rewritten.map_err(|error| CompactionError::Rewrite { offset: batch.base_offset(), error })?;
-            if rewritten != Rewritten::Dropped {
+            if rewritten != FilterResult::Dropped {
                 let position = position_after(start, before)?;
                 position_after(start, out.len())?;
                 let written = BatchView::parse(&out[before..]).expect("a batch that was just built");
-                places.push(BatchPlace::of(&written, position));
+                places.push(BatchPosition::of(&written, position));
             }
             Ok(ControlFlow::Continue(()))
         })?;
@@ -295,13 +296,13 @@ impl Run {
         }
         let is_read = cursor.read_through(&part.segments).is_some();
         if !is_read || cursor.advance(&part.segments[..group.end]) {
-            return Ok(Phase::Rewrite(cursor));
+            return Ok(CleanerPhase::Rewrite(cursor));
         }
-        Ok(Phase::Seal)
+        Ok(CleanerPhase::Seal)
     }
 }
 
-impl Cursor {
+impl ReadCursor {
     /// Reads on from here, and stops after a step's worth, at the end of the segment, or when the visitor says so.
     fn scan(
         &mut self,
@@ -350,13 +351,13 @@ impl Cursor {
     /// Moves to the next segment. False if there is none.
     fn advance(&mut self, sources: &[Arc<Segment>]) -> bool {
         let Some(next) = sources.get(self.source + 1) else { return false };
-        *self = Cursor { source: self.source + 1, written: start_of(next) };
+        *self = ReadCursor { source: self.source + 1, written: start_of(next) };
         true
     }
 }
 
-fn start_of(segment: &Segment) -> Written {
-    Written { position: 0, offset: segment.base_offset() }
+fn start_of(segment: &Segment) -> FilePosition {
+    FilePosition { position: 0, offset: segment.base_offset() }
 }
 
 fn position_after(start: u32, bytes: usize) -> Result<u32, CompactionError> {

@@ -20,11 +20,11 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
-pub use cleanable_range::{Choice, ChoiceRules, Cleanable, by_dirt, choose};
-pub use cleaner_run::{CompactionError, Finished, Make, Part, Progress, Run};
-pub use offset_map::KeyMap;
+pub use cleanable_range::{CleanableRange, CleanableRules, LogToClean, by_dirty_ratio, find_cleanable};
+pub use cleaner_run::{CleanedSegment, CleanerInput, CleanerProgress, CleanerRun, CompactionError, SegmentFactory};
+pub use offset_map::OffsetMap;
 use record::{Offset, ProducerEpoch, ProducerId};
-pub use transactions::Ended;
+pub use transactions::TransactionFindings;
 
 /// What the configuration says of a compaction.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -6,7 +6,7 @@ use record::{BatchView, Offset, RecordError, Records};
 
 /// Keys are whole, not hashed: clients choose them, and if two were taken for one a record would be lost.
 #[derive(Debug)]
-pub struct KeyMap {
+pub struct OffsetMap {
     newest: BTreeMap<Box<[u8]>, Offset>,
     bytes: usize,
     bytes_max: usize,
@@ -18,10 +18,10 @@ pub struct KeyMap {
 /// What an entry costs beside its key, roughly.
 const ENTRY_BYTES: usize = 64;
 
-impl KeyMap {
+impl OffsetMap {
     /// Records below `start` are ignored: no older record of their keys is left.
-    pub fn new(start: Offset, bytes_max: usize) -> KeyMap {
-        KeyMap { newest: BTreeMap::new(), bytes: 0, bytes_max, start, end: start }
+    pub fn new(start: Offset, bytes_max: usize) -> OffsetMap {
+        OffsetMap { newest: BTreeMap::new(), bytes: 0, bytes_max, start, end: start }
     }
 
     /// Takes note of the next batch. False if it did not fit: then nothing of it is known, and nothing must follow.

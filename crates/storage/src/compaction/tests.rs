@@ -13,9 +13,9 @@ use record::{
     Sequence, Timestamp,
 };
 
-use super::batch_filter::{Rewritten, Survival, rewrite};
+use super::batch_filter::{FilterResult, RetainRules, rewrite};
 use super::*;
-use crate::segment::{BatchPlace, FileKind, IndexSettings, OpenFiles, Segment, Summary, Written};
+use crate::segment::{BatchPosition, FileKind, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
 
 const NOW: Timestamp = Timestamp(1_000_000);
 const RULES: CompactionRules =
@@ -33,8 +33,8 @@ fn batch_at(base: i64, compression: Compression, records: &[Entry<'_>]) -> Vec<u
     builder.build()
 }
 
-fn keys_of(batches: &[&[u8]]) -> KeyMap {
-    let mut keys = KeyMap::new(Offset(0), 1 << 20);
+fn keys_of(batches: &[&[u8]]) -> OffsetMap {
+    let mut keys = OffsetMap::new(Offset(0), 1 << 20);
     for bytes in batches {
         let view = BatchView::parse(bytes).unwrap();
         assert!(keys.add(&view, Decompressor::new().body(&view, 1 << 20).unwrap()).unwrap());
@@ -45,22 +45,22 @@ fn keys_of(batches: &[&[u8]]) -> KeyMap {
 /// `end` is where the run ends.
 fn rewritten_up_to(
     bytes: &[u8],
-    keys: &KeyMap,
+    keys: &OffsetMap,
     last_batches: &LastBatches,
     end: i64,
     now: Timestamp,
-) -> (Rewritten, Vec<u8>) {
+) -> (FilterResult, Vec<u8>) {
     let view = BatchView::parse(bytes).unwrap();
     let mut decompressor = Decompressor::new();
     let body = decompressor.body(&view, 1 << 20).unwrap();
     let mut out = Vec::new();
     let epoch_starts = &[Offset(20), Offset(25)];
-    let survival = Survival { keys, last_batches, epoch_starts, end: Offset(end), delete_retention_ms: 500, now };
-    let rewritten = rewrite(&view, body, &survival, &mut out).unwrap();
+    let retain = RetainRules { keys, last_batches, epoch_starts, end: Offset(end), delete_retention_ms: 500, now };
+    let rewritten = rewrite(&view, body, &retain, &mut out).unwrap();
     (rewritten, out)
 }
 
-fn rewritten(bytes: &[u8], keys: &KeyMap, now: Timestamp) -> (Rewritten, Vec<u8>) {
+fn rewritten(bytes: &[u8], keys: &OffsetMap, now: Timestamp) -> (FilterResult, Vec<u8>) {
     rewritten_up_to(bytes, keys, &LastBatches::new(), i64::MAX, now)
 }
 
@@ -85,14 +85,14 @@ fn only_the_newest_record_of_a_key_is_left_and_no_offset_changes() {
         let new = batch_at(14, compression, &[("c", Some("5"))]);
         let keys = keys_of(&[&old, &new]);
         let (outcome, out) = rewritten(&old, &keys, NOW);
-        assert_eq!(outcome, Rewritten::Changed);
+        assert_eq!(outcome, FilterResult::Changed);
         let text = |text: &str| text.to_string();
         assert_eq!(contents(&out), [(11, text("b"), Some(text("2"))), (13, text("a"), Some(text("4")))]);
         let view = BatchView::parse(&out).unwrap();
         assert_eq!((view.base_offset(), view.last_offset(), view.record_count()), (Offset(10), Offset(13), 2));
         assert_eq!((view.partition_leader_epoch(), view.compression()), (LeaderEpoch(4), Ok(compression)));
         assert_eq!(view.max_timestamp(), Timestamp(103));
-        assert_eq!(rewritten(&new, &keys, NOW), (Rewritten::Kept, new));
+        assert_eq!(rewritten(&new, &keys, NOW), (FilterResult::Kept, new));
     }
 }
 
@@ -102,16 +102,16 @@ fn a_batch_of_which_nothing_is_left_goes_unless_it_is_the_last_of_its_producer_o
     let new = batch_at(2, Compression::None, &[("a", Some("2")), ("b", Some("2"))]);
     let keys = keys_of(&[&old, &new]);
     let nobody = LastBatches::new();
-    assert_eq!(rewritten(&old, &keys, NOW), (Rewritten::Dropped, Vec::new()));
+    assert_eq!(rewritten(&old, &keys, NOW), (FilterResult::Dropped, Vec::new()));
     let (outcome, out) = rewritten_up_to(&old, &keys, &nobody, 2, NOW);
-    assert_eq!((outcome, out.len()), (Rewritten::Emptied, record::HEADER_BYTES));
+    assert_eq!((outcome, out.len()), (FilterResult::Emptied, record::HEADER_BYTES));
     let view = BatchView::parse(&out).unwrap();
     assert!(view.crc_is_valid());
     assert_eq!((view.base_offset(), view.last_offset(), view.record_count()), (Offset(0), Offset(1), 0));
     assert_eq!(view.max_timestamp(), Timestamp(101));
     // Compacting the header again changes nothing, until another batch is the last.
-    assert_eq!(rewritten_up_to(&out, &keys, &nobody, 2, NOW), (Rewritten::Emptied, out.clone()));
-    assert_eq!(rewritten_up_to(&out, &keys, &nobody, 4, NOW), (Rewritten::Dropped, Vec::new()));
+    assert_eq!(rewritten_up_to(&out, &keys, &nobody, 2, NOW), (FilterResult::Emptied, out.clone()));
+    assert_eq!(rewritten_up_to(&out, &keys, &nobody, 4, NOW), (FilterResult::Dropped, Vec::new()));
 
     let mut producers =
         BatchBuilder::new(Compression::Gzip).with_producer(ProducerId(8), ProducerEpoch(1), Sequence(40), false);
@@ -119,10 +119,10 @@ fn a_batch_of_which_nothing_is_left_goes_unless_it_is_the_last_of_its_producer_o
     let old = producers.build();
     let last = |offset| LastBatches::from([(ProducerId(8), (Some(Offset(offset)), ProducerEpoch(1)))]);
     let (outcome, out) = rewritten_up_to(&old, &keys, &last(0), 100, NOW);
-    assert_eq!(outcome, Rewritten::Emptied);
+    assert_eq!(outcome, FilterResult::Emptied);
     let view = BatchView::parse(&out).unwrap();
     assert_eq!((view.producer_id(), view.last_sequence()), (ProducerId(8), Sequence(40)));
-    assert_eq!(rewritten_up_to(&old, &keys, &last(7), 100, NOW), (Rewritten::Dropped, Vec::new()));
+    assert_eq!(rewritten_up_to(&old, &keys, &last(7), 100, NOW), (FilterResult::Dropped, Vec::new()));
 }
 
 #[test]
@@ -132,11 +132,11 @@ fn the_batch_at_which_a_leader_epoch_begins_stays_as_a_header() {
     let keys = keys_of(&[&old(18), &new]);
     let outcome = |base| rewritten(&old(base), &keys, NOW).0;
     assert_eq!([18, 19, 20, 21, 23, 24, 25, 26].map(outcome), {
-        use Rewritten::{Dropped, Emptied};
+        use FilterResult::{Dropped, Emptied};
         [Dropped, Emptied, Emptied, Dropped, Dropped, Emptied, Emptied, Dropped]
     });
     let (_, header) = rewritten(&old(20), &keys, NOW);
-    assert_eq!(rewritten(&header, &keys, NOW), (Rewritten::Emptied, header.clone()), "also the next time");
+    assert_eq!(rewritten(&header, &keys, NOW), (FilterResult::Emptied, header.clone()), "also the next time");
     assert_eq!(BatchView::parse(&header).unwrap().partition_leader_epoch(), LeaderEpoch(4));
 }
 
@@ -145,14 +145,14 @@ fn a_tombstone_stays_until_its_horizon() {
     let bytes = batch_at(0, Compression::None, &[("gone", None), ("here", Some("1"))]);
     let keys = keys_of(&[&bytes]);
     let (outcome, first) = rewritten(&bytes, &keys, NOW);
-    assert_eq!(outcome, Rewritten::Changed);
+    assert_eq!(outcome, FilterResult::Changed);
     let horizon = Timestamp(NOW.0 + 500);
     assert_eq!(BatchView::parse(&first).unwrap().delete_horizon(), Some(horizon));
     assert_eq!(contents(&first), contents(&bytes));
     // The tombstone's time does not begin anew.
-    assert_eq!(rewritten(&first, &keys, Timestamp(horizon.0 - 1)), (Rewritten::Kept, first.clone()));
+    assert_eq!(rewritten(&first, &keys, Timestamp(horizon.0 - 1)), (FilterResult::Kept, first.clone()));
     let (outcome, second) = rewritten(&first, &keys, horizon);
-    assert_eq!(outcome, Rewritten::Changed);
+    assert_eq!(outcome, FilterResult::Changed);
     assert_eq!(contents(&second), [(1, "here".to_string(), Some("1".to_string()))]);
 }
 
@@ -160,13 +160,13 @@ fn a_tombstone_stays_until_its_horizon() {
 fn what_was_not_looked_at_is_kept() {
     let keys = keys_of(&[&batch_at(5, Compression::None, &[("a", Some("2"))])]);
     let beyond = batch_at(7, Compression::None, &[("a", Some("9")), ("a", Some("10"))]);
-    assert_eq!(rewritten(&beyond, &keys, NOW), (Rewritten::Kept, beyond));
+    assert_eq!(rewritten(&beyond, &keys, NOW), (FilterResult::Kept, beyond));
 }
 
 #[test]
 fn a_full_map_ends_before_a_batch_and_knows_nothing_of_it() {
-    let mut keys = KeyMap::new(Offset(0), 200);
-    let add = |keys: &mut KeyMap, bytes: &[u8]| {
+    let mut keys = OffsetMap::new(Offset(0), 200);
+    let add = |keys: &mut OffsetMap, bytes: &[u8]| {
         let view = BatchView::parse(bytes).unwrap();
         keys.add(&view, view.body()).unwrap()
     };
@@ -177,13 +177,13 @@ fn a_full_map_ends_before_a_batch_and_knows_nothing_of_it() {
 }
 
 /// Closed segments of 100 records, and behind them the active one; the oldest first.
-fn closed(sizes: &[u32]) -> Vec<Summary> {
-    let summary = |base: i64, size_bytes: u32| Summary {
+fn closed(sizes: &[u32]) -> Vec<SegmentSummary> {
+    let summary = |base: i64, size_bytes: u32| SegmentSummary {
         end_offset: Offset(base + 100),
         size_bytes,
         first_timestamp: Timestamp(base * 10 + 1),
         max_timestamp: Timestamp(base * 10 + 1000),
-        ..Summary::empty(Offset(base), Timestamp(0))
+        ..SegmentSummary::empty(Offset(base), Timestamp(0))
     };
     (0..).map(|index| index * 100).zip(sizes).map(|(base, size)| summary(base, *size)).collect()
 }
@@ -191,8 +191,8 @@ fn closed(sizes: &[u32]) -> Vec<Summary> {
 #[test]
 fn what_is_due_goes_by_dirt_and_by_age() {
     let segments = closed(&[400, 500, 300, 900, 50]);
-    let rules = ChoiceRules { dirty_ratio_min: 0.5, lag_ms_min: 0, lag_ms_max: i64::MAX };
-    let log = |compacted_end: i64| Cleanable {
+    let rules = CleanableRules { dirty_ratio_min: 0.5, lag_ms_min: 0, lag_ms_max: i64::MAX };
+    let log = |compacted_end: i64| LogToClean {
         segments: &segments,
         log_start: Offset(0),
         log_end: Offset(420),
@@ -201,14 +201,14 @@ fn what_is_due_goes_by_dirt_and_by_age() {
         replaceable_below: Offset(400),
     };
     let now = Timestamp(10_000);
-    let of = |log: &Cleanable<'_>, rules: &ChoiceRules| {
-        let choice = choose(log, rules, now);
+    let of = |log: &LogToClean<'_>, rules: &CleanableRules| {
+        let choice = find_cleanable(log, rules, now);
         (
             choice.first_dirty.0,
             choice.end.0,
             (choice.dirty_ratio * 2100.0).round() as i64,
             choice.is_due,
-            choice.is_held,
+            choice.awaits_checkpoint,
         )
     };
     assert_eq!(of(&log(0), &rules), (0, 400, 2100, true, false));
@@ -218,19 +218,19 @@ fn what_is_due_goes_by_dirt_and_by_age() {
     // The log was cut below its compacted end: all of it is dirty again.
     assert_eq!(of(&log(421), &rules).0, 0);
     // Overdue, whatever the ratio.
-    let overdue = ChoiceRules { lag_ms_max: 6998, ..rules };
-    assert!(choose(&log(300), &overdue, now).is_due);
-    assert!(!choose(&log(300), &ChoiceRules { lag_ms_max: 6999, ..rules }, now).is_due);
-    assert!(!choose(&log(400), &overdue, now).is_due, "nothing there");
+    let overdue = CleanableRules { lag_ms_max: 6998, ..rules };
+    assert!(find_cleanable(&log(300), &overdue, now).is_due);
+    assert!(!find_cleanable(&log(300), &CleanableRules { lag_ms_max: 6999, ..rules }, now).is_due);
+    assert!(!find_cleanable(&log(400), &overdue, now).is_due, "nothing there");
     // Too young: segments from 200 on have records of 3000 ms.
-    let young = ChoiceRules { lag_ms_min: 7001, ..rules };
+    let young = CleanableRules { lag_ms_min: 7001, ..rules };
     assert_eq!(of(&log(0), &young), (0, 200, 2100, true, false));
     // Not stable: the whole segment is out.
-    assert_eq!(of(&Cleanable { last_stable: Offset(399), ..log(0) }, &rules).1, 300);
-    assert!(!choose(&Cleanable { last_stable: Offset(50), ..log(0) }, &rules, now).is_due);
+    assert_eq!(of(&LogToClean { last_stable: Offset(399), ..log(0) }, &rules).1, 300);
+    assert!(!find_cleanable(&LogToClean { last_stable: Offset(50), ..log(0) }, &rules, now).is_due);
     // What a checkpoint has not covered waits for one, unless there is enough without it.
-    assert_eq!(of(&Cleanable { replaceable_below: Offset(350), ..log(0) }, &rules), (0, 300, 2100, true, false));
-    assert_eq!(of(&Cleanable { replaceable_below: Offset(250), ..log(200) }, &rules), (200, 200, 0, false, true));
+    assert_eq!(of(&LogToClean { replaceable_below: Offset(350), ..log(0) }, &rules), (0, 300, 2100, true, false));
+    assert_eq!(of(&LogToClean { replaceable_below: Offset(250), ..log(200) }, &rules), (200, 200, 0, false, true));
 }
 
 /// A log of closed segments on a simulated disk, and what was written to it.
@@ -269,7 +269,7 @@ impl Fixture {
                     entries.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect();
                 let bytes = batch_at(end, compression, &borrowed);
                 let position = segment.summary().size_bytes;
-                segment.note(&BatchPlace::of(&BatchView::parse(&bytes).unwrap(), position));
+                segment.note(&BatchPosition::of(&BatchView::parse(&bytes).unwrap(), position));
                 segment.open_or_create().unwrap();
                 segment.write_at(&[IoSlice::new(&bytes)], position).unwrap();
                 for (offset, (key, value)) in (end..).zip(entries) {
@@ -284,47 +284,58 @@ impl Fixture {
 
     fn open(&self, directory: &str, base: Offset) -> Arc<Segment> {
         let files = OpenFiles::new(Arc::new(self.disk.clone()), 100);
-        Segment::new(&files, Path::new(directory).into(), Summary::empty(base, Timestamp(0)), IndexSettings::default())
+        Segment::new(
+            &files,
+            Path::new(directory).into(),
+            SegmentSummary::empty(base, Timestamp(0)),
+            IndexSettings::default(),
+        )
     }
 
     fn end(&self) -> Offset {
         self.segments.last().unwrap().summary().end_offset
     }
 
-    fn run(&self, rules: CompactionRules, now: Timestamp) -> Run {
+    fn run(&self, rules: CompactionRules, now: Timestamp) -> CleanerRun {
         run_over(&self.disk, self.segments.clone(), self.end(), rules, now)
     }
 }
 
-fn run_over(disk: &Disk, segments: Vec<Arc<Segment>>, end: Offset, rules: CompactionRules, now: Timestamp) -> Run {
+fn run_over(
+    disk: &Disk,
+    segments: Vec<Arc<Segment>>,
+    end: Offset,
+    rules: CompactionRules,
+    now: Timestamp,
+) -> CleanerRun {
     let files = OpenFiles::new(Arc::new(disk.clone()), 100);
-    let make: Make =
+    let make: SegmentFactory =
         Box::new(move |summary| Segment::new(&files, Path::new(CLEANED).into(), summary, IndexSettings::default()));
-    let part = Part {
+    let part = CleanerInput {
         segments,
         first_dirty: Offset(0),
         end,
         last_batches: LastBatches::new(),
         epoch_starts: Vec::new(),
         aborted: Vec::new(),
-        is_list_exact: true,
+        is_aborted_list_durable: true,
     };
-    Run::new(part, make, rules, now)
+    CleanerRun::new(part, make, rules, now)
 }
 
 /// The new segments, and up to where keys were compared.
-fn finish(mut run: Run) -> (Vec<Arc<Segment>>, Offset) {
+fn finish(mut run: CleanerRun) -> (Vec<Arc<Segment>>, Offset) {
     let (mut targets, mut end) = (Vec::new(), None);
     for _ in 0..10_000 {
         match run.step().unwrap() {
-            Progress::More => {}
-            Progress::Segment(finished) => {
+            CleanerProgress::More => {}
+            CleanerProgress::Segment(finished) => {
                 assert_eq!(end, None, "the end comes with the last");
                 assert_eq!(finished.sources[0].base_offset(), finished.target.base_offset());
                 end = finished.compacted_end;
                 targets.push(finished.target);
             }
-            Progress::Done => return (targets, end.unwrap()),
+            CleanerProgress::Done => return (targets, end.unwrap()),
         }
     }
     panic!("a compaction without end");
@@ -335,7 +346,7 @@ fn read(segments: &[impl std::borrow::Borrow<Segment>]) -> Vec<(i64, String, Opt
     let mut records = Vec::new();
     for segment in segments {
         let segment = segment.borrow();
-        let start = Written { position: 0, offset: segment.base_offset() };
+        let start = FilePosition { position: 0, offset: segment.base_offset() };
         let scanned = segment
             .scan(start, segment.summary().size_bytes, &mut |batch, _| {
                 records.extend(contents(batch.bytes()));
@@ -411,7 +422,7 @@ fn a_step_makes_at_most_one_write_or_sync() {
     let fixture = Fixture::new(3);
     let mut run = fixture.run(RULES, NOW);
     fixture.disk.take_work();
-    while !matches!(run.step().unwrap(), Progress::Done) {
+    while !matches!(run.step().unwrap(), CleanerProgress::Done) {
         let work = fixture.disk.take_work();
         // Sealing writes the two index files, which nobody waits for and no crash can hurt.
         assert!(work.writes + work.syncs <= 2, "{work:?}");
@@ -444,7 +455,7 @@ fn a_batch_that_claims_offsets_of_the_next_segment_ends_the_run() {
     let fixture = Fixture::new(5);
     let segment = &fixture.segments[1];
     let mut last = 0;
-    let begin = Written { position: 0, offset: segment.base_offset() };
+    let begin = FilePosition { position: 0, offset: segment.base_offset() };
     let size_bytes = segment.summary().size_bytes;
     segment
         .scan(begin, size_bytes, &mut |_, place| {

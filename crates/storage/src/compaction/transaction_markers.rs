@@ -4,8 +4,8 @@
 use record::control::EndTxnMarker;
 use record::{BatchView, Compression, Records, Timestamp, TimestampType};
 
-use super::batch_filter::{RewriteError, Rewritten, Survival, builder};
-use super::transactions::{Rest, Transactions};
+use super::batch_filter::{FilterResult, RetainRules, RewriteError, builder};
+use super::transactions::{CleanedTransactions, TransactionRemains};
 
 /// Where a batch has its attributes.
 const ATTRIBUTES: usize = 21;
@@ -17,32 +17,32 @@ const CONTROL: i16 = 0x20;
 /// Appends to `out` what is left of a control batch.
 pub fn rewrite_marker(
     marker: &BatchView<'_>,
-    transactions: &mut Transactions,
-    survival: &Survival<'_>,
+    transactions: &mut CleanedTransactions,
+    retain: &RetainRules<'_>,
     out: &mut Vec<u8>,
-) -> Result<Rewritten, RewriteError> {
+) -> Result<FilterResult, RewriteError> {
     let fail = |error| RewriteError { error };
     let record = Records::new(marker, marker.body()).map_err(fail)?.next().transpose().map_err(fail)?;
     let rest = match record.as_ref().map(EndTxnMarker::parse) {
-        Some(Ok(end)) => transactions.meet_marker(marker, end.committed),
+        Some(Ok(end)) => transactions.on_marker(marker, end.committed),
         // This is a control record of another kind, of whose use nothing is known.
-        Some(Err(_)) => Rest::Batches,
+        Some(Err(_)) => TransactionRemains::Batches,
         // Kafka's cleaner leaves such headers, and this log may be a copy of one of Kafka's.
-        None => Rest::Nothing,
+        None => TransactionRemains::Nothing,
     };
-    let is_over = record.is_none() || marker.delete_horizon().is_some_and(|horizon| horizon <= survival.now);
+    let is_over = record.is_none() || marker.delete_horizon().is_some_and(|horizon| horizon <= retain.now);
     // Kafka keeps only the header of a marker that is needed for something else. Whoever reads that header learns
     // neither the producer's epoch nor that a transaction has ended, so here the marker stays whole.
-    if rest == Rest::Nothing && is_over && !survival.keeps_empty(marker) {
-        transactions.lose_marker(marker);
-        return Ok(Rewritten::Dropped);
+    if rest == TransactionRemains::Nothing && is_over && !retain.keeps_empty(marker) {
+        transactions.on_marker_dropped(marker);
+        return Ok(FilterResult::Dropped);
     }
-    if rest != Rest::Batches && record.is_some() && marker.delete_horizon().is_none() {
-        put_with_horizon(marker, survival.horizon(), out)?;
-        return Ok(Rewritten::Changed);
+    if rest != TransactionRemains::Batches && record.is_some() && marker.delete_horizon().is_none() {
+        put_with_horizon(marker, retain.horizon(), out)?;
+        return Ok(FilterResult::Changed);
     }
     out.extend_from_slice(marker.bytes());
-    Ok(Rewritten::Kept)
+    Ok(FilterResult::Kept)
 }
 
 fn put_with_horizon(marker: &BatchView<'_>, horizon: Timestamp, out: &mut Vec<u8>) -> Result<(), RewriteError> {
@@ -70,7 +70,7 @@ mod tests {
     use record::builder::end_txn_marker;
     use record::{BatchBuilder, BatchMut, Offset, ProducerEpoch, ProducerId, Sequence};
 
-    use super::super::{KeyMap, LastBatches};
+    use super::super::{LastBatches, OffsetMap};
     use super::*;
     use crate::producer_state::AbortedTransaction;
 
@@ -96,12 +96,12 @@ mod tests {
 
     fn rewritten(
         bytes: &[u8],
-        transactions: &mut Transactions,
+        transactions: &mut CleanedTransactions,
         last_batches: &LastBatches,
         now: Timestamp,
-    ) -> (Rewritten, Vec<u8>) {
-        let survival = Survival {
-            keys: &KeyMap::new(Offset(0), 1000),
+    ) -> (FilterResult, Vec<u8>) {
+        let retain = RetainRules {
+            keys: &OffsetMap::new(Offset(0), 1000),
             last_batches,
             epoch_starts: &[],
             end: Offset(100),
@@ -109,7 +109,7 @@ mod tests {
             now,
         };
         let mut out = Vec::new();
-        let rewritten = rewrite_marker(&BatchView::parse(bytes).unwrap(), transactions, &survival, &mut out).unwrap();
+        let rewritten = rewrite_marker(&BatchView::parse(bytes).unwrap(), transactions, &retain, &mut out).unwrap();
         (rewritten, out)
     }
 
@@ -119,14 +119,14 @@ mod tests {
         let mut builder = BatchBuilder::default().with_producer(ID, ProducerEpoch(1), Sequence(0), true);
         builder.append(Timestamp(1), Some(b"k"), None);
         let batch = builder.build();
-        let mut met = Transactions::new([], true);
-        met.meet_batch(&BatchView::parse(&batch).unwrap());
-        assert_eq!(rewritten(&bytes, &mut met, &nobody, LATER), (Rewritten::Kept, bytes.clone()));
+        let mut met = CleanedTransactions::new([], true);
+        met.on_batch(&BatchView::parse(&batch).unwrap());
+        assert_eq!(rewritten(&bytes, &mut met, &nobody, LATER), (FilterResult::Kept, bytes.clone()));
 
-        let none = || Transactions::new([], true);
+        let none = || CleanedTransactions::new([], true);
         let (outcome, waiting) = rewritten(&bytes, &mut none(), &nobody, NOW);
         let view = BatchView::parse(&waiting).unwrap();
-        assert_eq!((outcome, view.delete_horizon(), view.crc_is_valid()), (Rewritten::Changed, Some(LATER), true));
+        assert_eq!((outcome, view.delete_horizon(), view.crc_is_valid()), (FilterResult::Changed, Some(LATER), true));
         let [old, new] = [&bytes, &waiting].map(|bytes| {
             let view = BatchView::parse(bytes).unwrap();
             let record = Records::new(&view, view.body()).unwrap().next().unwrap().unwrap();
@@ -135,37 +135,40 @@ mod tests {
         });
         assert_eq!(old, new);
         let early = Timestamp(LATER.0 - 1);
-        assert_eq!(rewritten(&waiting, &mut none(), &nobody, early), (Rewritten::Kept, waiting.clone()));
+        assert_eq!(rewritten(&waiting, &mut none(), &nobody, early), (FilterResult::Kept, waiting.clone()));
         let mut transactions = none();
-        assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (Rewritten::Dropped, Vec::new()));
-        assert_eq!(transactions.take_ended().lost_marker, Some(Offset(9)));
+        assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (FilterResult::Dropped, Vec::new()));
+        assert_eq!(transactions.take_findings().dropped_marker, Some(Offset(9)));
     }
 
     #[test]
     fn a_marker_that_readers_may_be_waiting_for_stays() {
         let nobody = LastBatches::new();
-        let (_, waiting) = rewritten(&marker(false), &mut Transactions::new([], true), &nobody, NOW);
-        let mut listed = Transactions::new([aborted()], true);
-        assert_eq!(rewritten(&waiting, &mut listed, &nobody, LATER), (Rewritten::Kept, waiting.clone()));
-        assert_eq!(listed.take_ended().bare, [aborted()], "from now on readers need not be told");
+        let (_, waiting) = rewritten(&marker(false), &mut CleanedTransactions::new([], true), &nobody, NOW);
+        let mut listed = CleanedTransactions::new([aborted()], true);
+        assert_eq!(rewritten(&waiting, &mut listed, &nobody, LATER), (FilterResult::Kept, waiting.clone()));
+        assert_eq!(listed.take_findings().marker_only, [aborted()], "from now on readers need not be told");
         // A start may tell them again.
         for listed in [vec![], vec![aborted()]] {
-            let mut transactions = Transactions::new(listed, false);
-            assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (Rewritten::Kept, waiting.clone()));
-            assert_eq!(transactions.take_ended().bare, []);
+            let mut transactions = CleanedTransactions::new(listed, false);
+            assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (FilterResult::Kept, waiting.clone()));
+            assert_eq!(transactions.take_findings().marker_only, []);
         }
-        assert_eq!(rewritten(&waiting, &mut Transactions::new([], true), &nobody, LATER).0, Rewritten::Dropped);
+        assert_eq!(
+            rewritten(&waiting, &mut CleanedTransactions::new([], true), &nobody, LATER).0,
+            FilterResult::Dropped
+        );
     }
 
     #[test]
     fn the_marker_that_has_begun_the_epoch_of_a_living_producer_stays_whole() {
-        let (_, waiting) = rewritten(&marker(true), &mut Transactions::new([], true), &LastBatches::new(), NOW);
+        let (_, waiting) = rewritten(&marker(true), &mut CleanedTransactions::new([], true), &LastBatches::new(), NOW);
         let outcome = |last| {
             let living = LastBatches::from([(ID, last)]);
-            rewritten(&waiting, &mut Transactions::new([], true), &living, LATER)
+            rewritten(&waiting, &mut CleanedTransactions::new([], true), &living, LATER)
         };
-        assert_eq!(outcome((None, ProducerEpoch(2))), (Rewritten::Kept, waiting.clone()));
-        assert_eq!(outcome((None, ProducerEpoch(3))).0, Rewritten::Dropped);
-        assert_eq!(outcome((Some(Offset(30)), ProducerEpoch(2))).0, Rewritten::Dropped, "a batch has the epoch too");
+        assert_eq!(outcome((None, ProducerEpoch(2))), (FilterResult::Kept, waiting.clone()));
+        assert_eq!(outcome((None, ProducerEpoch(3))).0, FilterResult::Dropped);
+        assert_eq!(outcome((Some(Offset(30)), ProducerEpoch(2))).0, FilterResult::Dropped, "a batch has the epoch too");
     }
 }

@@ -8,30 +8,30 @@ use record::{BatchView, Offset, ProducerId};
 use crate::producer_state::AbortedTransaction;
 
 /// What a run knows of transactions. It must meet all batches from the log's beginning on, in their order.
-pub struct Transactions {
+pub struct CleanedTransactions {
     /// Aborted transactions by producer and marker. The transactions of a producer follow one another, so only the next
     /// marker behind a batch can have aborted it.
     aborted: BTreeMap<(ProducerId, Offset), AbortedTransaction>,
     /// As in [`super::Part`].
-    is_list_exact: bool,
+    is_aborted_list_durable: bool,
     /// Producers of which a transactional batch was met, and no marker behind it.
     unfinished: BTreeSet<ProducerId>,
-    ended: Ended,
+    findings: TransactionFindings,
 }
 
 /// What a part of a run has found out about transactions, and the compactor must know.
 #[derive(Debug, Default)]
-pub struct Ended {
+pub struct TransactionFindings {
     /// Aborted transactions of which the log holds nothing but the marker, by their markers: readers need not be told of them.
-    pub bare: Vec<AbortedTransaction>,
+    pub marker_only: Vec<AbortedTransaction>,
     /// The newest marker that is not written again. An older state of the log's producers no longer fits the log: its
     /// open transactions would never end.
-    pub lost_marker: Option<Offset>,
+    pub dropped_marker: Option<Offset>,
 }
 
 /// What there is of a transaction besides its marker.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Rest {
+pub enum TransactionRemains {
     /// Batches are left, if only their headers: without the marker the transaction would be open for whoever reads
     /// them.
     Batches,
@@ -41,10 +41,18 @@ pub enum Rest {
     Nothing,
 }
 
-impl Transactions {
-    pub fn new(aborted: impl IntoIterator<Item = AbortedTransaction>, is_list_exact: bool) -> Transactions {
+impl CleanedTransactions {
+    pub fn new(
+        aborted: impl IntoIterator<Item = AbortedTransaction>,
+        is_aborted_list_durable: bool,
+    ) -> CleanedTransactions {
         let aborted = aborted.into_iter().map(|it| ((it.producer_id, it.last_offset), it)).collect();
-        Transactions { aborted, is_list_exact, unfinished: BTreeSet::new(), ended: Ended::default() }
+        CleanedTransactions {
+            aborted,
+            is_aborted_list_durable,
+            unfinished: BTreeSet::new(),
+            findings: TransactionFindings::default(),
+        }
     }
 
     /// Whether the records of this batch are of a transaction that was aborted.
@@ -57,33 +65,33 @@ impl Transactions {
     }
 
     /// A batch of data was met, whatever becomes of it.
-    pub fn meet_batch(&mut self, batch: &BatchView<'_>) {
+    pub fn on_batch(&mut self, batch: &BatchView<'_>) {
         if batch.is_transactional() {
             self.unfinished.insert(batch.producer_id());
         }
     }
 
     /// An end marker was met.
-    pub fn meet_marker(&mut self, marker: &BatchView<'_>, committed: bool) -> Rest {
+    pub fn on_marker(&mut self, marker: &BatchView<'_>, committed: bool) -> TransactionRemains {
         if self.unfinished.remove(&marker.producer_id()) {
-            return Rest::Batches;
+            return TransactionRemains::Batches;
         }
         let listed = self.aborted.get(&(marker.producer_id(), marker.last_offset()));
-        if !self.is_list_exact {
-            return if committed { Rest::Nothing } else { Rest::Listed };
+        if !self.is_aborted_list_durable {
+            return if committed { TransactionRemains::Nothing } else { TransactionRemains::Listed };
         }
-        self.ended.bare.extend(listed);
-        if listed.is_some() { Rest::Listed } else { Rest::Nothing }
+        self.findings.marker_only.extend(listed);
+        if listed.is_some() { TransactionRemains::Listed } else { TransactionRemains::Nothing }
     }
 
     /// This marker is not written again.
-    pub fn lose_marker(&mut self, marker: &BatchView<'_>) {
-        self.ended.lost_marker = Some(marker.last_offset());
+    pub fn on_marker_dropped(&mut self, marker: &BatchView<'_>) {
+        self.findings.dropped_marker = Some(marker.last_offset());
     }
 
     /// What was found out since the last call.
-    pub fn take_ended(&mut self) -> Ended {
-        std::mem::take(&mut self.ended)
+    pub fn take_findings(&mut self) -> TransactionFindings {
+        std::mem::take(&mut self.findings)
     }
 }
 
@@ -101,7 +109,7 @@ mod tests {
             last_offset: Offset(marker),
             last_stable_offset: Offset(marker + 1),
         };
-        let transactions = Transactions::new([aborted(1, 10, 20), aborted(2, 12, 30), aborted(1, 40, 50)], true);
+        let transactions = CleanedTransactions::new([aborted(1, 10, 20), aborted(2, 12, 30), aborted(1, 40, 50)], true);
         let is_aborted = |id, offset, transactional| {
             let mut builder =
                 BatchBuilder::default().with_producer(ProducerId(id), ProducerEpoch(0), Sequence(0), transactional);

@@ -11,16 +11,16 @@ use std::time::Duration;
 use env::File;
 use record::Offset;
 
-use super::{Did, Flusher, Step, fatal, io_trouble};
+use super::{Flusher, StepResult, Work, fatal, io_error};
 use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView, CheckpointHeader};
-use crate::fsync_pool::{Owner, Sync};
-use crate::journal::LanePoint;
-use crate::journal::writer::slot_path;
+use crate::fsync_pool::{SyncOwner, SyncTarget};
+use crate::journal::JournalCursor;
+use crate::journal::writer::journal_file_path;
 use crate::layout;
 use crate::log::Log;
-use crate::log::state::{Gate, Reach};
-use crate::rare_states::Rare;
-use crate::segment::{Segment, Summary};
+use crate::log::state::{AppendGate, LogPosition};
+use crate::rare_states::RareState;
+use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
 /// The two checkpoint files, and what each holds.
@@ -32,23 +32,23 @@ pub(crate) struct Checkpoints {
     pub older: usize,
     pub sequence: u64,
     /// Where a replay from the newer checkpoint begins.
-    pub start: LanePoint,
+    pub start: JournalCursor,
 }
 
-pub(super) struct Checkpointing {
-    plan: Plan,
-    stage: Stage,
+pub(super) struct PendingCheckpoint {
+    plan: CheckpointPlan,
+    stage: CheckpointStage,
 }
 
-struct Plan {
+struct CheckpointPlan {
     /// Where a replay from this checkpoint begins.
-    start: LanePoint,
+    start: JournalCursor,
     /// The newest group that is durable.
-    durable_group: u64,
+    durable_commit: u64,
     is_clean: bool,
 }
 
-enum Stage {
+enum CheckpointStage {
     /// Writes the tails that had something durable when the checkpoint began.
     WriteOut {
         logs: VecDeque<Weak<Log>>,
@@ -79,10 +79,10 @@ enum Stage {
 type DirtySegment = ((u64, Offset), Weak<Log>, Arc<Segment>);
 
 /// What the sync of a segment makes durable of its log.
-pub(super) struct Covered {
+pub(super) struct SegmentSync {
     log: Arc<Log>,
     segment: Offset,
-    written: Reach,
+    written: LogPosition,
 }
 
 /// Files that a step gives to the syncers. Nothing else is done until they are synced, so it is about two for each thread.
@@ -92,40 +92,40 @@ const CAPTURED_MAX: usize = 512;
 const WAIT: Duration = Duration::from_micros(500);
 
 impl Flusher {
-    pub(super) fn step_checkpoint(&mut self) -> Step {
+    pub(super) fn step_checkpoint(&mut self) -> StepResult {
         if self.is_waiting_for_space() {
-            return Ok(Did::Nothing);
+            return Ok(Work::Idle);
         }
         match self.checkpointing.take() {
             Some(checkpointing) => self.advance_checkpoint(checkpointing),
             None if self.is_checkpoint_due() => {
                 self.begin_checkpoint(false);
-                Ok(Did::Something)
+                Ok(Work::Done)
             }
-            None => Ok(Did::Nothing),
+            None => Ok(Work::Idle),
         }
     }
 
     fn is_checkpoint_due(&self) -> bool {
         let is_wanted = std::mem::take(&mut self.shared.work.lock().wants_checkpoint);
-        let lane = self.shared.lane.lock();
-        let would_help = lane.published.number > self.checkpoints.starts.iter().copied().min().unwrap_or(0);
-        let is_full = lane.wanted_bytes.is_some() && lane.free.is_empty();
+        let journal = self.shared.journal.lock();
+        let would_help = journal.published.number > self.checkpoints.starts.iter().copied().min().unwrap_or(0);
+        let is_full = journal.wanted_bytes.is_some() && journal.free.is_empty();
         if self.leaves_tails() {
             return is_full && would_help;
         }
-        (lane.written_bytes >= lane.checkpoint_at_bytes || is_full) && would_help || is_wanted
+        (journal.written_bytes >= journal.checkpoint_at_bytes || is_full) && would_help || is_wanted
     }
 
     pub(super) fn begin_checkpoint(&mut self, is_clean: bool) {
         let start = {
-            let mut lane = self.shared.lane.lock();
-            lane.checkpoint_at_bytes = lane.written_bytes + self.shared.settings.checkpoint_bytes;
+            let mut journal = self.shared.journal.lock();
+            journal.checkpoint_at_bytes = journal.written_bytes + self.shared.settings.checkpoint_bytes;
             if self.shared.settings.has(Mutant::RecycleBeforeCheckpoint) {
-                let start = lane.published.number;
-                lane.recycle(start);
+                let start = journal.published.number;
+                journal.recycle(start);
             }
-            lane.published
+            journal.published
         };
         // Every log with something durable and unwritten is in one of these queues or being written.
         let mut logs: VecDeque<Weak<Log>> = self.writing.iter().map(Arc::downgrade).collect();
@@ -134,9 +134,10 @@ impl Flusher {
             logs.extend(work.ready.iter().cloned());
             logs.extend(work.aging.iter().map(|(_, log)| log.clone()));
         }
-        let stage = Stage::WriteOut { logs };
-        let durable_group = start.number.saturating_sub(1);
-        self.checkpointing = Some(Checkpointing { plan: Plan { start, durable_group, is_clean }, stage });
+        let stage = CheckpointStage::WriteOut { logs };
+        let durable_commit = start.number.saturating_sub(1);
+        self.checkpointing =
+            Some(PendingCheckpoint { plan: CheckpointPlan { start, durable_commit, is_clean }, stage });
     }
 
     /// Begins the checkpoint of a clean stop; the journal is sealed. If tails stay in the journal, a replay begins
@@ -146,19 +147,22 @@ impl Flusher {
             self.begin_checkpoint(true);
             return;
         }
-        let durable_group = self.shared.lane.lock().published.number.saturating_sub(1);
-        let plan = Plan { start: self.checkpoints.start, durable_group, is_clean: true };
-        let stage = Stage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() };
-        self.checkpointing = Some(Checkpointing { plan, stage });
+        let durable_commit = self.shared.journal.lock().published.number.saturating_sub(1);
+        let plan = CheckpointPlan { start: self.checkpoints.start, durable_commit, is_clean: true };
+        let stage = CheckpointStage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() };
+        self.checkpointing = Some(PendingCheckpoint { plan, stage });
     }
 
     /// Gives up a checkpoint for whose syncs there is no time. False if there is none, if it has begun to capture logs,
     /// or if the journal needs it.
     pub(super) fn abandon_checkpoint(&mut self) -> bool {
-        let is_early = |checkpointing: &Checkpointing| {
-            matches!(checkpointing.stage, Stage::WriteOut { .. } | Stage::Sync { .. } | Stage::SyncNames { .. })
+        let is_early = |checkpointing: &PendingCheckpoint| {
+            matches!(
+                checkpointing.stage,
+                CheckpointStage::WriteOut { .. } | CheckpointStage::Sync { .. } | CheckpointStage::SyncNames { .. }
+            )
         };
-        if self.shared.lane.lock().wanted_bytes.is_some() || !self.checkpointing.as_ref().is_none_or(is_early) {
+        if self.shared.journal.lock().wanted_bytes.is_some() || !self.checkpointing.as_ref().is_none_or(is_early) {
             return false;
         }
         self.checkpointing.take().is_some()
@@ -168,85 +172,90 @@ impl Flusher {
         self.checkpointing.is_some()
     }
 
-    fn advance_checkpoint(&mut self, checkpointing: Checkpointing) -> Step {
-        let mut did = Did::Something;
-        let Checkpointing { plan, stage } = checkpointing;
+    fn advance_checkpoint(&mut self, checkpointing: PendingCheckpoint) -> StepResult {
+        let mut did = Work::Done;
+        let PendingCheckpoint { plan, stage } = checkpointing;
         let stage = match stage {
-            Stage::WriteOut { mut logs } => {
+            CheckpointStage::WriteOut { mut logs } => {
                 let written = match logs.front().map(Weak::upgrade) {
                     None => Ok(None),
-                    Some(None) => Ok(Some(Did::Nothing)),
-                    Some(Some(log)) => self.write_piece(&log).map(Some),
+                    Some(None) => Ok(Some(Work::Idle)),
+                    Some(Some(log)) => self.flush_tail(&log).map(Some),
                 };
                 match written {
-                    Ok(None) => Stage::Sync { segments: self.segments_to_sync(usize::MAX) },
-                    Ok(Some(Did::Nothing)) => {
+                    Ok(None) => CheckpointStage::Sync { segments: self.segments_to_sync(usize::MAX) },
+                    Ok(Some(Work::Idle)) => {
                         logs.pop_front();
-                        Stage::WriteOut { logs }
+                        CheckpointStage::WriteOut { logs }
                     }
-                    Ok(Some(_)) => Stage::WriteOut { logs },
-                    Err(trouble) => {
-                        self.checkpointing = Some(Checkpointing { plan, stage: Stage::WriteOut { logs } });
-                        return Err(trouble);
+                    Ok(Some(_)) => CheckpointStage::WriteOut { logs },
+                    Err(segment_error) => {
+                        self.checkpointing =
+                            Some(PendingCheckpoint { plan, stage: CheckpointStage::WriteOut { logs } });
+                        return Err(segment_error);
                     }
                 }
             }
-            Stage::Sync { mut segments } => {
+            CheckpointStage::Sync { mut segments } => {
                 self.sync_segments(&mut segments);
                 if segments.is_empty() && self.covered.is_empty() {
-                    Stage::SyncNames { directories: self.dirty_directories.iter().cloned().collect() }
+                    CheckpointStage::SyncNames { directories: self.dirty_directories.iter().cloned().collect() }
                 } else {
-                    Stage::Sync { segments }
+                    CheckpointStage::Sync { segments }
                 }
             }
-            Stage::SyncNames { mut directories } => match directories.is_empty() {
+            CheckpointStage::SyncNames { mut directories } => match directories.is_empty() {
                 false => {
                     let some = directories.split_off(directories.len().saturating_sub(SYNCS_MAX));
                     let is_kept_from_it = self.shared.settings.has(Mutant::CheckpointBeforeDirectorySync);
                     for directory in some {
                         if self.dirty_directories.remove(&directory) && !is_kept_from_it {
-                            self.shared.sync_soon(Owner::Flusher, Sync::Directory(directory));
+                            self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Directory(directory));
                         }
                     }
-                    Stage::SyncNames { directories }
+                    CheckpointStage::SyncNames { directories }
                 }
-                true => Stage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() },
-            },
-            Stage::Capture { after, mut builder, mut waits } => match self.capture(after, &mut builder, &mut waits) {
-                Captured::All => Stage::Wait { builder, waits },
-                Captured::UpTo(after) => Stage::Capture { after: Some(after), builder, waits },
-                Captured::Not { after } => {
-                    did = Did::Later(self.now() + WAIT);
-                    Stage::Capture { after, builder, waits }
+                true => {
+                    CheckpointStage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() }
                 }
             },
-            Stage::Wait { builder, mut waits } => {
+            CheckpointStage::Capture { after, mut builder, mut waits } => {
+                match self.capture(after, &mut builder, &mut waits) {
+                    CaptureProgress::All => CheckpointStage::Wait { builder, waits },
+                    CaptureProgress::UpTo(after) => CheckpointStage::Capture { after: Some(after), builder, waits },
+                    CaptureProgress::Not { after } => {
+                        did = Work::Later(self.now() + WAIT);
+                        CheckpointStage::Capture { after, builder, waits }
+                    }
+                }
+            }
+            CheckpointStage::Wait { builder, mut waits } => {
                 while waits.front().is_some_and(|(log, end)| is_durable(log, *end)) {
                     waits.pop_front();
                 }
                 if waits.is_empty() {
-                    Stage::Write { bytes: self.finish(builder, &plan) }
+                    CheckpointStage::Write { bytes: self.finish(builder, &plan) }
                 } else {
-                    did = Did::Later(self.now() + WAIT);
-                    Stage::Wait { builder, waits }
+                    did = Work::Later(self.now() + WAIT);
+                    CheckpointStage::Wait { builder, waits }
                 }
             }
-            Stage::Write { bytes } => {
+            CheckpointStage::Write { bytes } => {
                 let file = &self.checkpoints.files[self.checkpoints.older];
                 if let Err(error) = file.write_all_at(&[IoSlice::new(&bytes)], 0) {
-                    self.checkpointing = Some(Checkpointing { plan, stage: Stage::Write { bytes } });
-                    return Err(io_trouble("a checkpoint cannot be written", &error));
+                    self.checkpointing = Some(PendingCheckpoint { plan, stage: CheckpointStage::Write { bytes } });
+                    return Err(io_error("a checkpoint cannot be written", &error));
                 }
-                Stage::SyncFile
+                CheckpointStage::SyncFile
             }
-            Stage::SyncFile => {
+            CheckpointStage::SyncFile => {
                 let file = &self.checkpoints.files[self.checkpoints.older];
                 file.sync_data().map_err(|error| fatal("a sync of a checkpoint failed", &error))?;
                 self.complete_checkpoint(&plan);
-                return Ok(Did::Something);
+                return Ok(Work::Done);
             }
         };
-        self.checkpointing = Some(Checkpointing { plan, stage });
+        self.checkpointing = Some(PendingCheckpoint { plan, stage });
         Ok(did)
     }
 
@@ -273,9 +282,9 @@ impl Flusher {
             }
             let Some(log) = log.upgrade().filter(|log| log.log_id() == key.0) else { continue };
             let written = log.state().ends().written;
-            self.covered.push(Covered { log, segment: key.1, written });
+            self.covered.push(SegmentSync { log, segment: key.1, written });
             if !self.shared.settings.has(Mutant::CheckpointBeforeSegmentSync) {
-                self.shared.sync_soon(Owner::Flusher, Sync::Segment(segment));
+                self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Segment(segment));
             }
         }
     }
@@ -285,15 +294,15 @@ impl Flusher {
         after: Option<u64>,
         builder: &mut CheckpointBuilder,
         waits: &mut VecDeque<(Weak<Log>, Offset)>,
-    ) -> Captured {
+    ) -> CaptureProgress {
         let logs = self.registry.after(after, CAPTURED_MAX);
-        let Some(last) = logs.last().map(|log| log.log_id()) else { return Captured::All };
+        let Some(last) = logs.last().map(|log| log.log_id()) else { return CaptureProgress::All };
         let mut done = after;
         for log in logs {
             let mut state = log.state();
             // The truncation is durable but not yet applied in memory: the log is captured later.
-            if state.is_cutting() {
-                return Captured::Not { after: done };
+            if state.is_truncating() {
+                return CaptureProgress::Not { after: done };
             }
             done = Some(log.log_id());
             // The record of the deletion may lie before the place where a replay would begin.
@@ -302,7 +311,7 @@ impl Flusher {
             }
             let synced = state.ends().synced;
             state.compaction.checkpointed.capture(&synced);
-            let summaries: Vec<Summary> =
+            let summaries: Vec<SegmentSummary> =
                 state.files().dropped.iter().chain(&state.files().segments).map(|segment| segment.summary()).collect();
             builder.push(&CheckpointEntryView {
                 log_id: log.log_id(),
@@ -324,22 +333,22 @@ impl Flusher {
                 waits.push_back((Arc::downgrade(&log), state.ends().log_end));
             }
         }
-        Captured::UpTo(last)
+        CaptureProgress::UpTo(last)
     }
 
-    fn finish(&self, builder: CheckpointBuilder, plan: &Plan) -> Vec<u8> {
+    fn finish(&self, builder: CheckpointBuilder, plan: &CheckpointPlan) -> Vec<u8> {
         builder.finish(&CheckpointHeader {
             sequence: self.checkpoints.sequence + 1,
             next_log_id: self.registry.next_log_id(),
-            lane_start: plan.start,
-            durable_group: plan.durable_group,
-            lane_file_bytes: self.shared.settings.lane_file_bytes,
+            journal_start: plan.start,
+            durable_commit: plan.durable_commit,
+            journal_file_bytes: self.shared.settings.journal_file_bytes,
             is_clean: plan.is_clean,
             entries: 0,
         })
     }
 
-    fn complete_checkpoint(&mut self, plan: &Plan) {
+    fn complete_checkpoint(&mut self, plan: &CheckpointPlan) {
         let checkpoints = &mut self.checkpoints;
         assert!(checkpoints.start.number <= plan.start.number, "a replay never begins earlier than before");
         checkpoints.sequence += 1;
@@ -358,18 +367,18 @@ impl Flusher {
         }
         self.shared.counters.checkpoints.add(1);
         if self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
-            self.shared.has_done(layout::ACCEPT_LOSS);
+            self.shared.remove_marker_file(layout::ACCEPT_LOSS);
         }
         // The older checkpoint keeps its groups, in case the newer file rots.
         let [one, other] = checkpoints.starts;
         let is_careless = self.shared.settings.has(Mutant::RecycleAfterOneCheckpoint);
         let oldest = if is_careless { one.max(other) } else { one.min(other) };
         let (recycled, is_waited_for, short) = {
-            let mut lane = self.shared.lane.lock();
-            (lane.recycle(oldest), lane.wanted_bytes.is_some(), lane.take_short())
+            let mut journal = self.shared.journal.lock();
+            (journal.recycle(oldest), journal.wanted_bytes.is_some(), journal.take_short())
         };
         for slot in short {
-            let path = slot_path(&self.shared.path.join(layout::LANE), slot.number);
+            let path = journal_file_path(&self.shared.path.join(layout::JOURNAL), slot.number);
             if let Err(error) = self.shared.env.disk.remove_file(&path) {
                 tracing::warn!(path = %path.display(), "a journal file that was cut cannot be removed: {error}");
             }
@@ -381,19 +390,19 @@ impl Flusher {
     }
 
     /// Whether the entries wait for groups: the journal may have to grow for these.
-    pub(super) fn checkpoint_waits_for_groups(&self) -> bool {
-        matches!(&self.checkpointing, Some(Checkpointing { stage: Stage::Wait { .. }, .. }))
+    pub(super) fn checkpoint_waits_for_commits(&self) -> bool {
+        matches!(&self.checkpointing, Some(PendingCheckpoint { stage: CheckpointStage::Wait { .. }, .. }))
     }
 }
 
-impl Covered {
+impl SegmentSync {
     /// Notes that the sync has returned.
     pub(super) fn note(&self) {
         self.log.state().segment_is_synced(self.segment, self.written);
     }
 }
 
-enum Captured {
+enum CaptureProgress {
     All,
     UpTo(u64),
     Not { after: Option<u64> },
@@ -402,8 +411,8 @@ enum Captured {
 fn is_durable(log: &Weak<Log>, end: Offset) -> bool {
     let Some(log) = log.upgrade() else { return true };
     let state = log.state();
-    if state.gate() == Gate::Deleted && !state.is_gone() && state.ends().durable_end < end {
-        log.shared.settings.reached(Rare::DeletionDuringCheckpoint);
+    if state.gate() == AppendGate::Deleted && !state.is_gone() && state.ends().durable_end < end {
+        log.shared.settings.reached(RareState::DeletionDuringCheckpoint);
     }
     // If the log was cut or deleted since, a replay finds the record behind this entry. A deletion that is only asked
     // for may lose its record, and then the journal must bring the log to the entry's end.

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use record::Offset;
 
-use super::truncation::Cut;
-use super::{Did, Flusher, FlusherJob, Step, Trouble, fatal, io_trouble, is_held};
+use super::truncation::Truncation;
+use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal, io_error, is_in_use};
 use crate::log::Log;
-use crate::log::state::Gate;
-use crate::rare_states::Rare;
+use crate::log::state::AppendGate;
+use crate::rare_states::RareState;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
 /// A change of files that is under way.
-pub(super) enum Change {
-    Cut(Cut),
-    Name { log: Arc<Log>, stage: NameStage },
+pub(super) enum FileOperation {
+    Truncation(Truncation),
+    CreateFile { log: Arc<Log>, stage: CreateFileStage },
     Unlink { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
     Remove { log: Arc<Log>, stage: RemoveStage },
 }
@@ -40,10 +40,10 @@ impl Unlink {
     }
 }
 
-pub(super) enum NameStage {
+pub(super) enum CreateFileStage {
     Make,
-    SyncDirectory { named: Offset },
-    SyncRoot { named: Offset },
+    SyncDirectory { durable_segment: Offset },
+    SyncRoot { durable_segment: Offset },
 }
 
 pub(super) enum RemoveStage {
@@ -57,7 +57,7 @@ const REPLACE_WAIT: Duration = Duration::from_micros(500);
 const UNLINK_WAIT: Duration = Duration::from_millis(500);
 
 impl Flusher {
-    pub(super) fn step_changes(&mut self) -> Step {
+    pub(super) fn step_changes(&mut self) -> StepResult {
         if self.change.is_some() {
             return self.advance_change();
         }
@@ -65,23 +65,29 @@ impl Flusher {
         let Some(job) = job else { return self.begin_unlink() };
         match job {
             // Something that counts on the segments is under way: the job is tried again soon.
-            job @ (FlusherJob::DropSegments { .. } | FlusherJob::Plan { .. }) if self.must_wait(job.log()) => {
+            job @ (FlusherJob::DropSegments { .. } | FlusherJob::PlanTruncation { .. })
+                if self.must_wait(job.log()) =>
+            {
                 self.shared.work.lock().jobs.push_back(job);
-                return Ok(Did::Later(self.now() + REPLACE_WAIT));
+                return Ok(Work::Later(self.now() + REPLACE_WAIT));
             }
-            FlusherJob::Cut { log } => self.begin_cut(log)?,
+            FlusherJob::Truncation { log } => self.begin_truncation(log)?,
             FlusherJob::DropSegments { log } => self.begin_drop(log),
-            FlusherJob::Name { log } => self.change = Some(Change::Name { log, stage: NameStage::Make }),
-            FlusherJob::Plan { log, goal, keeps, answer } => self.begin_plan(log, goal, keeps, answer)?,
+            FlusherJob::CreateFile { log } => {
+                self.change = Some(FileOperation::CreateFile { log, stage: CreateFileStage::Make })
+            }
+            FlusherJob::PlanTruncation { log, goal, sets_aside, sender } => {
+                self.begin_plan(log, goal, sets_aside, sender)?
+            }
             FlusherJob::RemoveLog { log } => self.begin_remove(log),
             FlusherJob::RemoveSegments { log, removed } => {
                 for segment in &removed {
                     self.dirty.remove(&(log.log_id(), segment.base_offset()));
                 }
-                self.change = Some(Change::Unlink { log, removed });
+                self.change = Some(FileOperation::Unlink { log, removed });
             }
         }
-        Ok(Did::Something)
+        Ok(Work::Done)
     }
 
     /// Whether the log's segments are to stay as they are.
@@ -95,7 +101,7 @@ impl Flusher {
             return;
         }
         if has_unsynced {
-            self.shared.settings.reached(Rare::DropOfUnsynced);
+            self.shared.settings.reached(RareState::DropOfUnsynced);
         }
         for segment in &dropped {
             self.dirty.remove(&(log.log_id(), segment.base_offset()));
@@ -107,26 +113,26 @@ impl Flusher {
     }
 
     /// Begins to remove the files of dropped segments whose producers both checkpoints know.
-    fn begin_unlink(&mut self) -> Step {
+    fn begin_unlink(&mut self) -> StepResult {
         if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
             let Unlink { log, below, .. } = self.unlinks.pop_front().expect("just seen");
             let removed = log.state().take_dropped(below);
-            self.change = Some(Change::Unlink { log, removed });
-            return Ok(Did::Something);
+            self.change = Some(FileOperation::Unlink { log, removed });
+            return Ok(Work::Done);
         }
         if self.unlinks.is_empty() {
             self.unlink_checkpoint_at = None;
         }
         // The files take space, and no other reason for a checkpoint may come for long.
         match self.unlink_checkpoint_at {
-            _ if self.closing.is_some() => Ok(Did::Nothing),
+            _ if self.closing.is_some() => Ok(Work::Idle),
             Some(at) if self.now() >= at && self.checkpointing.is_none() => {
                 self.unlink_checkpoint_at = Some(self.now() + UNLINK_WAIT);
                 self.begin_checkpoint(false);
-                Ok(Did::Something)
+                Ok(Work::Done)
             }
-            Some(at) if self.checkpointing.is_none() => Ok(Did::Later(at)),
-            _ => Ok(Did::Nothing),
+            Some(at) if self.checkpointing.is_none() => Ok(Work::Later(at)),
+            _ => Ok(Work::Idle),
         }
     }
 
@@ -136,36 +142,36 @@ impl Flusher {
         self.dirty_directories.remove(&log.directory());
         log.state().forget_tail(&self.shared.budget);
         log.state().files().segments.iter().for_each(|segment| segment.close_for_good());
-        self.change = Some(Change::Remove { log, stage: RemoveStage::Files(None) });
+        self.change = Some(FileOperation::Remove { log, stage: RemoveStage::Files(None) });
     }
 
-    fn advance_change(&mut self) -> Step {
+    fn advance_change(&mut self) -> StepResult {
         let change = self.change.take().expect("looked at by the caller");
         self.change = match change {
-            Change::Cut(cut) => self.advance_cut(cut)?,
-            Change::Name { log, stage } => self.advance_name(log, stage)?,
-            Change::Unlink { log, mut removed } => {
-                let is_there = log.state().gate() != Gate::Deleted;
-                let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Did::Something) };
+            FileOperation::Truncation(truncation) => self.advance_truncation(truncation)?,
+            FileOperation::CreateFile { log, stage } => self.advance_file_creation(log, stage)?,
+            FileOperation::Unlink { log, mut removed } => {
+                let is_there = log.state().gate() != AppendGate::Deleted;
+                let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Work::Done) };
                 assert!(!log.state().files().holds(&segment), "no file goes that reads may still need");
                 match segment.remove_files() {
-                    Err(error) if error.io().is_some_and(is_held) => self.leave_behind(&error),
+                    Err(error) if error.io().is_some_and(is_in_use) => self.leave_behind(&error),
                     removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
                 }
                 self.dirty_directories.insert(log.directory());
-                Some(Change::Unlink { log, removed })
+                Some(FileOperation::Unlink { log, removed })
             }
-            Change::Remove { log, stage: RemoveStage::Files(names) } => {
+            FileOperation::Remove { log, stage: RemoveStage::Files(names) } => {
                 let stage = match self.remove_one_file(&log, names)? {
                     Some(names) => RemoveStage::Files(Some(names)),
                     None => RemoveStage::Directory,
                 };
-                Some(Change::Remove { log, stage })
+                Some(FileOperation::Remove { log, stage })
             }
-            Change::Remove { log, stage: RemoveStage::Directory } => {
+            FileOperation::Remove { log, stage: RemoveStage::Directory } => {
                 // Files that others have put there go too, as in Kafka.
                 match env::disk::remove_dir_all(&*self.shared.env.disk, &log.directory()) {
-                    Err(error) if is_held(&error) => self.leave_behind(&error),
+                    Err(error) if is_in_use(&error) => self.leave_behind(&error),
                     Err(error) if error.kind() != ErrorKind::NotFound => {
                         return Err(fatal("a deleted log's directory cannot be removed", &error));
                     }
@@ -175,40 +181,46 @@ impl Flusher {
                 None
             }
         };
-        Ok(Did::Something)
+        Ok(Work::Done)
     }
 
-    fn advance_name(&mut self, log: Arc<Log>, stage: NameStage) -> Result<Option<Change>, Trouble> {
+    fn advance_file_creation(
+        &mut self,
+        log: Arc<Log>,
+        stage: CreateFileStage,
+    ) -> Result<Option<FileOperation>, FlushError> {
         let what = "a sync of a directory failed";
         let stage = match stage {
-            NameStage::Make => {
+            CreateFileStage::Make => {
                 let (segment, is_gone) = {
                     let state = log.state();
-                    (state.files().active().clone(), state.gate() == Gate::Deleted)
+                    (state.files().active().clone(), state.gate() == AppendGate::Deleted)
                 };
                 if is_gone {
                     return Ok(None);
                 }
                 match self.make_file(&log, &segment) {
-                    Ok(Did::Nothing) => NameStage::SyncDirectory { named: segment.base_offset() },
-                    Ok(_) => NameStage::Make,
-                    Err(Trouble::Full) => {
-                        log.state().end_naming(None);
+                    Ok(Work::Idle) => CreateFileStage::SyncDirectory { durable_segment: segment.base_offset() },
+                    Ok(_) => CreateFileStage::Make,
+                    Err(FlushError::Full) => {
+                        log.state().end_file_creation(None);
                         return Ok(None);
                     }
                     Err(fatal) => return Err(fatal),
                 }
             }
-            NameStage::SyncDirectory { named } if self.shared.settings.has(Mutant::NoDirectorySyncOnDirectPath) => {
-                log.state().end_naming(Some(named));
+            CreateFileStage::SyncDirectory { durable_segment }
+                if self.shared.settings.has(Mutant::NoDirectorySyncOnDirectPath) =>
+            {
+                log.state().end_file_creation(Some(durable_segment));
                 return Ok(None);
             }
-            NameStage::SyncDirectory { named } => {
+            CreateFileStage::SyncDirectory { durable_segment } => {
                 let synced = self.shared.env.disk.sync_dir(&log.directory());
                 synced.map_err(|error| fatal(what, &error))?;
-                NameStage::SyncRoot { named }
+                CreateFileStage::SyncRoot { durable_segment }
             }
-            NameStage::SyncRoot { named } => {
+            CreateFileStage::SyncRoot { durable_segment } => {
                 let is_synced = log.state().files().directory.is_synced;
                 if !is_synced {
                     let synced = self.shared.env.disk.sync_dir(&self.shared.path);
@@ -216,11 +228,11 @@ impl Flusher {
                 }
                 let mut state = log.state();
                 state.directory_is_synced();
-                state.end_naming(Some(named));
+                state.end_file_creation(Some(durable_segment));
                 return Ok(None);
             }
         };
-        Ok(Some(Change::Name { log, stage }))
+        Ok(Some(FileOperation::CreateFile { log, stage }))
     }
 
     /// Removes one file. Returns the names that are left, or `None` after the last.
@@ -228,19 +240,19 @@ impl Flusher {
         &mut self,
         log: &Log,
         names: Option<VecDeque<String>>,
-    ) -> Result<Option<VecDeque<String>>, Trouble> {
+    ) -> Result<Option<VecDeque<String>>, FlushError> {
         let disk = &self.shared.env.disk;
         let directory = log.directory();
         let Some(mut names) = names else {
             let entries = match disk.read_dir(&directory) {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-                other => other.map_err(|error| io_trouble("a deleted log's directory cannot be read", &error))?,
+                other => other.map_err(|error| io_error("a deleted log's directory cannot be read", &error))?,
             };
             return Ok(Some(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect()));
         };
         let Some(name) = names.pop_front() else { return Ok(None) };
         match disk.remove_file(&directory.join(&name)) {
-            Err(error) if is_held(&error) => self.leave_behind(&error),
+            Err(error) if is_in_use(&error) => self.leave_behind(&error),
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(fatal("a deleted log's file cannot be removed", &error));
             }

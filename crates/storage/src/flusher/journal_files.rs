@@ -5,33 +5,33 @@ use std::sync::Arc;
 
 use env::{AlignedBuffer, File, OpenOptions};
 
-use super::{Did, Flusher, Step, fatal, io_trouble};
+use super::{Flusher, StepResult, Work, fatal, io_error};
 use crate::journal::BLOCK;
-use crate::journal::writer::{Slot, new_slot_path, slot_path};
+use crate::journal::writer::{JournalFile, journal_file_path, new_journal_file_path};
 use crate::layout;
 
 const CHUNK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Stage {
+enum NewFileStage {
     Write,
-    Name,
-    SyncName,
+    Rename,
+    SyncDirectory,
 }
 
-pub(super) struct NewLaneFile {
-    slot: Slot,
+pub(super) struct NewJournalFile {
+    slot: JournalFile,
     written_bytes: u64,
-    stage: Stage,
+    stage: NewFileStage,
     zeroes: AlignedBuffer,
 }
 
 impl Flusher {
-    pub(super) fn step_lane_file(&mut self) -> Step {
+    pub(super) fn step_journal_file(&mut self) -> StepResult {
         if self.is_waiting_for_space() {
-            return Ok(Did::Nothing);
+            return Ok(Work::Idle);
         }
-        let Some(mut new) = self.lane_file.take() else { return self.begin_lane_file() };
+        let Some(mut new) = self.journal_file.take() else { return self.begin_journal_file() };
         let what = "a journal file cannot be made";
         if new.written_bytes < new.slot.size_bytes {
             let len = (new.slot.size_bytes - new.written_bytes).min(CHUNK_BYTES as u64) as usize;
@@ -39,48 +39,49 @@ impl Flusher {
             if written.is_ok() {
                 new.written_bytes += len as u64;
             }
-            self.lane_file = Some(new);
-            written.map_err(|error| io_trouble(what, &error))?;
-            return Ok(Did::Something);
+            self.journal_file = Some(new);
+            written.map_err(|error| io_error(what, &error))?;
+            return Ok(Work::Done);
         }
-        let directory = self.shared.path.join(layout::LANE);
-        if new.stage == Stage::Write {
+        let directory = self.shared.path.join(layout::JOURNAL);
+        if new.stage == NewFileStage::Write {
             new.slot.file.sync_data().map_err(|error| fatal(what, &error))?;
-            new.stage = Stage::Name;
-            self.lane_file = Some(new);
-        } else if new.stage == Stage::Name {
-            let (from, to) = (new_slot_path(&directory, new.slot.number), slot_path(&directory, new.slot.number));
+            new.stage = NewFileStage::Rename;
+            self.journal_file = Some(new);
+        } else if new.stage == NewFileStage::Rename {
+            let (from, to) =
+                (new_journal_file_path(&directory, new.slot.number), journal_file_path(&directory, new.slot.number));
             self.shared.env.disk.rename(&from, &to).map_err(|error| fatal(what, &error))?;
-            new.stage = Stage::SyncName;
-            self.lane_file = Some(new);
+            new.stage = NewFileStage::SyncDirectory;
+            self.journal_file = Some(new);
         } else {
             self.shared.env.disk.sync_dir(&directory).map_err(|error| fatal(what, &error))?;
-            self.shared.lane.lock().free.push_back(new.slot);
+            self.shared.journal.lock().free.push_back(new.slot);
             self.shared.wake_committer();
         }
-        Ok(Did::Something)
+        Ok(Work::Done)
     }
 
-    fn begin_lane_file(&mut self) -> Step {
+    fn begin_journal_file(&mut self) -> StepResult {
         let settings = &self.shared.settings;
-        let may_exceed = self.checkpoint_waits_for_groups();
+        let may_exceed = self.checkpoint_waits_for_commits();
         let (number, size_bytes) = {
-            let mut lane = self.shared.lane.lock();
-            let wanted = lane.wanted_bytes.unwrap_or(0).next_multiple_of(BLOCK as u64);
-            let size_bytes = settings.lane_file_bytes.max(wanted);
-            let is_bounded = lane.total_bytes + size_bytes <= settings.lane_bytes_max;
+            let mut journal = self.shared.journal.lock();
+            let wanted = journal.wanted_bytes.unwrap_or(0).next_multiple_of(BLOCK as u64);
+            let size_bytes = settings.journal_file_bytes.max(wanted);
+            let is_bounded = journal.total_bytes + size_bytes <= settings.journal_bytes_max;
             // The journal also grows for a group larger than any file, which would wait for ever.
-            let is_needed = lane.wanted_bytes.is_some() && (may_exceed || wanted > settings.lane_file_bytes);
-            let fits = lane.free.iter().any(|slot| slot.size_bytes >= wanted);
-            let is_enough = fits && lane.gaps.is_empty();
-            if is_enough || !(is_bounded || is_needed) || self.closing.is_some() && lane.wanted_bytes.is_none() {
-                return Ok(Did::Nothing);
+            let is_needed = journal.wanted_bytes.is_some() && (may_exceed || wanted > settings.journal_file_bytes);
+            let fits = journal.free.iter().any(|slot| slot.size_bytes >= wanted);
+            let is_enough = fits && journal.gaps.is_empty();
+            if is_enough || !(is_bounded || is_needed) || self.closing.is_some() && journal.wanted_bytes.is_none() {
+                return Ok(Work::Idle);
             }
-            let number = lane.take_number();
-            lane.total_bytes += size_bytes;
+            let number = journal.take_number();
+            journal.total_bytes += size_bytes;
             (number, size_bytes)
         };
-        let path = new_slot_path(&self.shared.path.join(layout::LANE), number);
+        let path = new_journal_file_path(&self.shared.path.join(layout::JOURNAL), number);
         let made = match self.shared.env.disk.open(&path, OpenOptions::CREATE_NEW.direct()) {
             // An interrupted attempt may have left the file.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -91,15 +92,15 @@ impl Flusher {
         let file: Arc<dyn File> = match made {
             Ok(file) => file,
             Err(error) => {
-                let mut lane = self.shared.lane.lock();
-                lane.gaps.insert(number);
-                lane.total_bytes -= size_bytes;
-                return Err(io_trouble("a journal file cannot be made", &error));
+                let mut journal = self.shared.journal.lock();
+                journal.gaps.insert(number);
+                journal.total_bytes -= size_bytes;
+                return Err(io_error("a journal file cannot be made", &error));
             }
         };
-        let slot = Slot { number, file, size_bytes };
+        let slot = JournalFile { number, file, size_bytes };
         let zeroes = AlignedBuffer::new(CHUNK_BYTES.min(size_bytes as usize));
-        self.lane_file = Some(NewLaneFile { slot, written_bytes: 0, stage: Stage::Write, zeroes });
-        Ok(Did::Something)
+        self.journal_file = Some(NewJournalFile { slot, written_bytes: 0, stage: NewFileStage::Write, zeroes });
+        Ok(Work::Done)
     }
 }

@@ -19,18 +19,18 @@ use std::time::Duration;
 use env::{Instant, Next, Worker};
 use record::Offset;
 
-use crate::context::{Offline, Shared, TicketAnswer};
-use crate::fsync_pool::{Owner, SyncProgress};
+use crate::context::{LogDirContext, Offline, TicketSender};
+use crate::fsync_pool::{SyncOwner, SyncProgress};
 use crate::log::Log;
-use crate::log_registry::Registry;
-use crate::rare_states::Rare;
+use crate::log_registry::LogRegistry;
+use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentError};
 pub(crate) use checkpoint_writer::Checkpoints;
-use checkpoint_writer::{Checkpointing, Covered};
-use file_operations::Change;
-use journal_files::NewLaneFile;
-use shutdown::Closing;
-pub(crate) use truncation::{CutAnswer, CutGoal};
+use checkpoint_writer::{PendingCheckpoint, SegmentSync};
+use file_operations::FileOperation;
+use journal_files::NewJournalFile;
+use shutdown::Shutdown;
+pub(crate) use truncation::{TruncationSender, TruncationTarget};
 
 /// What the flusher is asked to do.
 #[derive(Default)]
@@ -42,28 +42,28 @@ pub(crate) struct FlusherWork {
     pub jobs: VecDeque<FlusherJob>,
     /// Somebody asks for a checkpoint now.
     pub wants_checkpoint: bool,
-    pub closing: Option<TicketAnswer<Result<(), Offline>>>,
+    pub closing: Option<TicketSender<Result<(), Offline>>>,
 }
 
 pub(crate) enum FlusherJob {
     /// The record of a truncation or a reset is durable.
-    Cut {
+    Truncation {
         log: Arc<Log>,
     },
     DropSegments {
         log: Arc<Log>,
     },
     /// Make the active segment's file, and its name durable.
-    Name {
+    CreateFile {
         log: Arc<Log>,
     },
     /// Find out what a truncation or a reset leaves, set committed records aside if `keeps` says so, and have the
     /// journal record the change.
-    Plan {
+    PlanTruncation {
         log: Arc<Log>,
-        goal: CutGoal,
-        keeps: bool,
-        answer: CutAnswer,
+        goal: TruncationTarget,
+        sets_aside: bool,
+        sender: TruncationSender,
     },
     RemoveLog {
         log: Arc<Log>,
@@ -78,17 +78,17 @@ pub(crate) enum FlusherJob {
 impl FlusherJob {
     fn log(&self) -> &Arc<Log> {
         match self {
-            FlusherJob::Cut { log }
+            FlusherJob::Truncation { log }
             | FlusherJob::DropSegments { log }
-            | FlusherJob::Name { log }
-            | FlusherJob::Plan { log, .. }
+            | FlusherJob::CreateFile { log }
+            | FlusherJob::PlanTruncation { log, .. }
             | FlusherJob::RemoveLog { log }
             | FlusherJob::RemoveSegments { log, .. } => log,
         }
     }
 }
 
-impl Shared {
+impl LogDirContext {
     pub fn give(&self, job: FlusherJob) {
         self.work.lock().jobs.push_back(job);
         self.wake_flusher();
@@ -101,22 +101,22 @@ impl Shared {
 }
 
 pub(crate) struct Flusher {
-    shared: Arc<Shared>,
-    registry: Arc<Registry>,
+    shared: Arc<LogDirContext>,
+    registry: Arc<LogRegistry>,
     /// The log whose pieces are being written.
     writing: Option<Arc<Log>>,
-    change: Option<Change>,
+    change: Option<FileOperation>,
     /// Truncations that are being planned.
-    plans: VecDeque<truncation::Plan>,
+    plans: VecDeque<truncation::TruncationPlan>,
     /// Truncations that wait for their record, by the log's identity.
-    planned: BTreeMap<u64, truncation::Planned>,
+    planned: BTreeMap<u64, truncation::PlannedTruncation>,
     unlinks: VecDeque<file_operations::Unlink>,
     unlink_checkpoint_at: Option<Instant>,
-    lane_file: Option<NewLaneFile>,
+    journal_file: Option<NewJournalFile>,
     checkpoints: Checkpoints,
-    checkpointing: Option<Checkpointing>,
+    checkpointing: Option<PendingCheckpoint>,
     /// What the syncs that are under way make durable.
-    covered: Vec<Covered>,
+    covered: Vec<SegmentSync>,
     /// Segments with bytes that no sync has covered.
     dirty: BTreeMap<(u64, Offset), Arc<Segment>>,
     /// Directories that got or lost names since their last sync.
@@ -131,36 +131,36 @@ pub(crate) struct Flusher {
     set_aside_at: Instant,
     /// A checkpoint's step and a piece take turns.
     turn: bool,
-    closing: Option<Closing>,
+    closing: Option<Shutdown>,
     /// The warning about deleted files that could not be removed was logged.
     has_left_behind: bool,
 }
 
 /// What a part of the flusher has done in its turn.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Did {
-    Something,
-    Nothing,
+enum Work {
+    Done,
+    Idle,
     /// Nothing now, but there is something to do at this time.
     Later(Instant),
 }
 
 /// Why the flusher cannot go on with something.
 #[derive(Debug)]
-enum Trouble {
+enum FlushError {
     /// A write found no space, or a file no descriptor: the work is tried again later.
     Full,
     /// The directory cannot keep its promises any more.
     Fatal { what: &'static str, error: String },
 }
 
-type Step = Result<Did, Trouble>;
+type StepResult = Result<Work, FlushError>;
 
 pub(crate) const FULL_RETRY: Duration = Duration::from_secs(1);
 const SPACE_CHECK: Duration = Duration::from_secs(1);
 
 impl Flusher {
-    pub fn new(shared: Arc<Shared>, registry: Arc<Registry>, checkpoints: Checkpoints) -> Self {
+    pub fn new(shared: Arc<LogDirContext>, registry: Arc<LogRegistry>, checkpoints: Checkpoints) -> Self {
         let now = shared.env.clock.now();
         let retention_at = now + shared.settings.retention_check;
         let producer_expiration_at = now + shared.settings.producer_expiration_check;
@@ -192,7 +192,7 @@ impl Flusher {
                 }
                 let is_unsynced = is_unsynced(segment);
                 if is_unsynced {
-                    shared.settings.reached(Rare::DirectPieceAboveSynced);
+                    shared.settings.reached(RareState::DirectWriteAboveSynced);
                 }
                 is_unsynced
             };
@@ -209,7 +209,7 @@ impl Flusher {
             planned: BTreeMap::new(),
             unlinks,
             unlink_checkpoint_at,
-            lane_file: None,
+            journal_file: None,
             checkpoints,
             checkpointing: None,
             covered: Vec::new(),
@@ -231,20 +231,20 @@ impl Flusher {
     }
 
     /// Runs the parts in the order of their urgency, until one of them does something.
-    fn advance(&mut self) -> Step {
+    fn advance(&mut self) -> StepResult {
         // A sync covers what was written before it began. Until that is noted nothing is cut, dropped or moved.
-        match self.shared.sync_next(Owner::Flusher) {
+        match self.shared.sync_next(SyncOwner::Flusher) {
             SyncProgress::Nothing => self.covered.drain(..).for_each(|covered| covered.note()),
-            SyncProgress::Synced => return Ok(Did::Something),
-            SyncProgress::Running | SyncProgress::Failed => return Ok(Did::Nothing),
+            SyncProgress::Synced => return Ok(Work::Done),
+            SyncProgress::Running | SyncProgress::Failed => return Ok(Work::Idle),
         }
         self.turn = !self.turn;
-        let parts: [fn(&mut Self) -> Step; 9] = if self.turn {
+        let parts: [fn(&mut Self) -> StepResult; 9] = if self.turn {
             [
                 Self::step_changes,
                 Self::step_plans,
-                Self::step_lane_file,
-                Self::step_pieces,
+                Self::step_journal_file,
+                Self::step_segment_writes,
                 Self::step_checkpoint,
                 Self::step_aging,
                 Self::step_retention,
@@ -255,8 +255,8 @@ impl Flusher {
             [
                 Self::step_changes,
                 Self::step_checkpoint,
-                Self::step_pieces,
-                Self::step_lane_file,
+                Self::step_segment_writes,
+                Self::step_journal_file,
                 Self::step_aging,
                 Self::step_retention,
                 Self::step_set_aside,
@@ -268,11 +268,11 @@ impl Flusher {
         let mut soonest = self.shared.is_full().then_some(self.space_at);
         for part in parts {
             match part(self) {
-                Ok(Did::Nothing) => {}
-                Ok(Did::Something) => return Ok(Did::Something),
-                Ok(Did::Later(at)) => soonest = Some(soonest.map_or(at, |soonest| soonest.min(at))),
-                Err(Trouble::Full) => {
-                    self.shared.settings.reached(Rare::DiskFull);
+                Ok(Work::Idle) => {}
+                Ok(Work::Done) => return Ok(Work::Done),
+                Ok(Work::Later(at)) => soonest = Some(soonest.map_or(at, |soonest| soonest.min(at))),
+                Err(FlushError::Full) => {
+                    self.shared.settings.reached(RareState::DiskFull);
                     let at = self.now() + FULL_RETRY;
                     self.full_until = Some(at);
                     self.shared.set_full(true);
@@ -281,7 +281,7 @@ impl Flusher {
                 Err(fatal) => return Err(fatal),
             }
         }
-        Ok(soonest.map_or(Did::Nothing, Did::Later))
+        Ok(soonest.map_or(Work::Idle, Work::Later))
     }
 
     /// Refuses produces while what is let in might find no space (invariant 6). A disk that does not tell its free space is
@@ -325,39 +325,39 @@ impl Worker for Flusher {
             self.leave();
             return Next::Stop;
         }
-        if self.closing.as_ref().is_some_and(Closing::is_done) {
+        if self.closing.as_ref().is_some_and(Shutdown::is_done) {
             return Next::Stop;
         }
         match self.advance() {
-            Ok(Did::Something) => Next::Again,
-            Ok(Did::Later(at)) => Next::At(at),
-            Ok(Did::Nothing) => Next::Idle,
-            Err(Trouble::Fatal { what, error }) => {
+            Ok(Work::Done) => Next::Again,
+            Ok(Work::Later(at)) => Next::At(at),
+            Ok(Work::Idle) => Next::Idle,
+            Err(FlushError::Fatal { what, error }) => {
                 self.shared.go_offline(what, &error);
                 Next::Again
             }
-            Err(Trouble::Full) => unreachable!("handled where it came up"),
+            Err(FlushError::Full) => unreachable!("handled where it came up"),
         }
     }
 }
 
 /// Whether somebody still uses the file. NFS and FUSE keep a removed file under a hidden name until it is closed, and
 /// refuse to remove that name.
-fn is_held(error: &std::io::Error) -> bool {
+fn is_in_use(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{DirectoryNotEmpty, PermissionDenied, ResourceBusy};
     matches!(error.kind(), DirectoryNotEmpty | PermissionDenied | ResourceBusy)
 }
 
 /// What the error of a write means: without space the write waits. Any other error takes the directory offline, since
 /// acknowledged records could not be kept.
-fn trouble(what: &'static str, error: &SegmentError) -> Trouble {
-    if error.is_out_of_space() { Trouble::Full } else { fatal(what, error) }
+fn segment_error(what: &'static str, error: &SegmentError) -> FlushError {
+    if error.is_out_of_space() { FlushError::Full } else { fatal(what, error) }
 }
 
-fn fatal(what: &'static str, error: &dyn std::fmt::Display) -> Trouble {
-    Trouble::Fatal { what, error: error.to_string() }
+fn fatal(what: &'static str, error: &dyn std::fmt::Display) -> FlushError {
+    FlushError::Fatal { what, error: error.to_string() }
 }
 
-fn io_trouble(what: &'static str, error: &std::io::Error) -> Trouble {
-    if env::disk::is_exhausted(error) { Trouble::Full } else { fatal(what, error) }
+fn io_error(what: &'static str, error: &std::io::Error) -> FlushError {
+    if env::disk::is_exhausted(error) { FlushError::Full } else { fatal(what, error) }
 }

@@ -6,21 +6,21 @@ use std::time::Duration;
 use env::Instant;
 use record::Timestamp;
 
-use super::{Did, Flusher, FlusherJob, Step};
+use super::{Flusher, FlusherJob, StepResult, Work};
 use crate::log::Log;
-use crate::log::state::Gate;
-use crate::rare_states::Rare;
-use crate::retention::{self, Retained, RetentionRules};
+use crate::log::state::AppendGate;
+use crate::rare_states::RareState;
+use crate::retention::{self, RetainedSegment, RetentionRules};
 
 impl Flusher {
-    pub(super) fn step_retention(&mut self) -> Step {
+    pub(super) fn step_retention(&mut self) -> StepResult {
         let now = self.now();
         if self.closing.is_some() {
-            return Ok(Did::Nothing);
+            return Ok(Work::Idle);
         }
         let due = self.retention_at.min(self.producer_expiration_at);
         if now < due {
-            return Ok(Did::Later(due));
+            return Ok(Work::Later(due));
         }
         if now >= self.producer_expiration_at {
             for log in self.registry.after(None, usize::MAX) {
@@ -36,13 +36,13 @@ impl Flusher {
             }
             self.retention_at = self.now() + self.shared.settings.retention_check;
         }
-        Ok(Did::Something)
+        Ok(Work::Done)
     }
 }
 
 fn expire_producers(log: &Log, now: Instant) {
     let mut state = log.state();
-    if state.gate() == Gate::Open && state.is_configured {
+    if state.gate() == AppendGate::Open && state.is_configured {
         let expiration_ms = state.config().producer_expiration_ms;
         state.producers.remove_expired(now, Duration::from_millis(expiration_ms.max(0) as u64));
     }
@@ -53,16 +53,16 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
     let is_follower = listener.is_some_and(|listener| listener.is_follower());
     let log_start = {
         let mut state = log.state();
-        if state.gate() != Gate::Open || !state.is_configured {
+        if state.gate() != AppendGate::Open || !state.is_configured {
             return;
         }
-        let retained: Vec<Retained> = state
+        let retained: Vec<RetainedSegment> = state
             .files()
             .segments
             .iter()
             .map(|segment| {
                 let summary = segment.summary();
-                Retained {
+                RetainedSegment {
                     base_offset: summary.base_offset,
                     size_bytes: summary.size_bytes.into(),
                     largest_timestamp: summary.largest_timestamp(),
@@ -87,7 +87,7 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         }
         if expired == retained.len() {
             // All segments have expired: a new one takes the next appends, as in Kafka.
-            log.shared.settings.reached(Rare::RetentionOfAll);
+            log.shared.settings.reached(RareState::RetentionOfAll);
             let base = state.ends().log_end;
             log.roll(&mut state, base, wall);
         }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use record::Offset;
 
-use super::{Did, Flusher, Step, fatal, io_trouble, trouble};
-use crate::journal::record::SegmentPlace;
+use super::{Flusher, StepResult, Work, fatal, io_error, segment_error};
+use crate::journal::record::SegmentPosition;
 use crate::log::Log;
-use crate::log::state::{LogState, Reach};
-use crate::segment::{Segment, Written};
+use crate::log::state::{LogPosition, LogState};
+use crate::segment::{FilePosition, Segment};
 
 /// One write takes no more than this, so that nothing else waits long.
-const PIECE_BYTES_MAX: usize = 1 << 20;
+const WRITE_BYTES_MAX: usize = 1 << 20;
 /// The kernel is asked to begin writing back from this size on: smaller pieces would each cost a disk write, and perhaps
 /// another one for the same page a second later.
 const WRITEBACK_BYTES_MIN: usize = 64 << 10;
@@ -23,7 +23,7 @@ const PARTS_MAX: usize = 1024;
 impl Log {
     /// Puts the log into one of the flusher's queues if its tail has something to write. True if the flusher should be
     /// woken.
-    pub(crate) fn offer_pieces(self: &Arc<Self>, state: &mut LogState) -> bool {
+    pub(crate) fn schedule_flush(self: &Arc<Self>, state: &mut LogState) -> bool {
         if state.queues.is_ready() {
             return false;
         }
@@ -33,7 +33,7 @@ impl Log {
             return false;
         }
         let mut work = self.shared.work.lock();
-        if writable >= self.shared.settings.piece_bytes || has_snapshot_due {
+        if writable >= self.shared.settings.segment_write_bytes || has_snapshot_due {
             let is_new = state.queues.join_ready();
             assert!(is_new, "it was looked at above");
             work.ready.push_back(Arc::downgrade(self));
@@ -41,51 +41,54 @@ impl Log {
         }
         if state.queues.join_aging() {
             let is_first = work.aging.is_empty();
-            work.aging.push_back((self.shared.env.clock.now() + self.shared.settings.piece_age, Arc::downgrade(self)));
+            work.aging.push_back((
+                self.shared.env.clock.now() + self.shared.settings.segment_write_delay,
+                Arc::downgrade(self),
+            ));
             // The flusher sleeps until the first log of the queue is due: only that one has to wake it.
-            return is_first || self.shared.budget.is_pressed();
+            return is_first || self.shared.budget.is_under_pressure();
         }
-        self.shared.budget.is_pressed()
+        self.shared.budget.is_under_pressure()
     }
 }
 
 impl Flusher {
-    pub(super) fn step_pieces(&mut self) -> Step {
+    pub(super) fn step_segment_writes(&mut self) -> StepResult {
         if self.is_waiting_for_space() {
-            return Ok(Did::Nothing);
+            return Ok(Work::Idle);
         }
         loop {
             if self.leaves_tails() {
-                return Ok(Did::Nothing);
+                return Ok(Work::Idle);
             }
             if self.writing.is_none() {
-                let Some(log) = self.shared.work.lock().ready.pop_front() else { return Ok(Did::Nothing) };
+                let Some(log) = self.shared.work.lock().ready.pop_front() else { return Ok(Work::Idle) };
                 let Some(log) = log.upgrade() else { continue };
                 log.state().queues.leave_ready();
                 self.writing = Some(log);
             }
             let log = self.writing.clone().expect("just set");
-            match self.write_piece(&log) {
-                Ok(Did::Nothing) => self.writing = None,
+            match self.flush_tail(&log) {
+                Ok(Work::Idle) => self.writing = None,
                 other => return other,
             }
         }
     }
 
     /// Tails that have waited long enough, or all of them if memory is short, become ready.
-    pub(super) fn step_aging(&mut self) -> Step {
+    pub(super) fn step_aging(&mut self) -> StepResult {
         let now = self.now();
         if let Some(until) = self.full_until.filter(|until| *until > now) {
-            return Ok(Did::Later(until));
+            return Ok(Work::Later(until));
         }
         let mut work = self.shared.work.lock();
         let mut moved = false;
         let leaves_tails = self.leaves_tails();
         while let Some((at, log)) = work.aging.front() {
             if leaves_tails {
-                return Ok(Did::Nothing);
+                return Ok(Work::Idle);
             }
-            if *at > now && !self.shared.budget.is_pressed() && self.closing.is_none() {
+            if *at > now && !self.shared.budget.is_under_pressure() && self.closing.is_none() {
                 break;
             }
             let log = log.upgrade();
@@ -104,9 +107,9 @@ impl Flusher {
             work = self.shared.work.lock();
         }
         match work.aging.front() {
-            _ if moved => Ok(Did::Something),
-            Some((at, _)) => Ok(Did::Later(*at)),
-            None => Ok(Did::Nothing),
+            _ if moved => Ok(Work::Done),
+            Some((at, _)) => Ok(Work::Later(*at)),
+            None => Ok(Work::Idle),
         }
     }
 
@@ -120,18 +123,18 @@ impl Flusher {
     }
 
     /// Does the next thing for the log's tail: one call to the disk, or nothing if there is no more to write.
-    pub(super) fn write_piece(&mut self, log: &Arc<Log>) -> Step {
+    pub(super) fn flush_tail(&mut self, log: &Arc<Log>) -> StepResult {
         let snapshot = log.state().take_snapshot(log.log_id(), self.shared.settings.snapshot_bytes);
         if let Some((producers, info)) = snapshot {
             self.write_snapshot(log, &producers, &info);
-            return Ok(Did::Something);
+            return Ok(Work::Done);
         }
         let next = {
             let mut state = log.state();
             // A log whose deletion is only asked for is still written, since a crash can bring it back whole. The
             // directory of a log that is gone may be gone too: nothing is written or synced there.
             if state.is_gone() {
-                return Ok(Did::Nothing);
+                return Ok(Work::Idle);
             }
             if state.take_unsynced_names() {
                 self.dirty_directories.insert(log.directory());
@@ -144,75 +147,75 @@ impl Flusher {
                 let passed = segments.take_while(|segment| segment.base_offset() <= state.ends().written.place.segment);
                 self.dirty.extend(passed.map(|segment| ((log.log_id(), segment.base_offset()), segment.clone())));
             }
-            next_piece(&mut state)
+            next_write(&mut state)
         };
         let (segment, position, end, parts) = match next {
-            Piece::Nothing => return Ok(Did::Nothing),
-            Piece::Index(segment, written) => {
-                segment.write_indexes(written).map_err(|error| trouble("an index", &error))?;
-                return Ok(Did::Something);
+            NextWrite::Nothing => return Ok(Work::Idle),
+            NextWrite::Index(segment, written) => {
+                segment.write_indexes(written).map_err(|error| segment_error("an index", &error))?;
+                return Ok(Work::Done);
             }
-            Piece::Seal(segment, next) => {
-                segment.seal().map_err(|error| trouble("the index of a full segment", &error))?;
+            NextWrite::Seal(segment, next) => {
+                segment.seal().map_err(|error| segment_error("the index of a full segment", &error))?;
                 log.state().segment_is_sealed(next);
                 self.dirty_directories.insert(log.directory());
-                return Ok(Did::Something);
+                return Ok(Work::Done);
             }
-            Piece::Write { segment, position, end, parts } => (segment, position, end, parts),
+            NextWrite::Write { segment, position, end, parts } => (segment, position, end, parts),
         };
         let is_dirty = self.dirty.contains_key(&(log.log_id(), segment.base_offset()));
         if !is_dirty && self.dirty.len() >= self.shared.settings.dirty_segments_max() {
             self.sync_some_segments();
-            return Ok(Did::Something);
+            return Ok(Work::Done);
         }
-        if self.make_file(log, &segment)? == Did::Something {
-            return Ok(Did::Something);
+        if self.make_file(log, &segment)? == Work::Done {
+            return Ok(Work::Done);
         }
         let size_bytes: usize = parts.iter().map(Bytes::len).sum();
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         // From here on the segment must be synced, whatever comes of the write.
         self.dirty.insert((log.log_id(), segment.base_offset()), segment.clone());
-        segment.write_at(&slices, position).map_err(|error| trouble("a write to a segment failed", &error))?;
+        segment.write_at(&slices, position).map_err(|error| segment_error("a write to a segment failed", &error))?;
         let reached = position + size_bytes as u32;
         if size_bytes >= WRITEBACK_BYTES_MIN {
             segment.start_writeback(position..reached).map_err(|error| fatal("a write to a segment failed", &error))?;
         }
         {
-            let place = SegmentPlace { segment: segment.base_offset(), position: reached };
-            log.state().piece_is_written(Reach { offset: end, place }, &self.shared.budget);
+            let place = SegmentPosition { segment: segment.base_offset(), position: reached };
+            log.state().tail_is_written(LogPosition { offset: end, place }, &self.shared.budget);
         }
-        self.shared.counters.pieces.add(1);
-        self.shared.counters.piece_bytes.add(size_bytes as u64);
-        Ok(Did::Something)
+        self.shared.counters.segment_writes.add(1);
+        self.shared.counters.segment_write_bytes.add(size_bytes as u64);
+        Ok(Work::Done)
     }
 
     /// Makes the log's directory, then the segment's file, one a step.
-    pub(super) fn make_file(&mut self, log: &Arc<Log>, segment: &Arc<Segment>) -> Step {
+    pub(super) fn make_file(&mut self, log: &Arc<Log>, segment: &Arc<Segment>) -> StepResult {
         if !log.state().files().directory.is_made {
             match self.shared.env.disk.create_dir(&log.directory()) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                    return Err(io_trouble("a log's directory cannot be made", &error));
+                    return Err(io_error("a log's directory cannot be made", &error));
                 }
                 _ => {}
             }
             log.state().directory_is_made();
             self.dirty_directories.insert(self.shared.path.clone());
-            return Ok(Did::Something);
+            return Ok(Work::Done);
         }
         // A segment that was written before may lack its file too: it may have gone while no broker ran.
-        let is_new = segment.open_or_create().map_err(|error| trouble("a segment cannot be made", &error))?;
+        let is_new = segment.open_or_create().map_err(|error| segment_error("a segment cannot be made", &error))?;
         if is_new {
             self.dirty_directories.insert(log.directory());
-            return Ok(Did::Something);
+            return Ok(Work::Done);
         }
-        Ok(Did::Nothing)
+        Ok(Work::Idle)
     }
 }
 
-enum Piece {
+enum NextWrite {
     Nothing,
     /// Enough of the segment's index is known to be worth a write.
-    Index(Arc<Segment>, Written),
+    Index(Arc<Segment>, FilePosition),
     /// The segment is full and written; the next begins here.
     Seal(Arc<Segment>, Offset),
     Write {
@@ -223,7 +226,7 @@ enum Piece {
     },
 }
 
-fn next_piece(state: &mut LogState) -> Piece {
+fn next_write(state: &mut LogState) -> NextWrite {
     state.step_over_roll();
     if state.files().sealed_below < state.ends().written.place.segment {
         let index =
@@ -231,7 +234,7 @@ fn next_piece(state: &mut LogState) -> Piece {
         if let (Some(segment), Some(next)) = (state.files().segments.get(index), state.files().segments.get(index + 1))
             && segment.base_offset() < state.ends().written.place.segment
         {
-            return Piece::Seal(segment.clone(), next.base_offset());
+            return NextWrite::Seal(segment.clone(), next.base_offset());
         }
     }
     let place = state.ends().written.place;
@@ -240,7 +243,7 @@ fn next_piece(state: &mut LogState) -> Piece {
     }
     let (mut size_bytes, mut end, mut parts) = (0, state.ends().written.offset, Vec::new());
     for batch in state.tail().from(state.ends().written.offset) {
-        let fits = parts.is_empty() || size_bytes + batch.bytes.len() <= PIECE_BYTES_MAX && parts.len() < PARTS_MAX;
+        let fits = parts.is_empty() || size_bytes + batch.bytes.len() <= WRITE_BYTES_MAX && parts.len() < PARTS_MAX;
         let belongs = batch.place.segment == place.segment && !batch.in_file;
         if !fits || !belongs || batch.next > state.ends().durable_end {
             break;
@@ -252,7 +255,7 @@ fn next_piece(state: &mut LogState) -> Piece {
     let segment = state.files().segment(place.segment).expect("what is to be written has a segment").clone();
     if parts.is_empty() {
         let written = state.written_of(&segment);
-        return if segment.indexes_due(written) { Piece::Index(segment, written) } else { Piece::Nothing };
+        return if segment.indexes_due(written) { NextWrite::Index(segment, written) } else { NextWrite::Nothing };
     }
-    Piece::Write { segment, position: place.position, end, parts }
+    NextWrite::Write { segment, position: place.position, end, parts }
 }

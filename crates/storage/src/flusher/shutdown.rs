@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use env::Instant;
 
-use super::{Did, Flusher, Step};
-use crate::context::{Offline, TicketAnswer};
+use super::{Flusher, StepResult, Work};
+use crate::context::{Offline, TicketSender};
 use crate::log::Log;
 
-pub(super) struct Closing {
-    stage: Stage,
-    answer: Option<TicketAnswer<Result<(), Offline>>>,
+pub(super) struct Shutdown {
+    stage: ShutdownStage,
+    sender: Option<TicketSender<Result<(), Offline>>>,
     /// Files are written until this time. `None` if tails stay in the journal.
     writes_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Stage {
+enum ShutdownStage {
     /// Until the committer has nothing left, and the files have everything that they are to have.
     WriteOut,
     StopCommitter,
@@ -31,60 +31,60 @@ const WRITES_MAX: Duration = Duration::from_millis(500);
 /// A clean stop writes no files if more than this many are unfinished.
 const FILES_MAX: usize = 128;
 
-impl Closing {
+impl Shutdown {
     pub fn is_done(&self) -> bool {
-        self.stage == Stage::Done
+        self.stage == ShutdownStage::Done
     }
 }
 
 impl Flusher {
-    pub(super) fn step_closing(&mut self) -> Step {
+    pub(super) fn step_closing(&mut self) -> StepResult {
         if self.closing.is_none() {
-            let Some(answer) = self.shared.work.lock().closing.take() else { return Ok(Did::Nothing) };
+            let Some(sender) = self.shared.work.lock().closing.take() else { return Ok(Work::Idle) };
             let writes_until = self.has_few_files().then(|| self.now() + WRITES_MAX);
-            self.closing = Some(Closing { stage: Stage::WriteOut, answer: Some(answer), writes_until });
+            self.closing = Some(Shutdown { stage: ShutdownStage::WriteOut, sender: Some(sender), writes_until });
             if writes_until.is_none() {
                 self.abandon_checkpoint();
             }
         }
         self.hurry_when_late();
-        let stage = self.closing.as_ref().map_or(Stage::Done, |closing| closing.stage);
+        let stage = self.closing.as_ref().map_or(ShutdownStage::Done, |closing| closing.stage);
         let next = match stage {
-            Stage::WriteOut => {
+            ShutdownStage::WriteOut => {
                 if !self.is_quiet() {
-                    return Ok(Did::Later(self.now() + WAIT));
+                    return Ok(Work::Later(self.now() + WAIT));
                 }
                 if !self.leaves_tails() {
                     self.write_all_indexes();
                 }
                 self.shared.queue.lock().stops = true;
                 self.shared.wake_committer();
-                Stage::StopCommitter
+                ShutdownStage::StopCommitter
             }
-            Stage::StopCommitter => {
+            ShutdownStage::StopCommitter => {
                 if !self.shared.committer_has_stopped() {
-                    return Ok(Did::Nothing);
+                    return Ok(Work::Idle);
                 }
                 self.begin_last_checkpoint();
-                Stage::Checkpoint
+                ShutdownStage::Checkpoint
             }
-            Stage::Checkpoint => {
+            ShutdownStage::Checkpoint => {
                 if self.is_checkpointing() {
-                    return Ok(Did::Nothing);
+                    return Ok(Work::Idle);
                 }
                 self.shared.set_stopped();
-                if let Some(answer) = self.closing.as_mut().and_then(|closing| closing.answer.take()) {
+                if let Some(sender) = self.closing.as_mut().and_then(|closing| closing.sender.take()) {
                     // Who has stopped waiting needs no answer.
-                    let _ = answer.send(Ok(()));
+                    let _ = sender.send(Ok(()));
                 }
-                Stage::Done
+                ShutdownStage::Done
             }
-            Stage::Done => Stage::Done,
+            ShutdownStage::Done => ShutdownStage::Done,
         };
         if let Some(closing) = &mut self.closing {
             closing.stage = next;
         }
-        Ok(Did::Something)
+        Ok(Work::Done)
     }
 
     fn hurry_when_late(&mut self) {
@@ -93,7 +93,7 @@ impl Flusher {
         else {
             return;
         };
-        let is_last = closing.stage == Stage::Checkpoint;
+        let is_last = closing.stage == ShutdownStage::Checkpoint;
         if self.abandon_checkpoint() || !is_last && !self.is_checkpointing() {
             self.closing.as_mut().expect("just seen").writes_until = None;
             if is_last {
@@ -121,7 +121,7 @@ impl Flusher {
             || !self.plans.is_empty()
             || !self.planned.is_empty()
             || self.writing.is_some() && !leaves_tails
-            || !self.shared.compactor_has_stopped();
+            || !self.shared.cleaner_has_stopped();
         let has_work = {
             let work = self.shared.work.lock();
             !work.ready.is_empty() && !leaves_tails || !work.jobs.is_empty()

@@ -9,22 +9,22 @@ use std::sync::Arc;
 
 use record::{BatchView, Offset};
 
-use super::truncation_backup::{self, Keeping};
-use super::{Change, Did, Flusher, Step, Trouble, fatal, io_trouble};
-use crate::context::TicketAnswer;
-use crate::log::state::{Control, Gate, LogState};
-use crate::log::{Log, TruncateError, answer_now};
+use super::truncation_backup::{self, TruncationBackup};
+use super::{FileOperation, FlushError, Flusher, StepResult, Work, fatal, io_error};
+use crate::context::TicketSender;
+use crate::log::state::{AppendGate, LogOperation, LogState};
+use crate::log::{Log, TruncateError, resolve};
 use crate::log_tail::TailBatch;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
-use crate::segment::{BatchPlace, Segment, Summary, Written};
+use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};
 use crate::settings::Mutant;
 
-pub(crate) type CutAnswer = TicketAnswer<Result<Offset, TruncateError>>;
+pub(crate) type TruncationSender = TicketSender<Result<Offset, TruncateError>>;
 
 /// What the caller of a truncation or a reset asks for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CutGoal {
+pub(crate) enum TruncationTarget {
     /// The log ends before the batch that holds this offset.
     Truncate { to: Offset },
     /// The log is empty, and begins here.
@@ -32,10 +32,10 @@ pub(crate) enum CutGoal {
 }
 
 /// What becomes of the log.
-enum Outcome {
+enum TruncationOutcome {
     /// `left` is the last segment that stays, `producers` is their state at its end.
-    Cut {
-        left: Summary,
+    Truncation {
+        left: SegmentSummary,
         producers: ProducerState,
     },
     Reset {
@@ -44,40 +44,40 @@ enum Outcome {
 }
 
 /// A change that is not yet with the committer.
-pub(super) struct Plan {
+pub(super) struct TruncationPlan {
     log: Arc<Log>,
-    answer: CutAnswer,
-    outcome: Outcome,
+    sender: TruncationSender,
+    outcome: TruncationOutcome,
     /// Segments to be read for the producers: from where, and up to which position.
-    files: VecDeque<(Arc<Segment>, Written, u32)>,
+    files: VecDeque<(Arc<Segment>, FilePosition, u32)>,
     /// Batches that only memory has, for the producers after the files.
     tail: Vec<TailBatch>,
     /// Sets aside the committed records that go, if there are any.
-    keeping: Option<Keeping>,
+    backup: Option<TruncationBackup>,
 }
 
 /// A change whose record is not durable yet.
-pub(super) struct Planned {
-    outcome: Outcome,
-    kept_in: Option<PathBuf>,
-    answer: CutAnswer,
+pub(super) struct PlannedTruncation {
+    outcome: TruncationOutcome,
+    backup_dir: Option<PathBuf>,
+    sender: TruncationSender,
 }
 
 /// A change whose record is durable.
-pub(super) struct Cut {
+pub(super) struct Truncation {
     log: Arc<Log>,
     removed: VecDeque<Arc<Segment>>,
-    kept_in: Option<PathBuf>,
-    stage: CutStage,
-    answer: CutAnswer,
+    backup_dir: Option<PathBuf>,
+    stage: TruncationStage,
+    sender: TruncationSender,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum CutStage {
+enum TruncationStage {
     Remove,
     RemoveSnapshots,
     WriteSnapshot,
-    CutFile,
+    TruncateFile,
     SyncFile,
     SyncDirectory,
 }
@@ -94,17 +94,17 @@ impl Flusher {
     pub(super) fn begin_plan(
         &mut self,
         log: Arc<Log>,
-        goal: CutGoal,
-        keeps: bool,
-        answer: CutAnswer,
-    ) -> Result<(), Trouble> {
-        let keeping = if keeps { Some(self.begin_keeping(&log)?) } else { None };
+        goal: TruncationTarget,
+        sets_aside: bool,
+        sender: TruncationSender,
+    ) -> Result<(), FlushError> {
+        let backup = if sets_aside { Some(self.begin_backup(&log)?) } else { None };
         let (files, tail) = (VecDeque::new(), Vec::new());
         let to = match goal {
-            CutGoal::Truncate { to } => to,
-            CutGoal::Reset { start } => {
-                let outcome = Outcome::Reset { start };
-                self.plans.push_back(Plan { log, answer, outcome, files, tail, keeping });
+            TruncationTarget::Truncate { to } => to,
+            TruncationTarget::Reset { start } => {
+                let outcome = TruncationOutcome::Reset { start };
+                self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
                 return Ok(());
             }
         };
@@ -116,22 +116,22 @@ impl Flusher {
             (segment, written, unwritten, state.ends().log_start)
         };
         let left = segment
-            .plan_cut(to.max(log_start), written, &mut unwritten.into_iter())
+            .plan_truncation(to.max(log_start), written, &mut unwritten.into_iter())
             .map_err(|error| fatal("a truncation cannot be planned", &error))?;
         // Nothing is appended to a segment that compaction has written, and one may have come while this plan waited.
         if left.end_offset < log_start || left.generation > 0 {
             log.open_gate(&mut log.state());
-            answer_now(answer, Err(TruncateError::OnlyReset));
+            resolve(sender, Err(TruncateError::ResetRequired));
             return Ok(());
         }
         let (producers, files, tail) = self.find_producers(&log, &left)?;
-        let outcome = Outcome::Cut { left, producers };
-        self.plans.push_back(Plan { log, answer, outcome, files, tail, keeping });
+        let outcome = TruncationOutcome::Truncation { left, producers };
+        self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
         Ok(())
     }
 
     /// The newest known state of the producers from before the cut, and what must be read to bring it up to the cut.
-    fn find_producers(&self, log: &Arc<Log>, left: &Summary) -> Result<Known, Trouble> {
+    fn find_producers(&self, log: &Arc<Log>, left: &SegmentSummary) -> Result<ProducerReplay, FlushError> {
         let end = left.end_offset;
         let (known, first, epochs) = {
             let state = log.state();
@@ -144,7 +144,7 @@ impl Flusher {
         let from = known.as_ref().map_or(first, |known| known.end().next());
         let disk = &*self.shared.env.disk;
         let newer = producer_snapshots::newest(disk, &log.directory(), log.log_id(), &epochs, (from, end));
-        let newer = newer.map_err(|error| io_trouble("a log's directory cannot be read", &error))?;
+        let newer = newer.map_err(|error| io_error("a log's directory cannot be read", &error))?;
         let producers = newer.or(known).unwrap_or_else(|| ProducerState::new(first));
         let from = producers.end();
         let (segments, tail) = {
@@ -159,11 +159,11 @@ impl Flusher {
         for (segment, written) in segments.into_iter().filter(|(segment, _)| segment.base_offset() < end) {
             let is_last = segment.base_offset() == left.base_offset;
             let up_to = if is_last { written.position.min(left.size_bytes) } else { written.position };
-            let start = Written { position: 0, offset: segment.base_offset() };
+            let start = FilePosition { position: 0, offset: segment.base_offset() };
             let start = if from > start.offset && written.position > 0 {
                 let next = segment.place_reaching(from, written);
                 let next = next.map_err(|error| fatal("a truncation cannot be planned", &error))?;
-                next.map_or(written, |place| Written { position: place.position, offset: place.base_offset })
+                next.map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset })
             } else {
                 start
             };
@@ -173,80 +173,89 @@ impl Flusher {
     }
 
     /// Takes the next step of one of the plans.
-    pub(super) fn step_plans(&mut self) -> Step {
-        let Some(mut plan) = self.plans.pop_front() else { return Ok(Did::Nothing) };
-        if plan.log.state().gate() == Gate::Deleted {
-            answer_now(plan.answer, Err(TruncateError::Deleted)); // A deleted log's files may go at any moment.
-            return Ok(Did::Something);
+    pub(super) fn step_plans(&mut self) -> StepResult {
+        let Some(mut plan) = self.plans.pop_front() else { return Ok(Work::Idle) };
+        if plan.log.state().gate() == AppendGate::Deleted {
+            resolve(plan.sender, Err(TruncateError::Deleted)); // A deleted log's files may go at any moment.
+            return Ok(Work::Done);
         }
         if plan.read_some()? {
             self.plans.push_back(plan);
-            return Ok(Did::Something);
+            return Ok(Work::Done);
         }
-        if let Some(mut keeping) = plan.keeping.take() {
+        if let Some(mut backup) = plan.backup.take() {
             let left = plan.left().copied();
             let kept = if self.is_waiting_for_space() {
-                Ok(Some(Did::Nothing))
+                Ok(Some(Work::Idle))
             } else {
-                self.keep_some(&plan.log, left.as_ref(), &mut keeping)
+                self.advance_backup(&plan.log, left.as_ref(), &mut backup)
             };
-            plan.keeping = Some(keeping);
+            plan.backup = Some(backup);
             if !matches!(kept, Ok(None)) {
                 self.plans.push_back(plan);
-                return kept.map(|did| did.unwrap_or(Did::Something));
+                return kept.map(|did| did.unwrap_or(Work::Done));
             }
         }
         let (log, planned) = plan.record();
         self.planned.insert(log.log_id(), planned);
-        Ok(Did::Something)
+        Ok(Work::Done)
     }
 
     /// The record of a truncation or a reset is durable: changes memory, under one lock. The files follow before the
     /// log takes appends again.
-    pub(super) fn begin_cut(&mut self, log: Arc<Log>) -> Result<(), Trouble> {
+    pub(super) fn begin_truncation(&mut self, log: Arc<Log>) -> Result<(), FlushError> {
         let Some(planned) = self.planned.remove(&log.log_id()) else {
             return Err(fatal("a truncation", &"recorded but never planned"));
         };
-        let Planned { outcome, kept_in, answer } = planned;
+        let PlannedTruncation { outcome, backup_dir, sender } = planned;
         let end = log.ends().log_end;
         let removed = match outcome {
-            Outcome::Cut { left, producers } => log.cut(left, producers),
-            Outcome::Reset { start } => log.restart(start),
+            TruncationOutcome::Truncation { left, producers } => log.apply_truncation(left, producers),
+            TruncationOutcome::Reset { start } => log.restart(start),
         };
-        if let Some(directory) = &kept_in {
-            truncation_backup::tell(&log, directory, end, log.ends().log_end);
+        if let Some(directory) = &backup_dir {
+            truncation_backup::report_set_aside(&log, directory, end, log.ends().log_end);
         }
         for segment in &removed {
             self.dirty.remove(&(log.log_id(), segment.base_offset()));
         }
-        self.change = Some(Change::Cut(Cut { log, removed, kept_in, stage: CutStage::Remove, answer }));
+        self.change = Some(FileOperation::Truncation(Truncation {
+            log,
+            removed,
+            backup_dir,
+            stage: TruncationStage::Remove,
+            sender,
+        }));
         Ok(())
     }
 
-    pub(super) fn advance_cut(&mut self, mut cut: Cut) -> Result<Option<Change>, Trouble> {
+    pub(super) fn advance_truncation(
+        &mut self,
+        mut truncation: Truncation,
+    ) -> Result<Option<FileOperation>, FlushError> {
         let what = "a truncation failed";
-        let log = &cut.log;
+        let log = &truncation.log;
         let active = log.state().files().active().clone();
         let disk = &*self.shared.env.disk;
         if !log.state().files().directory.is_made {
-            finish_cut(cut); // The log has no files yet.
+            finish_truncation(truncation); // The log has no files yet.
             return Ok(None);
         }
-        cut.stage = match cut.stage {
+        truncation.stage = match truncation.stage {
             // Newest first, so that what is left is always the beginning of a log.
-            CutStage::Remove => match cut.removed.pop_back() {
+            TruncationStage::Remove => match truncation.removed.pop_back() {
                 Some(segment) => {
                     assert!(!log.state().files().holds(&segment), "no file goes that reads may still need");
-                    let removed = match &cut.kept_in {
+                    let removed = match &truncation.backup_dir {
                         Some(directory) => segment.set_aside(directory),
                         None => segment.remove_files(),
                     };
                     removed.map_err(|error| fatal(what, &error))?;
-                    CutStage::Remove
+                    TruncationStage::Remove
                 }
-                None => CutStage::RemoveSnapshots,
+                None => TruncationStage::RemoveSnapshots,
             },
-            CutStage::RemoveSnapshots => {
+            TruncationStage::RemoveSnapshots => {
                 let end = log.state().ends().log_end;
                 let ends = producer_snapshots::list(disk, &log.directory()).map_err(|error| fatal(what, &error))?;
                 if !self.shared.settings.has(Mutant::KeepSnapshotsBeyondCut) {
@@ -255,9 +264,9 @@ impl Flusher {
                             .map_err(|error| fatal(what, &error))?;
                     }
                 }
-                CutStage::WriteSnapshot
+                TruncationStage::WriteSnapshot
             }
-            CutStage::WriteSnapshot => {
+            TruncationStage::WriteSnapshot => {
                 let state = log.state();
                 let (producers, info) = (state.producers.clone(), state.snapshot_info(log.log_id()));
                 drop(state);
@@ -267,45 +276,45 @@ impl Flusher {
                 {
                     tracing::debug!(log = %log.name(), "a snapshot of producers cannot be written: {error}");
                 }
-                CutStage::CutFile
+                TruncationStage::TruncateFile
             }
-            CutStage::CutFile => match active.cut_files() {
-                Ok(()) => CutStage::SyncFile,
-                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => CutStage::SyncDirectory,
+            TruncationStage::TruncateFile => match active.truncate_files() {
+                Ok(()) => TruncationStage::SyncFile,
+                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => TruncationStage::SyncDirectory,
                 Err(error) => return Err(fatal(what, &error)),
             },
-            CutStage::SyncFile => {
+            TruncationStage::SyncFile => {
                 active.sync().map_err(|error| fatal(what, &error))?;
-                CutStage::SyncDirectory
+                TruncationStage::SyncDirectory
             }
-            CutStage::SyncDirectory => {
+            TruncationStage::SyncDirectory => {
                 // The name of a moved file must be durable in the new directory before it is gone from the old one.
-                for directory in cut.kept_in.iter().map(PathBuf::as_path).chain([&*log.directory()]) {
+                for directory in truncation.backup_dir.iter().map(PathBuf::as_path).chain([&*log.directory()]) {
                     disk.sync_dir(directory).map_err(|error| fatal(what, &error))?;
                 }
-                finish_cut(cut);
+                finish_truncation(truncation);
                 return Ok(None);
             }
         };
-        Ok(Some(Change::Cut(cut)))
+        Ok(Some(FileOperation::Truncation(truncation)))
     }
 }
 
 /// Producers at some offset, and files and batches that follow.
-type Known = (ProducerState, VecDeque<(Arc<Segment>, Written, u32)>, Vec<TailBatch>);
+type ProducerReplay = (ProducerState, VecDeque<(Arc<Segment>, FilePosition, u32)>, Vec<TailBatch>);
 
-impl Plan {
+impl TruncationPlan {
     /// What stays of the last segment, if any segment stays.
-    fn left(&self) -> Option<&Summary> {
+    fn left(&self) -> Option<&SegmentSummary> {
         match &self.outcome {
-            Outcome::Cut { left, .. } => Some(left),
-            Outcome::Reset { .. } => None,
+            TruncationOutcome::Truncation { left, .. } => Some(left),
+            TruncationOutcome::Reset { .. } => None,
         }
     }
 
     /// Reads on to the cut. False if everything is read.
-    fn read_some(&mut self) -> Result<bool, Trouble> {
-        let Outcome::Cut { producers, .. } = &mut self.outcome else { return Ok(false) };
+    fn read_some(&mut self) -> Result<bool, FlushError> {
+        let TruncationOutcome::Truncation { producers, .. } = &mut self.outcome else { return Ok(false) };
         let Some((segment, from, up_to)) = self.files.pop_front() else { return Ok(false) };
         let enough = from.position.saturating_add(STEP_BYTES);
         let scanned = segment
@@ -324,42 +333,42 @@ impl Plan {
     }
 
     /// Everything is read: has the journal record the change.
-    fn record(self) -> (Arc<Log>, Planned) {
-        let Plan { log, answer, mut outcome, tail, keeping, .. } = self;
-        let set_aside = keeping.as_ref().map_or(0, |keeping| keeping.number);
-        let control = match &mut outcome {
-            Outcome::Cut { left, producers } => {
+    fn record(self) -> (Arc<Log>, PlannedTruncation) {
+        let TruncationPlan { log, sender, mut outcome, tail, backup, .. } = self;
+        let set_aside = backup.as_ref().map_or(0, |backup| backup.number);
+        let operation = match &mut outcome {
+            TruncationOutcome::Truncation { left, producers } => {
                 for batch in &tail {
                     let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
                     producers.apply(&view, view.body());
                 }
                 producers.apply_nothing(left.end_offset);
                 producers.keep_below(left.end_offset, &log.state().producers);
-                Control::Cut { left: *left, set_aside }
+                LogOperation::Truncation { left: *left, set_aside }
             }
-            Outcome::Reset { start } => Control::Reset { start: *start, set_aside },
+            TruncationOutcome::Reset { start } => LogOperation::Reset { start: *start, set_aside },
         };
-        log.record(control);
-        (log, Planned { outcome, kept_in: keeping.map(|keeping| keeping.directory), answer })
+        log.record(operation);
+        (log, PlannedTruncation { outcome, backup_dir: backup.map(|backup| backup.directory), sender })
     }
 }
 
 /// The batches of a segment that are in memory only.
-fn places_behind(state: &LogState, segment: &Segment, written: Written) -> Vec<BatchPlace> {
+fn places_behind(state: &LogState, segment: &Segment, written: FilePosition) -> Vec<BatchPosition> {
     let place = |batch: &TailBatch| {
         let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
-        BatchPlace::of(&view, batch.place.position)
+        BatchPosition::of(&view, batch.place.position)
     };
     let is_behind =
         |batch: &&TailBatch| batch.place.segment == segment.base_offset() && batch.place.position >= written.position;
     state.tail().batches().filter(is_behind).map(place).collect()
 }
 
-fn finish_cut(cut: Cut) {
-    let Cut { log, answer, .. } = cut;
+fn finish_truncation(truncation: Truncation) {
+    let Truncation { log, sender, .. } = truncation;
     let mut state = log.state();
     let end = state.ends().log_end;
     log.open_gate(&mut state);
     drop(state);
-    answer_now(answer, Ok(end));
+    resolve(sender, Ok(end));
 }

@@ -9,21 +9,21 @@ use std::time::Duration;
 use env::{File, OpenOptions};
 use record::Offset;
 
-use super::{Did, Flusher, Step, Trouble, fatal, io_trouble, trouble};
+use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
 use crate::layout;
 use crate::log::Log;
-use crate::segment::{FileKind, Segment, Summary, file_name};
+use crate::segment::{FileKind, Segment, SegmentSummary, file_name};
 use crate::set_aside::REMEDY;
 use crate::settings::Mutant;
 
-pub(super) struct Keeping {
+pub(super) struct TruncationBackup {
     /// The number in the directory's name, and in the journal's record.
     pub number: u32,
     pub directory: PathBuf,
-    stage: Stage,
+    stage: BackupStage,
 }
 
-enum Stage {
+enum BackupStage {
     /// Waits until the files have everything that was appended.
     WriteOut,
     MakeDirectory,
@@ -49,27 +49,27 @@ const COUNT_EVERY: Duration = Duration::from_secs(2);
 
 impl Flusher {
     /// While anything is set aside, looks now and then whether the operator has removed it.
-    pub(super) fn step_set_aside(&mut self) -> Step {
+    pub(super) fn step_set_aside(&mut self) -> StepResult {
         if self.shared.set_aside.get() == 0 || self.closing.is_some() {
-            return Ok(Did::Nothing);
+            return Ok(Work::Idle);
         }
         if self.now() >= self.set_aside_at {
             self.shared.set_aside.refresh(&*self.shared.env.disk, &self.shared.path);
             self.set_aside_at = self.now() + COUNT_EVERY;
         }
-        Ok(Did::Later(self.set_aside_at))
+        Ok(Work::Later(self.set_aside_at))
     }
 
     /// Finds a free name for the directory, and changes nothing yet.
-    pub(super) fn begin_keeping(&self, log: &Log) -> Result<Keeping, Trouble> {
+    pub(super) fn begin_backup(&self, log: &Log) -> Result<TruncationBackup, FlushError> {
         for number in 1.. {
-            let directory = layout::cut_dir(&log.directory(), number);
+            let directory = layout::set_aside_dir(&log.directory(), number);
             match self.shared.env.disk.read_dir(&directory) {
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    return Ok(Keeping { number, directory, stage: Stage::WriteOut });
+                    return Ok(TruncationBackup { number, directory, stage: BackupStage::WriteOut });
                 }
-                Err(error) => return Err(io_trouble(WHAT, &error)),
+                Err(error) => return Err(io_error(WHAT, &error)),
             }
         }
         unreachable!("there are fewer directories than numbers")
@@ -77,96 +77,97 @@ impl Flusher {
 
     /// Makes the next call to the disk. `None` when everything is durable. `left` is what stays of the last segment, if
     /// one stays.
-    pub(super) fn keep_some(
+    pub(super) fn advance_backup(
         &mut self,
         log: &Arc<Log>,
-        left: Option<&Summary>,
-        keeping: &mut Keeping,
-    ) -> Result<Option<Did>, Trouble> {
+        left: Option<&SegmentSummary>,
+        backup: &mut TruncationBackup,
+    ) -> Result<Option<Work>, FlushError> {
         let disk = self.shared.env.disk.clone();
-        let io = |error: std::io::Error| io_trouble(WHAT, &error);
+        let io = |error: std::io::Error| io_error(WHAT, &error);
         let is_lost = |segment: &Arc<Segment>| left.is_none_or(|left| segment.base_offset() > left.base_offset);
-        keeping.stage = match &mut keeping.stage {
-            Stage::WriteOut => {
+        backup.stage = match &mut backup.stage {
+            BackupStage::WriteOut => {
                 let mut state = log.state();
                 if state.tail().is_empty() && state.ends().durable_end == state.ends().log_end {
-                    Stage::MakeDirectory
+                    BackupStage::MakeDirectory
                 } else {
                     if state.queues.join_ready() {
                         self.shared.work.lock().ready.push_back(Arc::downgrade(log));
                     }
-                    return Ok(Some(Did::Later(self.now() + WAIT)));
+                    return Ok(Some(Work::Later(self.now() + WAIT)));
                 }
             }
-            Stage::MakeDirectory => {
-                for directory in [keeping.directory.parent().expect("it was joined"), &keeping.directory] {
+            BackupStage::MakeDirectory => {
+                for directory in [backup.directory.parent().expect("it was joined"), &backup.directory] {
                     match disk.create_dir(directory) {
                         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io(error)),
                         _ => {}
                     }
                 }
                 let lost = || log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
-                let cut = left.and_then(|left| log.state().files().segment(left.base_offset).cloned().zip(Some(left)));
-                match cut.filter(|(segment, left)| segment.summary().size_bytes > left.size_bytes) {
-                    None => Stage::SyncSegments { segments: lost() },
+                let truncation =
+                    left.and_then(|left| log.state().files().segment(left.base_offset).cloned().zip(Some(left)));
+                match truncation.filter(|(segment, left)| segment.summary().size_bytes > left.size_bytes) {
+                    None => BackupStage::SyncSegments { segments: lost() },
                     Some((source, left)) => {
-                        let path = keeping.directory.join(file_name(left.end_offset, 0, FileKind::Log));
+                        let path = backup.directory.join(file_name(left.end_offset, 0, FileKind::Log));
                         // An earlier attempt may have made the file and found no space.
                         let made = disk.open(&path, OpenOptions::CREATE_NEW);
                         let made = made.or_else(|_| disk.open(&path, OpenOptions::WRITE));
-                        Stage::Copy { file: made.map_err(io)?, source, from: left.size_bytes, copied: 0 }
+                        BackupStage::Copy { file: made.map_err(io)?, source, from: left.size_bytes, copied: 0 }
                     }
                 }
             }
-            Stage::Copy { file, source, from, copied } => {
+            BackupStage::Copy { file, source, from, copied } => {
                 let size_bytes = source.summary().size_bytes - *from;
                 if *copied < size_bytes {
                     let mut bytes = vec![0; COPIED_BYTES.min((size_bytes - *copied) as usize)];
-                    let segment = source.file().map_err(|error| trouble(WHAT, &error))?;
+                    let segment = source.file().map_err(|error| segment_error(WHAT, &error))?;
                     let read = segment.read_at(&mut bytes, (*from + *copied).into()).map_err(io)?;
                     if read == 0 {
                         return Err(fatal(WHAT, &"a segment is shorter than it was"));
                     }
                     file.write_all_at(&[IoSlice::new(&bytes[..read])], (*copied).into()).map_err(io)?;
                     *copied += read as u32;
-                    return Ok(Some(Did::Something));
+                    return Ok(Some(Work::Done));
                 }
                 if !self.shared.settings.has(Mutant::CutBeforeKept) {
                     file.sync_data().map_err(|error| fatal(WHAT, &error))?;
                 }
                 let segments = log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
-                Stage::SyncSegments { segments }
+                BackupStage::SyncSegments { segments }
             }
-            Stage::SyncSegments { segments } => match segments.pop() {
-                Some(segment) if segment.summary().size_bytes == 0 => return Ok(Some(Did::Something)),
+            BackupStage::SyncSegments { segments } => match segments.pop() {
+                Some(segment) if segment.summary().size_bytes == 0 => return Ok(Some(Work::Done)),
                 Some(segment) => match segment.sync() {
                     Err(error) if error.io_kind() != Some(ErrorKind::NotFound) => return Err(fatal(WHAT, &error)),
-                    _ => return Ok(Some(Did::Something)),
+                    _ => return Ok(Some(Work::Done)),
                 },
                 None => {
-                    let aside = keeping.directory.parent().expect("it was joined");
+                    let aside = backup.directory.parent().expect("it was joined");
                     let root = self.shared.path.to_path_buf();
-                    let mut directories = vec![root, aside.to_owned(), keeping.directory.clone()];
+                    let mut directories = vec![root, aside.to_owned(), backup.directory.clone()];
                     if log.state().files().directory.is_made {
                         directories.push(log.directory().to_path_buf());
                     }
-                    Stage::SyncNames { directories }
+                    BackupStage::SyncNames { directories }
                 }
             },
-            Stage::SyncNames { directories } => match directories.pop() {
+            BackupStage::SyncNames { directories } => match directories.pop() {
                 None => return Ok(None),
                 Some(directory) => {
                     disk.sync_dir(&directory).map_err(|error| fatal(WHAT, &error))?;
-                    return Ok(Some(Did::Something));
+                    return Ok(Some(Work::Done));
                 }
             },
         };
-        Ok(Some(Did::Something))
+        Ok(Some(Work::Done))
     }
 }
 
 /// Tells the operator that the records are out of the log, and where they are.
-pub(super) fn tell(log: &Log, directory: &Path, end: Offset, new_end: Offset) {
+pub(super) fn report_set_aside(log: &Log, directory: &Path, end: Offset, new_end: Offset) {
     log.shared.set_aside.add_one();
     tracing::error!(
         log = %log.name(), from = %new_end, to = %end, kept_in = %directory.display(),

@@ -9,7 +9,7 @@ use record::{BatchHeader, BatchView, Decompressor, HEADER_BYTES, Record, Records
 use super::dump_line::{Line, Value};
 use super::internal_file_dump;
 use crate::OpenError;
-use crate::journal::writer::parse_slot;
+use crate::journal::writer::parse_journal_file_name;
 use crate::layout;
 use crate::producer_state::Snapshot;
 use crate::recovery::io_error;
@@ -17,7 +17,7 @@ use crate::segment::{FileKind, entries_of_offsets, entries_of_times, parse_file_
 
 /// How much of a file is printed.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Depth {
+pub struct DumpDepth {
     /// Every record of a batch, not the batch alone.
     pub records: bool,
     /// Keys and values too.
@@ -31,7 +31,7 @@ pub type Decode<'a> = &'a dyn Fn(&Record<'_>) -> Option<String>;
 pub fn dump(
     disk: &dyn Disk,
     path: &Path,
-    depth: Depth,
+    depth: DumpDepth,
     decode: Decode<'_>,
     out: &mut dyn FnMut(Line) -> bool,
 ) -> Result<bool, OpenError> {
@@ -64,9 +64,9 @@ pub fn dump(
         }
         return Ok(true);
     }
-    if let Some(slot) = parse_slot(&name) {
+    if let Some(slot) = parse_journal_file_name(&name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
-        return internal_file_dump::lane(&*file, slot, out).map(|()| true).map_err(io);
+        return internal_file_dump::journal(&*file, slot, out).map(|()| true).map_err(io);
     }
     if layout::CHECKPOINTS.contains(&&*name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
@@ -85,7 +85,7 @@ fn whole(file: &dyn File) -> std::io::Result<Vec<u8>> {
 
 fn segment(
     file: &dyn File,
-    depth: Depth,
+    depth: DumpDepth,
     decode: Decode<'_>,
     out: &mut dyn FnMut(Line) -> bool,
 ) -> std::io::Result<()> {
@@ -152,7 +152,7 @@ fn time_name(batch: &BatchView<'_>) -> &'static str {
 /// A batch's records may be this large, decompressed.
 const BODY_BYTES_MAX: usize = 1 << 30;
 
-fn records(batch: &BatchView<'_>, depth: Depth, decode: Decode<'_>, out: &mut dyn FnMut(Line) -> bool) -> bool {
+fn records(batch: &BatchView<'_>, depth: DumpDepth, decode: Decode<'_>, out: &mut dyn FnMut(Line) -> bool) -> bool {
     if !batch.crc_is_valid() {
         return true; // The batch's line says so.
     }
@@ -177,7 +177,7 @@ fn records(batch: &BatchView<'_>, depth: Depth, decode: Decode<'_>, out: &mut dy
     true
 }
 
-fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: Depth, decode: Decode<'_>) -> Line {
+fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: DumpDepth, decode: Decode<'_>) -> Line {
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
     let names = record.headers.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned());
     let sequence = match batch.base_sequence().0 {

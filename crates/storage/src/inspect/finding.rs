@@ -24,7 +24,7 @@ pub enum Remedy {
     /// Not damage: a log that the metadata does not know.
     Stray,
     /// The broker makes the file anew from others.
-    MadeAnew,
+    Rebuilt,
     /// The broker serves everything else.
     Start,
     /// The log refuses appends until the operator accepts that records may be lost.
@@ -57,7 +57,7 @@ impl Remedy {
         match self {
             Remedy::Nothing => "nothing",
             Remedy::Stray => "stray",
-            Remedy::MadeAnew => "made-anew",
+            Remedy::Rebuilt => "made-anew",
             Remedy::Start => "start",
             Remedy::AcceptLoss => "accept-loss",
             Remedy::Refused => "refused",
@@ -73,7 +73,7 @@ impl fmt::Display for Remedy {
                 "the log is kept and not served. With the metadata that knows it, it is served again; to delete it, make \
                  a file named drop-strays in the directory and start the broker"
             }
-            Remedy::MadeAnew => "nothing is lost: the broker makes it anew",
+            Remedy::Rebuilt => "nothing is lost: the broker makes it anew",
             Remedy::Start => {
                 "start the broker: it serves everything else, and answers CORRUPT_MESSAGE for what is lost; \
                  or bring the file back from a copy"

@@ -2,17 +2,17 @@
 use env::File;
 use record::Timestamp;
 
-use super::log_check::Inspected;
+use super::log_check::InspectedLog;
 use super::{Finding, Remedy};
 use crate::OpenError;
-use crate::segment::{self, BatchPlace, Damage, FileKind, Segment, Written};
+use crate::segment::{self, BatchPosition, Damage, FileKind, FilePosition, Segment};
 
 /// Goes through the segment's batches once, beside the entries of both indexes. Returns how many batches are sound.
 pub(super) fn verify(
-    log: &Inspected<'_>,
+    log: &InspectedLog<'_>,
     segment: &Segment,
     file: &dyn File,
-    written: Written,
+    written: FilePosition,
     damage: &[Damage],
     findings: &mut Vec<Finding>,
 ) -> Result<u64, OpenError> {
@@ -30,7 +30,7 @@ pub(super) fn verify(
     let mut batches = 0;
     let (mut next_offset, mut next_time) = (0, 0);
     let mut greatest = Timestamp::NONE;
-    segment.each_batch(file, written, damage, &mut |place: &BatchPlace, _| {
+    segment.each_batch(file, written, damage, &mut |place: &BatchPosition, _| {
         batches += 1;
         greatest = greatest.max(place.max_timestamp);
         while let Some((offset, position)) = offsets.get(next_offset).filter(|(_, at)| *at <= place.position) {
@@ -48,13 +48,13 @@ pub(super) fn verify(
     });
     // In a damaged segment the entries cannot be judged.
     if damage.is_empty() {
-        let name = &log.map().name;
+        let name = &log.plan().name;
         let range = segment.base_offset()..written.offset;
         let mut wrong = |path, index: Option<usize>, size: usize| {
             let Some(index) = index else { return };
             let at = (index * size) as u64;
             let why = format!("entry {index} does not fit the segment");
-            let finding = Finding::of(path, why, Remedy::MadeAnew).at(at..at + size as u64);
+            let finding = Finding::of(path, why, Remedy::Rebuilt).at(at..at + size as u64);
             findings.push(finding.in_log(name, range.clone()));
         };
         wrong(offsets_path, wrong_offset.or(out_of_order(&offsets)), 8);

@@ -7,21 +7,21 @@ use record::{Offset, ProducerId};
 use super::dump_line::Line;
 use crate::checkpoint::{self, CheckpointEntry};
 use crate::journal::BLOCK;
-use crate::journal::header::{GroupHeader, JournalPlace, SECTOR};
-use crate::journal::record::{Body, JournalRecord, SegmentPlace};
+use crate::journal::header::{CommitBatchHeader, JournalPosition, SECTOR};
+use crate::journal::record::{Body, JournalRecord, SegmentPosition};
 use crate::leader_epochs::EpochStart;
 use crate::producer_state::{BatchMetadata, ProducerEntry, ProducerState, Snapshot};
-use crate::segment::{FileKind, Summary, file_name};
+use crate::segment::{FileKind, SegmentSummary, file_name};
 
 /// Prints every sound group in a journal file, those of earlier rounds too.
-pub(super) fn lane(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<()> {
+pub(super) fn journal(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<()> {
     let len = file.len()?;
     let mut block = AlignedBuffer::new(BLOCK);
     let mut at = 0;
     while at < len {
         let read = file.read_at(&mut block, at)?;
-        let place = JournalPlace { slot, at };
-        let Some((header, crc)) = GroupHeader::decode(&block[..read]).filter(|(header, _)| header.place == place)
+        let place = JournalPosition { file_number: slot, at };
+        let Some((header, crc)) = CommitBatchHeader::decode(&block[..read]).filter(|(header, _)| header.place == place)
         else {
             at += BLOCK as u64;
             continue;
@@ -31,10 +31,10 @@ pub(super) fn lane(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> bool
             .text("kind", format!("{:?}", header.kind).to_lowercase())
             .number("position", at)
             .number("size", header.size_bytes)
-            .text("run", format!("{:016x}", header.run))
-            .number("durableGroup", header.durable_group)
+            .text("run", format!("{:016x}", header.incarnation))
+            .number("durableGroup", header.durable_commit)
             .number("records", header.records)
-            .text("goesOn", header.goes_on)
+            .text("goesOn", header.next_location)
             .text("previous", format!("{:08x}", header.previous_crc))
             .text("crc", format!("{crc:08x}"));
         if !out(line) {
@@ -54,12 +54,12 @@ pub(super) fn lane(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> bool
 }
 
 /// Prints the records of a group. False if one does not check.
-fn records(file: &dyn File, header: &GroupHeader, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<bool> {
+fn records(file: &dyn File, header: &CommitBatchHeader, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<bool> {
     let mut bytes = vec![0; header.size_bytes as usize];
     let read = file.read_at(&mut bytes, header.place.at)?;
     let mut rest = &bytes[SECTOR.min(read)..read];
     for _ in 0..header.records {
-        let Some((record, behind)) = JournalRecord::decode(rest, header.run) else { return Ok(false) };
+        let Some((record, behind)) = JournalRecord::decode(rest, header.incarnation) else { return Ok(false) };
         if !out(record_line(&record)) {
             return Ok(true);
         }
@@ -75,7 +75,7 @@ fn record_line(record: &JournalRecord<'_>) -> Line {
             .text("log", format!("{:x}", record.log_id))
             .number("previousEnd", record.previous_end.0)
     };
-    let at = |line: Line, place: &SegmentPlace| {
+    let at = |line: Line, place: &SegmentPosition| {
         line.text("segment", file_name(place.segment, 0, FileKind::Log)).number("position", place.position)
     };
     match &record.body {
@@ -88,7 +88,7 @@ fn record_line(record: &JournalRecord<'_>) -> Line {
         Body::Data { end, place, batches } => {
             at(line("data").number("end", end.0), place).number("size", batches.len() as u64)
         }
-        Body::Cut { to, epoch, high_watermark, set_aside, left } => segment_fields(
+        Body::Truncation { to, epoch, high_watermark, set_aside, left } => segment_fields(
             line("cut")
                 .number("to", to.0)
                 .number("leaderEpoch", epoch.0)
@@ -98,7 +98,7 @@ fn record_line(record: &JournalRecord<'_>) -> Line {
         ),
         Body::Delete => line("delete"),
         Body::Faulty { from, to } => line("faulty").number("from", from.0).number("to", to.0),
-        Body::Identity { end, place, size_bytes, crc } => at(line("identity").number("end", end.0), place)
+        Body::DirectWrite { end, place, size_bytes, crc } => at(line("identity").number("end", end.0), place)
             .number("size", *size_bytes)
             .text("crc", format!("{crc:08x}")),
         Body::LogStart { to } => line("log-start").number("to", to.0),
@@ -113,11 +113,11 @@ fn record_line(record: &JournalRecord<'_>) -> Line {
         Body::Synced { end, place, durability } => {
             at(line("synced").number("end", end.0), place).text("durability", format!("{durability:?}").to_lowercase())
         }
-        Body::Truncate { to, epoch } => line("truncate").number("to", to.0).number("leaderEpoch", epoch.0),
+        Body::LegacyTruncation { to, epoch } => line("truncate").number("to", to.0).number("leaderEpoch", epoch.0),
     }
 }
 
-fn segment_fields(line: Line, summary: &Summary) -> Line {
+fn segment_fields(line: Line, summary: &SegmentSummary) -> Line {
     line.text("segment", file_name(summary.base_offset, summary.generation, FileKind::Log))
         .number("endOffset", summary.end_offset.0)
         .number("size", summary.size_bytes)
@@ -135,16 +135,16 @@ pub(super) fn checkpoint(bytes: &[u8], out: &mut dyn FnMut(Line) -> bool) {
             return;
         }
     };
-    let start = &header.lane_start;
+    let start = &header.journal_start;
     let line = Line::new()
         .number("sequence", header.sequence)
         .flag("clean", header.is_clean)
         .number("nextLogId", header.next_log_id)
-        .number("durableGroup", header.durable_group)
+        .number("durableGroup", header.durable_commit)
         .number("laneStartGroup", start.number)
-        .number("laneStartFile", start.place.slot)
+        .number("laneStartFile", start.place.file_number)
         .number("laneStartPosition", start.place.at)
-        .number("laneFileBytes", header.lane_file_bytes)
+        .number("laneFileBytes", header.journal_file_bytes)
         .number("entries", header.entries);
     let _ = out(line) && entries.iter().flat_map(entry_lines).all(out);
 }

@@ -9,45 +9,47 @@ use env::{Disk, File, OpenOptions};
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
 
 use super::index_check;
-use super::{Finding, LogReport, Remedy, Report, is_in_lane};
+use super::{Finding, LogReport, Remedy, Report, is_in_journal};
 use crate::OpenError;
-use crate::journal::record::SegmentPlace;
-use crate::journal::scan::{Walked, WalkedBody, Walker};
+use crate::journal::record::SegmentPosition;
+use crate::journal::scan::{JournalScan, JournalScanner, ScannedBody};
 use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::state::Reach;
+use crate::log::state::LogPosition;
 use crate::producer_state::Snapshot;
 use crate::recovery::io_error;
-use crate::recovery::plan::{LogMap, Maps, Source};
+use crate::recovery::plan::{RangeSource, RecoveryPlan, RecoveryPlans};
 use crate::segment::{
-    BatchPlace, FileKind, IndexSettings, OpenFiles, Segment, Summary, Written, file_name, parse_file_name,
+    BatchPosition, FileKind, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary, file_name,
+    parse_file_name,
 };
 use crate::settings::Durability;
 
 /// A segment that the log's map knows, as far as it must be whole.
-struct Known {
+struct ExpectedSegment {
     base: Offset,
     generation: u32,
-    written: Written,
+    written: FilePosition,
 }
 
 /// The leader epochs of successive batches. No checksum covers them; but up to the checkpoint's end they are as the
 /// checkpoint says, and behind it they never fall.
-struct Leaders<'a> {
+struct EpochCheck<'a> {
     epochs: Option<&'a LeaderEpochs>,
     known_below: Offset,
     newest: LeaderEpoch,
-    wrong: Option<(LeaderEpoch, LeaderEpoch, BatchPlace)>,
+    wrong: Option<(LeaderEpoch, LeaderEpoch, BatchPosition)>,
 }
 
-impl<'a> Leaders<'a> {
-    fn of(map: &'a LogMap) -> Self {
-        let entry = map.entry.as_ref();
-        let known_below = entry.map_or(Offset(0), |entry| map.cut.map_or(entry.end, |cut| cut.min(entry.end)));
+impl<'a> EpochCheck<'a> {
+    fn of(plan: &'a RecoveryPlan) -> Self {
+        let entry = plan.entry.as_ref();
+        let known_below =
+            entry.map_or(Offset(0), |entry| plan.truncated_to.map_or(entry.end, |cut| cut.min(entry.end)));
         Self { epochs: entry.map(|entry| &entry.epochs), known_below, newest: LeaderEpoch(0), wrong: None }
     }
 
-    fn see(&mut self, place: &BatchPlace, epoch: LeaderEpoch) {
+    fn see(&mut self, place: &BatchPosition, epoch: LeaderEpoch) {
         let known = self.epochs.filter(|_| place.base_offset < self.known_below);
         let known = known.and_then(|epochs| epochs.epoch_for(place.base_offset));
         if epoch < self.newest || known.is_some_and(|known| known != epoch) {
@@ -57,7 +59,7 @@ impl<'a> Leaders<'a> {
     }
 
     /// What is wrong, and with which batch. The damage may also be in a batch before it.
-    fn wrong(self) -> Option<(String, BatchPlace)> {
+    fn wrong(self) -> Option<(String, BatchPosition)> {
         let (other, epoch, place) = self.wrong?;
         Some((format!("a batch of leader epoch {epoch} where {other} led: it or one before it is damaged"), place))
     }
@@ -66,11 +68,11 @@ impl<'a> Leaders<'a> {
 /// Segments are looked at one after the other, so few are open.
 const SEGMENTS_OPEN_MAX: usize = 64;
 
-pub(super) struct Inspected<'a> {
+pub(super) struct InspectedLog<'a> {
     disk: &'a Arc<dyn Disk>,
     files: Arc<OpenFiles>,
     directory: Arc<Path>,
-    map: &'a LogMap,
+    plan: &'a RecoveryPlan,
     /// The journal has cut, reset or compacted the log: earlier records need not fit the files any more.
     is_rewritten: bool,
 }
@@ -78,30 +80,35 @@ pub(super) struct Inspected<'a> {
 pub(super) fn verify(
     disk: &Arc<dyn Disk>,
     root: &Path,
-    maps: &mut Maps,
-    walked: &Walked,
-    walker: &mut Walker<'_>,
+    plans: &mut RecoveryPlans,
+    scanned: &JournalScan,
+    scanner: &mut JournalScanner<'_>,
     report: &mut Report,
 ) -> Result<(), OpenError> {
-    let rewrites = |body: &WalkedBody| {
-        use WalkedBody::{Cut, Replace, Reset, Truncate};
-        matches!(body, Cut { .. } | Replace { .. } | Reset { .. } | Truncate { .. })
+    let rewrites = |body: &ScannedBody| {
+        use ScannedBody::{LegacyTruncation, Replace, Reset, Truncation};
+        matches!(body, Truncation { .. } | Replace { .. } | Reset { .. } | LegacyTruncation { .. })
     };
     let rewritten: BTreeSet<u64> =
-        walked.records.iter().filter(|record| rewrites(&record.body)).map(|record| record.log_id).collect();
+        scanned.records.iter().filter(|record| rewrites(&record.body)).map(|record| record.log_id).collect();
     let files = OpenFiles::new(disk.clone(), SEGMENTS_OPEN_MAX);
     let mut known = BTreeMap::new();
-    for map in maps.logs.values() {
-        let directory = root.join(layout::log_dir_name(&map.name, map.log_id)).into();
-        let log =
-            Inspected { disk, files: files.clone(), directory, map, is_rewritten: rewritten.contains(&map.log_id) };
+    for plan in plans.logs.values() {
+        let directory = root.join(layout::log_dir_name(&plan.name, plan.log_id)).into();
+        let log = InspectedLog {
+            disk,
+            files: files.clone(),
+            directory,
+            plan,
+            is_rewritten: rewritten.contains(&plan.log_id),
+        };
         let segments = log.known()?;
         report.logs.push(log.verify(&segments, log.report(), &mut report.findings)?);
-        known.insert(map.log_id, (log, segments));
+        known.insert(plan.log_id, (log, segments));
     }
-    for record in &walked.records {
+    for record in &scanned.records {
         let Some((log, segments)) = known.get(&record.log_id) else { continue };
-        log.verify_record(segments, record, walker, &mut report.findings)?;
+        log.verify_record(segments, record, scanner, &mut report.findings)?;
     }
     Ok(())
 }
@@ -109,56 +116,56 @@ pub(super) fn verify(
 pub(super) fn read(
     disk: &Arc<dyn Disk>,
     root: &Path,
-    map: &LogMap,
-    walker: &mut Walker<'_>,
+    plan: &RecoveryPlan,
+    scanner: &mut JournalScanner<'_>,
     out: &mut dyn FnMut(Vec<u8>, Offset),
 ) -> Result<(), OpenError> {
-    let directory = root.join(layout::log_dir_name(&map.name, map.log_id)).into();
+    let directory = root.join(layout::log_dir_name(&plan.name, plan.log_id)).into();
     let files = OpenFiles::new(disk.clone(), SEGMENTS_OPEN_MAX);
-    let log = Inspected { disk, files, directory, map, is_rewritten: false };
-    for Known { base, generation, written } in log.known()? {
-        let place = SegmentPlace { segment: base, position: 0 };
+    let log = InspectedLog { disk, files, directory, plan, is_rewritten: false };
+    for ExpectedSegment { base, generation, written } in log.known()? {
+        let place = SegmentPosition { segment: base, position: 0 };
         let path = log.path(base, generation, FileKind::Log);
         out(log.range(&path, place, written.position as usize)?.unwrap_or_default(), written.offset);
     }
-    if let Some(cut) = map.cut.filter(|cut| *cut <= map.synced.offset) {
+    if let Some(cut) = plan.truncated_to.filter(|cut| *cut <= plan.synced.offset) {
         // Only the batches tell where the cut falls in the file.
-        let base = map.synced.place.segment;
-        let (path, place) = (log.path(base, 0, FileKind::Log), SegmentPlace { segment: base, position: 0 });
+        let base = plan.synced.place.segment;
+        let (path, place) = (log.path(base, 0, FileKind::Log), SegmentPosition { segment: base, position: 0 });
         out(log.range(&path, place, log.len(base)? as usize)?.unwrap_or_default(), cut);
     }
-    for piece in &map.pieces {
-        let bytes = match piece.source {
-            Source::Lane(lane) => walker.data(lane, piece.size_bytes)?,
-            Source::Direct { .. } => {
-                let path = log.path(piece.place.segment, 0, FileKind::Log);
-                log.range(&path, piece.place, piece.size_bytes as usize)?.unwrap_or_default()
+    for range in &plan.ranges {
+        let bytes = match range.source {
+            RangeSource::Journal(journal) => scanner.data(journal, range.size_bytes)?,
+            RangeSource::Direct { .. } => {
+                let path = log.path(range.place.segment, 0, FileKind::Log);
+                log.range(&path, range.place, range.size_bytes as usize)?.unwrap_or_default()
             }
-            Source::Lost => Vec::new(),
+            RangeSource::Lost => Vec::new(),
         };
-        out(bytes, piece.to);
+        out(bytes, range.to);
     }
     Ok(())
 }
 
-impl Inspected<'_> {
+impl InspectedLog<'_> {
     /// The report as far as the map tells it.
     fn report(&self) -> LogReport {
-        let map = self.map;
-        let in_lane = map.pieces.iter().filter(|piece| is_in_lane(&piece.source));
+        let plan = self.plan;
+        let in_journal = plan.ranges.iter().filter(|range| is_in_journal(&range.source));
         LogReport {
-            name: map.name.clone(),
-            topic_id: map.topic_id,
-            log_id: map.log_id,
+            name: plan.name.clone(),
+            topic_id: plan.topic_id,
+            log_id: plan.log_id,
             directory: self.directory.to_path_buf(),
             is_copy: self.disk.open(&self.directory.join(layout::COPY), OpenOptions::READ).is_ok(),
-            durability: map.durability,
-            log_start: map.log_start,
-            log_end: map.pieces.last().map_or(map.synced.offset, |piece| piece.to).max(map.log_start),
+            durability: plan.durability,
+            log_start: plan.log_start,
+            log_end: plan.ranges.last().map_or(plan.synced.offset, |range| range.to).max(plan.log_start),
             segments: 0,
             batches: 0,
             size_bytes: 0,
-            lane_bytes: in_lane.map(|piece| u64::from(piece.size_bytes)).sum(),
+            journal_bytes: in_journal.map(|range| u64::from(range.size_bytes)).sum(),
         }
     }
 
@@ -175,12 +182,12 @@ impl Inspected<'_> {
     }
 
     /// The segments below S, with what each must hold. If the log was cut, only segments wholly below the cut.
-    fn known(&self) -> Result<Vec<Known>, OpenError> {
-        let map = self.map;
-        let entry = map.entry.as_ref();
-        let end = map.synced.offset.min(map.cut.unwrap_or(Offset(i64::MAX)));
-        let SegmentPlace { segment: last, position } = map.synced.place;
-        let mut bases: BTreeMap<Offset, (u32, Option<Summary>)> = entry
+    fn known(&self) -> Result<Vec<ExpectedSegment>, OpenError> {
+        let plan = self.plan;
+        let entry = plan.entry.as_ref();
+        let end = plan.synced.offset.min(plan.truncated_to.unwrap_or(Offset(i64::MAX)));
+        let SegmentPosition { segment: last, position } = plan.synced.place;
+        let mut bases: BTreeMap<Offset, (u32, Option<SegmentSummary>)> = entry
             .into_iter()
             .flat_map(|entry| &entry.segments)
             .map(|summary| (summary.base_offset, (summary.generation, Some(*summary))))
@@ -195,16 +202,16 @@ impl Inspected<'_> {
         for (index, (base, (generation, summary))) in all.iter().enumerate() {
             // Segments below the log start may go at any time.
             let next = all.get(index + 1).map(|(next, _)| *next);
-            if next.is_some_and(|next| next <= map.log_start) || *base > last || *base >= end {
+            if next.is_some_and(|next| next <= plan.log_start) || *base > last || *base >= end {
                 continue;
             }
             let written = if *base == last {
-                if map.cut.is_some_and(|cut| cut <= map.synced.offset) {
+                if plan.truncated_to.is_some_and(|cut| cut <= plan.synced.offset) {
                     continue; // Nobody knows yet where the cut falls in this segment.
                 }
-                Written { position, offset: map.synced.offset }
+                FilePosition { position, offset: plan.synced.offset }
             } else {
-                let end_offset = next.unwrap_or(map.synced.offset);
+                let end_offset = next.unwrap_or(plan.synced.offset);
                 if end_offset > end {
                     continue;
                 }
@@ -212,10 +219,10 @@ impl Inspected<'_> {
                     Some(summary) => summary.size_bytes,
                     None => self.len(*base)?,
                 };
-                Written { position, offset: end_offset }
+                FilePosition { position, offset: end_offset }
             };
             if written.position > 0 {
-                known.push(Known { base: *base, generation: *generation, written });
+                known.push(ExpectedSegment { base: *base, generation: *generation, written });
             }
         }
         Ok(known)
@@ -241,33 +248,33 @@ impl Inspected<'_> {
 
     fn verify(
         &self,
-        segments: &[Known],
+        segments: &[ExpectedSegment],
         mut report: LogReport,
         findings: &mut Vec<Finding>,
     ) -> Result<LogReport, OpenError> {
-        let map = self.map;
-        for range in &map.faulty {
+        let plan = self.plan;
+        for range in &plan.faulty {
             let why = "known to be lost since an earlier start";
             findings
-                .push(Finding::of(self.directory.to_path_buf(), why, Remedy::Start).in_log(&map.name, range.clone()));
+                .push(Finding::of(self.directory.to_path_buf(), why, Remedy::Start).in_log(&plan.name, range.clone()));
         }
-        if map.is_suspect {
+        if plan.has_unknown_end {
             let why = "acknowledged records may be lost behind the end that is known";
             let range = report.log_end..Offset(i64::MAX);
             let finding = Finding::of(self.directory.to_path_buf(), why, Remedy::AcceptLoss);
-            findings.push(finding.in_log(&map.name, range));
+            findings.push(finding.in_log(&plan.name, range));
         }
-        for piece in map.pieces.iter().filter(|piece| matches!(piece.source, Source::Lost)) {
-            let why = format!("group {} of the journal has lost these records", piece.group);
+        for range in plan.ranges.iter().filter(|range| matches!(range.source, RangeSource::Lost)) {
+            let why = format!("group {} of the journal has lost these records", range.commit);
             let finding = Finding::of(self.directory.to_path_buf(), why, Remedy::Start);
-            findings.push(finding.in_log(&map.name, piece.from..piece.to));
+            findings.push(finding.in_log(&plan.name, range.from..range.to));
         }
         for known in segments {
             report.segments += 1;
             report.size_bytes += u64::from(known.written.position);
             report.batches += self.verify_segment(known, findings)?;
         }
-        if map.durability == Durability::Relaxed && map.open_cut.is_none() {
+        if plan.durability == Durability::Relaxed && plan.unsynced_truncation.is_none() {
             self.follow(&mut report, findings)?;
         }
         self.verify_snapshots(findings)?;
@@ -276,30 +283,30 @@ impl Inspected<'_> {
 
     /// Only the files tell how far a relaxed log reaches beyond S: as far as one sound batch follows on the other.
     fn follow(&self, report: &mut LogReport, findings: &mut Vec<Finding>) -> Result<(), OpenError> {
-        let mut at = self.map.synced;
+        let mut at = self.plan.synced;
         loop {
             let path = self.path(at.place.segment, 0, FileKind::Log);
             let Some(file) = self.open(&path)? else { return Ok(()) };
             let len = self.len(at.place.segment)?;
             let segment = self.segment(at.place.segment, 0);
-            let from = Written { position: at.place.position, offset: at.offset };
+            let from = FilePosition { position: at.place.position, offset: at.offset };
             let (mut next, mut position, mut batches) = (at.offset, at.place.position, 0);
-            let mut leaders = Leaders::of(self.map);
+            let mut epoch_check = EpochCheck::of(self.plan);
             let scanned = segment.scan_file(&*file, from, len, &mut |batch, place| {
                 if batch.base_offset() != next {
                     return ControlFlow::Break(());
                 }
                 (next, position) = (batch.next_offset(), place.end().position);
-                leaders.see(&place, batch.partition_leader_epoch());
+                epoch_check.see(&place, batch.partition_leader_epoch());
                 batches += 1;
                 ControlFlow::Continue(())
             });
             scanned.map_err(|error| OpenError::Segment(error.to_string()))?;
             report.batches += batches;
             report.log_end = report.log_end.max(next);
-            if let Some((why, place)) = leaders.wrong() {
+            if let Some((why, place)) = epoch_check.wrong() {
                 let finding = Finding::of(path.clone(), why, Remedy::Start).at(0..u64::from(place.position) + 1);
-                findings.push(finding.in_log(&self.map.name, at.place.segment..place.last_offset.next()));
+                findings.push(finding.in_log(&self.plan.name, at.place.segment..place.last_offset.next()));
             }
             let has_next = next > at.place.segment && self.open(&self.path(next, 0, FileKind::Log))?.is_some();
             if !has_next {
@@ -310,24 +317,24 @@ impl Inspected<'_> {
                 }
                 return Ok(());
             }
-            at = Reach { offset: next, place: SegmentPlace { segment: next, position: 0 } };
+            at = LogPosition { offset: next, place: SegmentPosition { segment: next, position: 0 } };
         }
     }
 
     fn segment(&self, base: Offset, generation: u32) -> Arc<Segment> {
-        let summary = Summary { generation, ..Summary::empty(base, Timestamp::NONE) };
+        let summary = SegmentSummary { generation, ..SegmentSummary::empty(base, Timestamp::NONE) };
         Segment::new(&self.files, self.directory.clone(), summary, IndexSettings::default())
     }
 
     /// Returns how many batches are sound.
-    fn verify_segment(&self, known: &Known, findings: &mut Vec<Finding>) -> Result<u64, OpenError> {
-        let Known { base, generation, written } = *known;
-        let name = &self.map.name;
+    fn verify_segment(&self, known: &ExpectedSegment, findings: &mut Vec<Finding>) -> Result<u64, OpenError> {
+        let ExpectedSegment { base, generation, written } = *known;
+        let name = &self.plan.name;
         let path = self.path(base, generation, FileKind::Log);
         let found = |reason: &dyn std::fmt::Display, positions: Range<u32>, offsets: Range<Offset>| {
             let positions = u64::from(positions.start)..u64::from(positions.end);
             // Nobody reads below the log start.
-            let is_read = offsets.end > self.map.log_start;
+            let is_read = offsets.end > self.plan.log_start;
             let remedy = if is_read { Remedy::Start } else { Remedy::Nothing };
             Finding::of(path.clone(), reason, remedy).at(positions).in_log(name, offsets)
         };
@@ -337,19 +344,19 @@ impl Inspected<'_> {
         };
         let segment = self.segment(base, generation);
         let none = LeaderEpochs::default();
-        let entry = self.map.entry.as_ref().filter(|entry| entry.end >= written.offset);
+        let entry = self.plan.entry.as_ref().filter(|entry| entry.end >= written.offset);
         let epochs = entry.map_or(&none, |entry| &entry.epochs);
         let segment_error = |error: crate::segment::SegmentError| OpenError::Segment(error.to_string());
-        let damage = segment.look(&*file, written, epochs).map_err(segment_error)?;
+        let damage = segment.find_damage(&*file, written, epochs).map_err(segment_error)?;
         for (damage, fault) in &damage {
             findings.push(found(fault, damage.positions.clone(), damage.offsets.clone()));
         }
         let damage: Vec<_> = damage.into_iter().map(|(damage, _)| damage).collect();
         if entry.is_none() {
             // For what was appended since the checkpoint, only the order of leader epochs is known.
-            let mut leaders = Leaders::of(self.map);
-            segment.each_batch(&*file, written, &damage, &mut |place, epoch| leaders.see(place, epoch));
-            if let Some((why, place)) = leaders.wrong() {
+            let mut epoch_check = EpochCheck::of(self.plan);
+            segment.each_batch(&*file, written, &damage, &mut |place, epoch| epoch_check.see(place, epoch));
+            if let Some((why, place)) = epoch_check.wrong() {
                 findings.push(found(&why, 0..place.position + 1, base..place.last_offset.next()));
             }
         }
@@ -368,8 +375,8 @@ impl Inspected<'_> {
         read().map(Some).map_err(|error: std::io::Error| io_error(path, &error))
     }
 
-    pub(super) fn map(&self) -> &LogMap {
-        self.map
+    pub(super) fn plan(&self) -> &RecoveryPlan {
+        self.plan
     }
 
     fn verify_snapshots(&self, findings: &mut Vec<Finding>) -> Result<(), OpenError> {
@@ -384,7 +391,7 @@ impl Inspected<'_> {
                 Some((_, _, FileKind::ProducerSnapshot)) => {
                     let bytes = self.read(&path)?.unwrap_or_default();
                     if let Err(error) = Snapshot::decode(&bytes) {
-                        findings.push(Finding::of(path, error, Remedy::MadeAnew));
+                        findings.push(Finding::of(path, error, Remedy::Rebuilt));
                     }
                 }
                 Some(_) => {}
@@ -398,16 +405,16 @@ impl Inspected<'_> {
     /// same there.
     fn verify_record(
         &self,
-        segments: &[Known],
-        record: &crate::journal::scan::WalkedRecord,
-        walker: &mut Walker<'_>,
+        segments: &[ExpectedSegment],
+        record: &crate::journal::scan::ScannedRecord,
+        scanner: &mut JournalScanner<'_>,
         findings: &mut Vec<Finding>,
     ) -> Result<(), OpenError> {
-        let name = &self.map.name;
+        let name = &self.plan.name;
         let from = record.previous_end;
         match &record.body {
-            WalkedBody::Data { end, place, lane, size_bytes } => {
-                let bytes = walker.data(*lane, *size_bytes)?;
+            ScannedBody::Data { end, place, journal, size_bytes } => {
+                let bytes = scanner.data(*journal, *size_bytes)?;
                 if let Err(reason) = whole_batches(&bytes, from, *end) {
                     let finding = Finding::of(self.directory.to_path_buf(), reason, Remedy::Start);
                     findings.push(finding.in_log(name, from..*end));
@@ -415,21 +422,21 @@ impl Inspected<'_> {
                 let Some(there) = self.in_segment(segments, *place, *end, bytes.len())? else { return Ok(()) };
                 if there != bytes {
                     let at = there.iter().zip(&bytes).take_while(|(one, other)| one == other).count();
-                    let why = format!("group {} of the journal has other bytes", record.group);
+                    let why = format!("group {} of the journal has other bytes", record.commit);
                     let path = self.path(place.segment, 0, FileKind::Log);
                     let at = u64::from(place.position) + at as u64;
                     findings.push(Finding::of(path, why, Remedy::Start).at(at..at + 1).in_log(name, from..*end));
                 }
             }
-            WalkedBody::Identity { end, place, size_bytes, crc } => {
+            ScannedBody::DirectWrite { end, place, size_bytes, crc } => {
                 let path = self.path(place.segment, 0, FileKind::Log);
-                let is_needed = *end > self.map.synced.offset && !self.is_rewritten;
+                let is_needed = *end > self.plan.synced.offset && !self.is_rewritten;
                 let there = match is_needed {
                     true => self.range(&path, *place, *size_bytes as usize)?,
                     false => self.in_segment(segments, *place, *end, *size_bytes as usize)?,
                 };
                 if there.as_ref().map_or(is_needed, |there| crc32c::crc32c(there) != *crc) {
-                    let why = format!("not the piece that group {} of the journal names", record.group);
+                    let why = format!("not the piece that group {} of the journal names", record.commit);
                     let positions = u64::from(place.position)..u64::from(place.position) + u64::from(*size_bytes);
                     findings.push(Finding::of(path, why, Remedy::Start).at(positions).in_log(name, from..*end));
                 }
@@ -442,13 +449,15 @@ impl Inspected<'_> {
     /// The bytes at `place`, if the segment must hold them.
     fn in_segment(
         &self,
-        segments: &[Known],
-        place: SegmentPlace,
+        segments: &[ExpectedSegment],
+        place: SegmentPosition,
         end: Offset,
         size_bytes: usize,
     ) -> Result<Option<Vec<u8>>, OpenError> {
-        let holds = |known: &Known| known.base == place.segment && known.generation == 0 && end <= known.written.offset;
-        if self.is_rewritten || self.map.durability == Durability::Relaxed || !segments.iter().any(holds) {
+        let holds = |known: &ExpectedSegment| {
+            known.base == place.segment && known.generation == 0 && end <= known.written.offset
+        };
+        if self.is_rewritten || self.plan.durability == Durability::Relaxed || !segments.iter().any(holds) {
             return Ok(None);
         }
         let path = self.path(place.segment, 0, FileKind::Log);
@@ -458,7 +467,7 @@ impl Inspected<'_> {
         Ok(Some(self.range(&path, place, size_bytes)?.unwrap_or_default()))
     }
 
-    fn range(&self, path: &Path, place: SegmentPlace, size_bytes: usize) -> Result<Option<Vec<u8>>, OpenError> {
+    fn range(&self, path: &Path, place: SegmentPosition, size_bytes: usize) -> Result<Option<Vec<u8>>, OpenError> {
         let Some(file) = self.open(path)? else { return Ok(None) };
         let mut bytes = vec![0; size_bytes];
         let read = file.read_at(&mut bytes, place.position.into()).map_err(|error| io_error(path, &error))?;

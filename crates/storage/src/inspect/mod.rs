@@ -13,25 +13,25 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub use dump::{Decode, Depth, dump};
+pub use dump::{Decode, DumpDepth, dump};
 pub use dump_line::{Line, Value};
 use env::disk::Lock;
 use env::{Disk, OpenOptions};
 pub use finding::{Finding, Remedy};
 use record::{Offset, TopicId, TopicPartition};
-pub use unknown_files::is_own;
+pub use unknown_files::is_log_dir_entry;
 
 use crate::OpenError;
 use crate::checkpoint::{self, CheckpointEntry, CheckpointHeader};
 use crate::journal::BLOCK;
-use crate::journal::scan::{Walked, Walker};
-use crate::journal::writer::{Slot, slot_path};
+use crate::journal::scan::{JournalScan, JournalScanner};
+use crate::journal::writer::{JournalFile, journal_file_path};
 use crate::layout;
 use crate::meta_properties::{self, MetaProperties};
-use crate::recovery::checkpoint_loader::{open_lane, read_checkpoint};
-use crate::recovery::direct_writes::end_at_torn_piece;
-use crate::recovery::plan::{Maps, Source};
-use crate::recovery::{io_error, lane_error};
+use crate::recovery::checkpoint_loader::{open_journal, read_checkpoint};
+use crate::recovery::direct_writes::end_at_torn_direct_write;
+use crate::recovery::plan::{RangeSource, RecoveryPlans};
+use crate::recovery::{io_error, journal_error};
 use crate::settings::{Durability, Settings};
 
 /// What was looked at, and what is wrong with it.
@@ -39,21 +39,21 @@ use crate::settings::{Durability, Settings};
 pub struct Report {
     pub directory: PathBuf,
     /// `None` if `meta.properties` cannot be believed.
-    pub facts: Option<MetaProperties>,
+    pub properties: Option<MetaProperties>,
     /// The last process has stopped in order.
     pub was_clean: bool,
     /// The operator has asked that the next start deletes strays.
     pub drops_strays: bool,
-    pub lane: LaneReport,
+    pub journal: JournalReport,
     pub logs: Vec<LogReport>,
     pub findings: Vec<Finding>,
 }
 
 #[derive(Debug, Default)]
-pub struct LaneReport {
+pub struct JournalReport {
     pub files: usize,
     /// How many groups a start would read.
-    pub groups: usize,
+    pub commits: usize,
     pub records: usize,
     pub size_bytes: u64,
 }
@@ -74,19 +74,19 @@ pub struct LogReport {
     pub batches: u64,
     pub size_bytes: u64,
     /// Bytes of batches that a start would take from the journal.
-    pub lane_bytes: u64,
+    pub journal_bytes: u64,
 }
 
 /// While this lives no broker starts on the directory.
-pub struct Held {
+pub struct InspectionLock {
     _lock: Option<Box<dyn Lock>>,
 }
 
 /// Locks the directory. [`OpenError::Locked`] if a broker runs on it.
-pub fn hold(disk: &dyn Disk, path: &Path) -> Result<Held, OpenError> {
+pub fn lock(disk: &dyn Disk, path: &Path) -> Result<InspectionLock, OpenError> {
     disk.read_dir(path).map_err(|error| io_error(path, &error))?;
     match disk.lock_existing(path, layout::LOCK) {
-        Ok(lock) => Ok(Held { _lock: lock }),
+        Ok(lock) => Ok(InspectionLock { _lock: lock }),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(OpenError::Locked { directory: path.display().to_string() })
         }
@@ -95,10 +95,10 @@ pub fn hold(disk: &dyn Disk, path: &Path) -> Result<Held, OpenError> {
 }
 
 /// Checks everything in a directory, which must be held. Damage is a finding; an error is one of the disk's.
-pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &Held) -> Result<Report, OpenError> {
+pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Result<Report, OpenError> {
     let mut findings = Vec::new();
-    let facts = match meta_properties::read(&**disk, path, None) {
-        Ok(Some(facts)) if !facts.is_prepared() => Some(facts),
+    let properties = match meta_properties::read(&**disk, path, None) {
+        Ok(Some(properties)) if !properties.is_prepared() => Some(properties),
         Ok(_) => {
             let why = "the directory was never formatted, or the file is lost";
             findings.push(Finding::of(path.join(layout::META), why, Remedy::Refused));
@@ -111,24 +111,24 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &Held) -> Result<Report,
     };
     let mut report = Report {
         directory: path.to_owned(),
-        facts,
+        properties,
         was_clean: false,
         drops_strays: disk.open(&path.join(layout::DROP_STRAYS), OpenOptions::READ).is_ok(),
-        lane: LaneReport::default(),
+        journal: JournalReport::default(),
         logs: Vec::new(),
         findings,
     };
     if let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut report.findings)? {
-        let slots = open_lane(&**disk, path, OpenOptions::READ)?;
-        let mut walker = Walker::new(&path.join(layout::LANE), &slots)?;
-        let walked = walk(&**disk, path, &slots, &mut walker, &header, &mut report)?;
-        let mut maps = Maps::new(entries, header.next_log_id);
-        match maps.replay(walked.records.iter(), &walked.damage) {
-            Ok(()) => log_check::verify(disk, path, &mut maps, &walked, &mut walker, &mut report)?,
-            Err(error) => report.findings.push(Finding::of(path.join(layout::LANE), error, Remedy::Refused)),
+        let journal_files = open_journal(&**disk, path, OpenOptions::READ)?;
+        let mut scanner = JournalScanner::new(&path.join(layout::JOURNAL), &journal_files)?;
+        let scanned = scan(&**disk, path, &journal_files, &mut scanner, &header, &mut report)?;
+        let mut plans = RecoveryPlans::new(entries, header.next_log_id);
+        match plans.replay(scanned.records.iter(), &scanned.damage) {
+            Ok(()) => log_check::verify(disk, path, &mut plans, &scanned, &mut scanner, &mut report)?,
+            Err(error) => report.findings.push(Finding::of(path.join(layout::JOURNAL), error, Remedy::Refused)),
         }
-        unknown_files::verify(&**disk, path, &maps, header.next_log_id, &mut report.findings)?;
-        report.was_clean = header.is_clean && walked.damage.is_empty();
+        unknown_files::verify(&**disk, path, &plans, header.next_log_id, &mut report.findings)?;
+        report.was_clean = header.is_clean && scanned.damage.is_empty();
     }
     Ok(report)
 }
@@ -139,18 +139,18 @@ pub fn read_log(
     disk: &Arc<dyn Disk>,
     path: &Path,
     topic_id: TopicId,
-    _held: &Held,
+    _held: &InspectionLock,
     out: &mut dyn FnMut(Vec<u8>, Offset),
 ) -> Result<(), OpenError> {
     let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut Vec::new())? else { return Ok(()) };
-    let slots = open_lane(&**disk, path, OpenOptions::READ)?;
-    let mut walker = Walker::new(&path.join(layout::LANE), &slots)?;
-    let mut walked = walker.walk(header.lane_start, header.durable_group, false)?;
-    end_at_torn_piece(&**disk, path, &mut walked)?;
-    let mut maps = Maps::new(entries, header.next_log_id);
-    maps.replay(walked.records.iter(), &walked.damage).map_err(|error| lane_error(path, &error))?;
-    let newest = maps.logs.values().filter(|map| map.topic_id == topic_id).max_by_key(|map| map.log_id);
-    newest.map_or(Ok(()), |map| log_check::read(disk, path, map, &mut walker, out))
+    let journal_files = open_journal(&**disk, path, OpenOptions::READ)?;
+    let mut scanner = JournalScanner::new(&path.join(layout::JOURNAL), &journal_files)?;
+    let mut scanned = scanner.scan(header.journal_start, header.durable_commit, false)?;
+    end_at_torn_direct_write(&**disk, path, &mut scanned)?;
+    let mut plans = RecoveryPlans::new(entries, header.next_log_id);
+    plans.replay(scanned.records.iter(), &scanned.damage).map_err(|error| journal_error(path, &error))?;
+    let newest = plans.logs.values().filter(|plan| plan.topic_id == topic_id).max_by_key(|plan| plan.log_id);
+    newest.map_or(Ok(()), |plan| log_check::read(disk, path, plan, &mut scanner, out))
 }
 
 fn newest_checkpoint(
@@ -176,57 +176,61 @@ fn newest_checkpoint(
         }
     }
     // A checkpoint that a crash has torn looks damaged too.
-    let remedy = if newest.is_some() { Remedy::MadeAnew } else { Remedy::Refused };
+    let remedy = if newest.is_some() { Remedy::Rebuilt } else { Remedy::Refused };
     findings.extend(wrong.into_iter().map(|(path, error)| Finding::of(path, error, remedy)));
     Ok(newest)
 }
 
-fn walk(
+fn scan(
     disk: &dyn Disk,
     path: &Path,
-    slots: &[Slot],
-    walker: &mut Walker<'_>,
+    journal_files: &[JournalFile],
+    scanner: &mut JournalScanner<'_>,
     header: &CheckpointHeader,
     report: &mut Report,
-) -> Result<Walked, OpenError> {
-    let mut walked = walker.walk(header.lane_start, header.durable_group, false)?;
-    let lane = path.join(layout::LANE);
-    for damage in &walked.damage {
-        let (path, at) = (slot_path(&lane, damage.place.slot), damage.place.at);
+) -> Result<JournalScan, OpenError> {
+    let mut scanned = scanner.scan(header.journal_start, header.durable_commit, false)?;
+    let journal = path.join(layout::JOURNAL);
+    for damage in &scanned.damage {
+        let (path, at) = (journal_file_path(&journal, damage.place.file_number), damage.place.at);
         let why = match damage.is_unattributed {
             true => {
-                format!("group {} was durable and is not whole; it may have lost records of any log", damage.group)
+                format!("group {} was durable and is not whole; it may have lost records of any log", damage.commit)
             }
-            false => format!("group {} was durable and is not whole", damage.group),
+            false => format!("group {} was durable and is not whole", damage.commit),
         };
         report.findings.push(Finding::of(path, why, Remedy::Start).at(at..at + BLOCK as u64));
     }
-    let file_bytes = header.lane_file_bytes;
-    for slot in slots.iter().filter(|slot| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64) {
+    let file_bytes = header.journal_file_bytes;
+    for slot in journal_files.iter().filter(|slot| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64) {
         let why = format!("the file was cut: {} bytes instead of {file_bytes}", slot.size_bytes);
-        report.findings.push(Finding::of(slot_path(&lane, slot.number), why, Remedy::Start));
+        report.findings.push(Finding::of(journal_file_path(&journal, slot.number), why, Remedy::Start));
     }
-    if walker.may_be_cut(&walked, file_bytes, Settings::default().group_bytes_max as u64) {
+    if scanner.may_be_truncated(&scanned, file_bytes, Settings::default().commit_bytes_max as u64) {
         let why = "the journal ends where a file was cut: the newest groups may be lost";
-        report.findings.push(Finding::of(slot_path(&lane, walked.end.place.slot), why, Remedy::AcceptLoss));
+        report.findings.push(Finding::of(
+            journal_file_path(&journal, scanned.end.place.file_number),
+            why,
+            Remedy::AcceptLoss,
+        ));
     }
-    let end = walked.end;
-    let discarded = end_at_torn_piece(disk, path, &mut walked)?;
-    if walked.is_torn || !discarded.is_empty() {
+    let end = scanned.end;
+    let discarded = end_at_torn_direct_write(disk, path, &mut scanned)?;
+    if scanned.is_torn || !discarded.is_empty() {
         let why = "a write that was perhaps never durable: the journal ends before it";
-        let path = slot_path(&lane, walked.end.place.slot);
-        report.findings.push(Finding::of(path, why, Remedy::Nothing).at(walked.end.place.at..end.place.at + 1));
+        let path = journal_file_path(&journal, scanned.end.place.file_number);
+        report.findings.push(Finding::of(path, why, Remedy::Nothing).at(scanned.end.place.at..end.place.at + 1));
     }
-    report.lane = LaneReport {
-        files: slots.len(),
-        groups: walked.groups.len(),
-        records: walked.records.len(),
-        size_bytes: walked.groups.iter().map(|group| group.size_bytes).sum(),
+    report.journal = JournalReport {
+        files: journal_files.len(),
+        commits: scanned.commits.len(),
+        records: scanned.records.len(),
+        size_bytes: scanned.commits.iter().map(|commit| commit.size_bytes).sum(),
     };
-    Ok(walked)
+    Ok(scanned)
 }
 
 /// Whether a start takes the piece from the journal.
-fn is_in_lane(source: &Source) -> bool {
-    matches!(source, Source::Lane(_))
+fn is_in_journal(source: &RangeSource) -> bool {
+    matches!(source, RangeSource::Journal(_))
 }

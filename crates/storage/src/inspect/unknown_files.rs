@@ -5,10 +5,10 @@ use env::Disk;
 
 use super::{Finding, Remedy};
 use crate::OpenError;
-use crate::journal::writer::parse_slot;
+use crate::journal::writer::parse_journal_file_name;
 use crate::layout;
 use crate::recovery::io_error;
-use crate::recovery::plan::Maps;
+use crate::recovery::plan::RecoveryPlans;
 
 /// Names that may lie in a log directory, or beside the one log of the metadata log.
 const KNOWN: [&str; 16] = [
@@ -19,7 +19,7 @@ const KNOWN: [&str; 16] = [
     layout::CHECKPOINTS[1],
     layout::ACCEPT_LOSS,
     layout::DROP_STRAYS,
-    layout::LANE,
+    layout::JOURNAL,
     layout::SET_ASIDE,
     "metadata",
     "metadata.format-1",
@@ -33,14 +33,14 @@ const OLD_METADATA: &str = "metadata.old.";
 const SNAPSHOT: &str = ".checkpoint";
 
 /// Whether a name in a directory tells that the directory is, or was, a log directory.
-pub fn is_own(name: &str) -> bool {
-    name == layout::META || name == layout::LANE || layout::CHECKPOINTS.contains(&name)
+pub fn is_log_dir_entry(name: &str) -> bool {
+    name == layout::META || name == layout::JOURNAL || layout::CHECKPOINTS.contains(&name)
 }
 
 pub(super) fn verify(
     disk: &dyn Disk,
     path: &Path,
-    maps: &Maps,
+    plans: &RecoveryPlans,
     checkpointed_log_id: u64,
     findings: &mut Vec<Finding>,
 ) -> Result<(), OpenError> {
@@ -48,8 +48,8 @@ pub(super) fn verify(
     for entry in disk.read_dir(path).map_err(|error| io_error(path, &error))? {
         let path = path.join(&entry.name);
         match layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) {
-            Some(log_id) if maps.logs.contains_key(&log_id) => {}
-            Some(log_id) if log_id < checkpointed_log_id || maps.deleted.contains(&log_id) => {
+            Some(log_id) if plans.logs.contains_key(&log_id) => {}
+            Some(log_id) if log_id < checkpointed_log_id || plans.deleted.contains(&log_id) => {
                 notice(path, "the log is deleted: the next start removes the directory");
             }
             Some(_) => notice(path, "no record speaks of this log: the next start sets it aside"),
@@ -58,11 +58,11 @@ pub(super) fn verify(
             None => notice(path, "not made by the broker"),
         }
     }
-    let lane = path.join(layout::LANE);
-    for entry in disk.read_dir(&lane).map_err(|error| io_error(&lane, &error))? {
-        let is_new = entry.name.strip_suffix(".new").is_some_and(|name| parse_slot(name).is_some());
-        if parse_slot(&entry.name).is_none() && !is_new {
-            notice(lane.join(&entry.name), "not made by the broker");
+    let journal = path.join(layout::JOURNAL);
+    for entry in disk.read_dir(&journal).map_err(|error| io_error(&journal, &error))? {
+        let is_new = entry.name.strip_suffix(".new").is_some_and(|name| parse_journal_file_name(name).is_some());
+        if parse_journal_file_name(&entry.name).is_none() && !is_new {
+            notice(journal.join(&entry.name), "not made by the broker");
         }
     }
     Ok(())

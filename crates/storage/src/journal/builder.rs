@@ -4,24 +4,24 @@ use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
 
-use super::header::{GroupHeader, SECTOR};
+use super::header::{CommitBatchHeader, SECTOR};
 use super::record::{self, ALIGN, Body, DATA_BYTES, HEAD_BYTES};
-use super::{BLOCK, JournalPlace};
+use super::{BLOCK, JournalPosition};
 
-pub(crate) struct GroupBuilder {
+pub(crate) struct CommitBatchBuilder {
     buffer: AlignedBuffer,
     len: usize,
     /// From here on the buffer is zero: a small group behind a small one has little to pad.
     used: usize,
     records: u32,
-    run: u64,
+    incarnation: u64,
     body: Vec<u8>,
 }
 
-impl GroupBuilder {
-    pub fn new(run: u64, capacity: usize) -> Self {
+impl CommitBatchBuilder {
+    pub fn new(incarnation: u64, capacity: usize) -> Self {
         let buffer = AlignedBuffer::new(capacity.max(BLOCK));
-        Self { buffer, len: SECTOR, used: SECTOR, records: 0, run, body: Vec::new() }
+        Self { buffer, len: SECTOR, used: SECTOR, records: 0, incarnation, body: Vec::new() }
     }
 
     pub fn clear(&mut self) {
@@ -87,15 +87,18 @@ impl GroupBuilder {
             at += part.len();
         }
         assert_eq!(at, start + size, "the parts are as long as was said");
-        record::finish(&mut self.buffer[start..at], self.run, body.kind(), log_id, previous_end);
+        record::finish(&mut self.buffer[start..at], self.incarnation, body.kind(), log_id, previous_end);
         self.len = size.next_multiple_of(ALIGN) + start;
         self.buffer[at..self.len].fill(0);
         self.records += 1;
     }
 
     /// Fills in the header and pads to whole blocks. Returns the bytes to write and the header's checksum.
-    pub fn finish(&mut self, header: GroupHeader) -> (&[u8], u32) {
-        assert_eq!((header.size_bytes, header.records, header.run), (self.len as u64, self.records, self.run));
+    pub fn finish(&mut self, header: CommitBatchHeader) -> (&[u8], u32) {
+        assert_eq!(
+            (header.size_bytes, header.records, header.incarnation),
+            (self.len as u64, self.records, self.incarnation)
+        );
         let padded = self.len.next_multiple_of(BLOCK);
         self.reserve(padded);
         self.buffer[self.len..self.used.clamp(self.len, padded)].fill(0);
@@ -115,7 +118,13 @@ impl GroupBuilder {
         }
     }
 
-    pub fn header(&self, template: GroupHeader, place: JournalPlace) -> GroupHeader {
-        GroupHeader { size_bytes: self.len as u64, records: self.records, place, run: self.run, ..template }
+    pub fn header(&self, template: CommitBatchHeader, place: JournalPosition) -> CommitBatchHeader {
+        CommitBatchHeader {
+            size_bytes: self.len as u64,
+            records: self.records,
+            place,
+            incarnation: self.incarnation,
+            ..template
+        }
     }
 }

@@ -11,7 +11,7 @@ const VERSION: u16 = 1;
 const CRC_AT: usize = SECTOR - 4;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum GroupKind {
+pub(crate) enum CommitBatchKind {
     Data,
     /// The first of a run. Its `previous_crc` is that of the last group that recovery accepted, of whatever run.
     Opening,
@@ -22,16 +22,16 @@ pub(crate) enum GroupKind {
 /// A place in the journal. Each group's header names the group's own, so that a group that lies elsewhere is not
 /// believed.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct JournalPlace {
-    pub slot: u32,
+pub(crate) struct JournalPosition {
+    pub file_number: u32,
     pub at: u64,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct GroupHeader {
-    pub kind: GroupKind,
+pub(crate) struct CommitBatchHeader {
+    pub kind: CommitBatchKind,
     /// A number that is drawn at each start. It seeds the checksums of the records.
-    pub run: u64,
+    pub incarnation: u64,
     /// Counts all groups of the directory, over all runs.
     pub number: u64,
     /// Header and records, without the padding to a block.
@@ -40,51 +40,51 @@ pub(crate) struct GroupHeader {
     /// The checksum of the header before this one.
     pub previous_crc: u32,
     /// Every sync of this group, and of all before it, had returned when this header was made.
-    pub durable_group: u64,
-    pub place: JournalPlace,
-    pub goes_on: GoesOn,
+    pub durable_commit: u64,
+    pub place: JournalPosition,
+    pub next_location: NextLocation,
 }
 
 /// Where the next group is.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) enum GoesOn {
+pub(crate) enum NextLocation {
     /// An early build has not said it: behind this group, or at the beginning of any other file.
     #[default]
-    Unsaid,
+    Unknown,
     Here,
     /// At the beginning of this file: the last group of a file says so.
     In(u32),
 }
 
-impl fmt::Display for GoesOn {
+impl fmt::Display for NextLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            GoesOn::Unsaid => f.write_str("unsaid"),
-            GoesOn::Here => f.write_str("here"),
-            GoesOn::In(slot) => write!(f, "lane-{slot:05}"),
+            NextLocation::Unknown => f.write_str("unsaid"),
+            NextLocation::Here => f.write_str("here"),
+            NextLocation::In(slot) => write!(f, "lane-{slot:05}"),
         }
     }
 }
 
-impl GoesOn {
+impl NextLocation {
     fn encode(self) -> u32 {
         match self {
-            GoesOn::Unsaid => 0,
-            GoesOn::Here => 1,
-            GoesOn::In(slot) => slot + 2,
+            NextLocation::Unknown => 0,
+            NextLocation::Here => 1,
+            NextLocation::In(slot) => slot + 2,
         }
     }
 
-    fn decode(code: u32) -> GoesOn {
+    fn decode(code: u32) -> NextLocation {
         match code {
-            0 => GoesOn::Unsaid,
-            1 => GoesOn::Here,
-            slot => GoesOn::In(slot - 2),
+            0 => NextLocation::Unknown,
+            1 => NextLocation::Here,
+            slot => NextLocation::In(slot - 2),
         }
     }
 }
 
-impl GroupHeader {
+impl CommitBatchHeader {
     /// Returns the header's checksum, which the next header names.
     pub fn encode(&self, sector: &mut [u8]) -> u32 {
         let sector = &mut sector[..SECTOR];
@@ -93,21 +93,21 @@ impl GroupHeader {
         sector[8..10].copy_from_slice(&VERSION.to_be_bytes());
         sector[10] = self.kind as u8;
         sector[12..16].copy_from_slice(&self.records.to_be_bytes());
-        sector[16..24].copy_from_slice(&self.run.to_be_bytes());
+        sector[16..24].copy_from_slice(&self.incarnation.to_be_bytes());
         sector[24..32].copy_from_slice(&self.number.to_be_bytes());
         sector[32..40].copy_from_slice(&self.size_bytes.to_be_bytes());
-        sector[40..48].copy_from_slice(&self.durable_group.to_be_bytes());
+        sector[40..48].copy_from_slice(&self.durable_commit.to_be_bytes());
         sector[48..56].copy_from_slice(&self.place.at.to_be_bytes());
-        sector[56..60].copy_from_slice(&self.place.slot.to_be_bytes());
+        sector[56..60].copy_from_slice(&self.place.file_number.to_be_bytes());
         sector[60..64].copy_from_slice(&self.previous_crc.to_be_bytes());
-        sector[64..68].copy_from_slice(&self.goes_on.encode().to_be_bytes());
+        sector[64..68].copy_from_slice(&self.next_location.encode().to_be_bytes());
         let crc = crc32c::crc32c(&sector[..CRC_AT]);
         sector[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
         crc
     }
 
     /// `None` if this is no header, or not a sound one. The second value is its checksum.
-    pub fn decode(sector: &[u8]) -> Option<(GroupHeader, u32)> {
+    pub fn decode(sector: &[u8]) -> Option<(CommitBatchHeader, u32)> {
         let sector = sector.get(..SECTOR)?;
         if !sector.starts_with(MAGIC) || sector[8..10] != VERSION.to_be_bytes() {
             return None;
@@ -117,21 +117,21 @@ impl GroupHeader {
             return None;
         }
         let kind = match sector[10] {
-            0 => GroupKind::Data,
-            1 => GroupKind::Opening,
-            2 => GroupKind::Seal,
+            0 => CommitBatchKind::Data,
+            1 => CommitBatchKind::Opening,
+            2 => CommitBatchKind::Seal,
             _ => return None,
         };
-        let header = GroupHeader {
+        let header = CommitBatchHeader {
             kind,
-            run: u64_at(sector, 16),
+            incarnation: u64_at(sector, 16),
             number: u64_at(sector, 24),
             size_bytes: u64_at(sector, 32),
             records: u32_at(sector, 12),
             previous_crc: u32_at(sector, 60),
-            durable_group: u64_at(sector, 40),
-            place: JournalPlace { slot: u32_at(sector, 56), at: u64_at(sector, 48) },
-            goes_on: GoesOn::decode(u32_at(sector, 64)),
+            durable_commit: u64_at(sector, 40),
+            place: JournalPosition { file_number: u32_at(sector, 56), at: u64_at(sector, 48) },
+            next_location: NextLocation::decode(u32_at(sector, 64)),
         };
         (header.size_bytes >= SECTOR as u64).then_some((header, crc))
     }
@@ -160,26 +160,26 @@ mod tests {
 
     #[test]
     fn a_header_comes_back_as_it_was_and_no_changed_byte_goes_unnoticed() {
-        let header = GroupHeader {
-            kind: GroupKind::Opening,
-            run: 0x0123_4567_89ab_cdef,
+        let header = CommitBatchHeader {
+            kind: CommitBatchKind::Opening,
+            incarnation: 0x0123_4567_89ab_cdef,
             number: 77,
             size_bytes: 4711,
             records: 3,
             previous_crc: 0xdead_beef,
-            durable_group: 76,
-            place: JournalPlace { slot: 5, at: 8192 },
-            goes_on: GoesOn::In(9),
+            durable_commit: 76,
+            place: JournalPosition { file_number: 5, at: 8192 },
+            next_location: NextLocation::In(9),
         };
         let mut sector = [0; SECTOR];
         let crc = header.encode(&mut sector);
-        assert_eq!(GroupHeader::decode(&sector), Some((header, crc)));
+        assert_eq!(CommitBatchHeader::decode(&sector), Some((header, crc)));
         assert_eq!((header.blocks_bytes(), header.end_at()), (8192, 16384));
         for at in 0..SECTOR {
             sector[at] ^= 0x10;
-            assert_eq!(GroupHeader::decode(&sector), None, "byte {at}");
+            assert_eq!(CommitBatchHeader::decode(&sector), None, "byte {at}");
             sector[at] ^= 0x10;
         }
-        assert_eq!(GroupHeader::decode(&sector[..SECTOR - 1]), None);
+        assert_eq!(CommitBatchHeader::decode(&sector[..SECTOR - 1]), None);
     }
 }

@@ -8,9 +8,9 @@ mod salvage;
 pub(crate) mod scan;
 pub(crate) mod writer;
 
-pub(crate) use builder::GroupBuilder;
-pub(crate) use header::{GoesOn, GroupKind, JournalPlace};
-pub(crate) use writer::{Lane, LanePoint, LaneSpace, Room};
+pub(crate) use builder::CommitBatchBuilder;
+pub(crate) use header::{CommitBatchKind, JournalPosition, NextLocation};
+pub(crate) use writer::{JournalCursor, JournalFiles, JournalWriter, Placement};
 
 /// A group begins on a fresh block of this size.
 pub(crate) const BLOCK: usize = env::buffer::BLOCK;

@@ -2,7 +2,7 @@
 //! checksum seeded with the run, so that a record that another run has left in the same place is not believed.
 use ::record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
-use crate::segment::Summary;
+use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 pub(crate) const HEAD_BYTES: usize = 32;
@@ -21,7 +21,7 @@ pub(crate) struct JournalRecord<'a> {
 
 /// Where bytes of a log lie: in the segment that begins at `segment`, from `position` on.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct SegmentPlace {
+pub(crate) struct SegmentPosition {
     pub segment: Offset,
     pub position: u32,
 }
@@ -37,7 +37,7 @@ pub(crate) enum Body<'a> {
     },
     Data {
         end: Offset,
-        place: SegmentPlace,
+        place: SegmentPosition,
         batches: &'a [u8],
     },
     Delete,
@@ -47,14 +47,14 @@ pub(crate) enum Body<'a> {
         to: Offset,
     },
     /// A piece that was written straight to its segment.
-    Identity {
+    DirectWrite {
         end: Offset,
-        place: SegmentPlace,
+        place: SegmentPosition,
         size_bytes: u32,
         crc: u32,
     },
     /// The log is cut. `left` is what stays of its last segment.
-    Cut {
+    Truncation {
         to: Offset,
         /// The newest leader epoch that the log knew.
         epoch: LeaderEpoch,
@@ -62,7 +62,7 @@ pub(crate) enum Body<'a> {
         high_watermark: Offset,
         /// The directory below `set-aside` that has what was cut off; 0 if that was not kept.
         set_aside: u32,
-        left: Summary,
+        left: SegmentSummary,
     },
     LogStart {
         to: Offset,
@@ -73,7 +73,7 @@ pub(crate) enum Body<'a> {
         to: Offset,
         /// Everything below has been compacted.
         compacted_end: Offset,
-        summary: Summary,
+        summary: SegmentSummary,
     },
     /// The log is empty from here on: nothing from before counts.
     Reset {
@@ -90,11 +90,11 @@ pub(crate) enum Body<'a> {
     /// `relaxed`; earlier releases wrote it more often.
     Synced {
         end: Offset,
-        place: SegmentPlace,
+        place: SegmentPosition,
         durability: Durability,
     },
     /// What earlier builds wrote in the place of `Cut`.
-    Truncate {
+    LegacyTruncation {
         to: Offset,
         epoch: LeaderEpoch,
     },
@@ -105,15 +105,15 @@ impl Body<'_> {
         match self {
             Body::Create { .. } => 1,
             Body::Data { .. } => 2,
-            Body::Identity { .. } => 3,
-            Body::Truncate { .. } => 4,
+            Body::DirectWrite { .. } => 3,
+            Body::LegacyTruncation { .. } => 4,
             Body::LogStart { .. } => 5,
             Body::Delete => 6,
             Body::SwapIn { .. } => 7,
             Body::Replace { .. } => 8,
             Body::Synced { .. } => 9,
             Body::Faulty { .. } => 10,
-            Body::Cut { .. } => 11,
+            Body::Truncation { .. } => 11,
             Body::Reset { .. } => 12,
         }
     }
@@ -128,7 +128,7 @@ impl Body<'_> {
                 out.push(durability_code(*durability));
                 out.extend_from_slice(topic.as_bytes());
             }
-            Body::Cut { to, epoch, high_watermark, set_aside, left } => {
+            Body::Truncation { to, epoch, high_watermark, set_aside, left } => {
                 out.extend_from_slice(&to.0.to_be_bytes());
                 out.extend_from_slice(&high_watermark.0.to_be_bytes());
                 out.extend_from_slice(&epoch.0.to_be_bytes());
@@ -145,7 +145,7 @@ impl Body<'_> {
                 out.extend_from_slice(&from.0.to_be_bytes());
                 out.extend_from_slice(&to.0.to_be_bytes());
             }
-            Body::Identity { end, place, size_bytes, crc } => {
+            Body::DirectWrite { end, place, size_bytes, crc } => {
                 out.extend_from_slice(&end.0.to_be_bytes());
                 put_place(out, place);
                 out.extend_from_slice(&size_bytes.to_be_bytes());
@@ -169,7 +169,7 @@ impl Body<'_> {
                 put_place(out, place);
                 out.push(durability_code(*durability));
             }
-            Body::Truncate { to, epoch } => {
+            Body::LegacyTruncation { to, epoch } => {
                 out.extend_from_slice(&to.0.to_be_bytes());
                 out.extend_from_slice(&epoch.0.to_be_bytes());
             }
@@ -179,12 +179,12 @@ impl Body<'_> {
 
 impl<'a> JournalRecord<'a> {
     /// The record at the front of `bytes`, and what follows it. `None` if there is no sound one.
-    pub fn decode(bytes: &'a [u8], run: u64) -> Option<(JournalRecord<'a>, &'a [u8])> {
+    pub fn decode(bytes: &'a [u8], incarnation: u64) -> Option<(JournalRecord<'a>, &'a [u8])> {
         let head = bytes.get(..HEAD_BYTES)?;
         let size = u32::from_be_bytes(head[4..8].try_into().ok()?) as usize;
         let whole = bytes.get(..size).filter(|_| size >= HEAD_BYTES)?;
         let crc = u32::from_be_bytes(head[0..4].try_into().ok()?);
-        if crc != checksum(run, &whole[4..]) {
+        if crc != checksum(incarnation, &whole[4..]) {
             return None;
         }
         let mut fields = Fields(&whole[HEAD_BYTES..]);
@@ -199,19 +199,19 @@ impl<'a> JournalRecord<'a> {
 }
 
 /// Fills the head of the record that lies in `record`, its body behind the head already there.
-pub(crate) fn finish(record: &mut [u8], run: u64, kind: u8, log_id: u64, previous_end: Offset) {
+pub(crate) fn finish(record: &mut [u8], incarnation: u64, kind: u8, log_id: u64, previous_end: Offset) {
     let size = u32::try_from(record.len()).expect("a record is smaller than 4 GiB");
     record[4..8].copy_from_slice(&size.to_be_bytes());
     record[8] = kind;
     record[9..16].fill(0);
     record[16..24].copy_from_slice(&log_id.to_be_bytes());
     record[24..32].copy_from_slice(&previous_end.0.to_be_bytes());
-    let crc = checksum(run, &record[4..]);
+    let crc = checksum(incarnation, &record[4..]);
     record[0..4].copy_from_slice(&crc.to_be_bytes());
 }
 
-fn checksum(run: u64, bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&run.to_be_bytes()), bytes)
+fn checksum(incarnation: u64, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&incarnation.to_be_bytes()), bytes)
 }
 
 fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
@@ -228,13 +228,13 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
             fields.u32()?;
             Body::Data { end, place, batches: fields.rest() }
         }
-        3 => Body::Identity {
+        3 => Body::DirectWrite {
             end: fields.offset()?,
             place: fields.place()?,
             size_bytes: fields.u32()?,
             crc: fields.u32()?,
         },
-        4 => Body::Truncate { to: fields.offset()?, epoch: LeaderEpoch(fields.i32()?) },
+        4 => Body::LegacyTruncation { to: fields.offset()?, epoch: LeaderEpoch(fields.i32()?) },
         5 => Body::LogStart { to: fields.offset()? },
         6 => Body::Delete,
         7 => Body::SwapIn { entry: fields.rest() },
@@ -246,7 +246,7 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
         },
         9 => Body::Synced { end: fields.offset()?, place: fields.place()?, durability: fields.durability()? },
         10 => Body::Faulty { from: fields.offset()?, to: fields.offset()? },
-        11 => Body::Cut {
+        11 => Body::Truncation {
             to: fields.offset()?,
             high_watermark: fields.offset()?,
             epoch: LeaderEpoch(fields.i32()?),
@@ -259,13 +259,13 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
     fields.0.is_empty().then_some(body)
 }
 
-fn put_place(out: &mut Vec<u8>, place: &SegmentPlace) {
+fn put_place(out: &mut Vec<u8>, place: &SegmentPosition) {
     out.extend_from_slice(&place.segment.0.to_be_bytes());
     out.extend_from_slice(&place.position.to_be_bytes());
 }
 
 /// Encodes a segment for a record or a checkpoint.
-pub(crate) fn put_summary(out: &mut Vec<u8>, summary: &Summary) {
+pub(crate) fn put_summary(out: &mut Vec<u8>, summary: &SegmentSummary) {
     for number in [
         summary.base_offset.0,
         summary.end_offset.0,
@@ -335,8 +335,8 @@ impl<'a> Fields<'a> {
         self.i64().map(Offset)
     }
 
-    pub fn summary(&mut self) -> Option<Summary> {
-        Some(Summary {
+    pub fn summary(&mut self) -> Option<SegmentSummary> {
+        Some(SegmentSummary {
             base_offset: self.offset()?,
             end_offset: self.offset()?,
             created: Timestamp(self.i64()?),
@@ -348,8 +348,8 @@ impl<'a> Fields<'a> {
         })
     }
 
-    pub fn place(&mut self) -> Option<SegmentPlace> {
-        Some(SegmentPlace { segment: self.offset()?, position: self.u32()? })
+    pub fn place(&mut self) -> Option<SegmentPosition> {
+        Some(SegmentPosition { segment: self.offset()?, position: self.u32()? })
     }
 
     pub fn durability(&mut self) -> Option<Durability> {

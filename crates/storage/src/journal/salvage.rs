@@ -3,43 +3,46 @@
 use ::record::{BatchHeader, Offset};
 
 use super::BLOCK;
-use super::header::{GroupHeader, JournalPlace, SECTOR};
+use super::header::{CommitBatchHeader, JournalPosition, SECTOR};
 use super::record::{ALIGN, DATA_BYTES, HEAD_BYTES, JournalRecord};
-use super::scan::{WalkedBody, WalkedRecord, Walker};
-use super::writer::LanePoint;
+use super::scan::{JournalScanner, ScannedBody, ScannedRecord};
+use super::writer::JournalCursor;
 use crate::recovery::OpenError;
 
 /// The records of a damaged group, in their order.
-pub(super) struct Salvaged {
-    pub records: Vec<WalkedRecord>,
+pub(super) struct SalvagedCommit {
+    pub records: Vec<ScannedRecord>,
     /// Something is missing, and not even its log can be guessed.
     pub is_incomplete: bool,
     /// The space that the group takes, in whole blocks.
     pub blocks_bytes: u64,
 }
 
-impl Walker<'_> {
+impl JournalScanner<'_> {
     /// The sound header with the lowest number above that of `end`: behind `end` in its file, at the beginning of
     /// another file, or behind a damaged beginning. Only the number of a torn group is ever used again, so such a
     /// header proves that something before it was durable.
-    pub(super) fn resume_behind(&mut self, end: &LanePoint) -> Result<Option<(GroupHeader, u32)>, OpenError> {
-        let mut found: Option<(GroupHeader, u32)> = None;
-        let mut offer = |(header, crc): (GroupHeader, u32)| {
+    pub(super) fn next_valid_header(
+        &mut self,
+        end: &JournalCursor,
+    ) -> Result<Option<(CommitBatchHeader, u32)>, OpenError> {
+        let mut found: Option<(CommitBatchHeader, u32)> = None;
+        let mut offer = |(header, crc): (CommitBatchHeader, u32)| {
             if header.number > end.number && found.is_none_or(|(best, _)| header.number < best.number) {
                 found = Some((header, crc));
             }
         };
         self.heads.iter().flatten().copied().for_each(&mut offer);
-        for index in 0..self.slots.len() {
-            let slot = self.slots[index].number;
-            let from = match slot == end.place.slot {
+        for index in 0..self.journal_files.len() {
+            let slot = self.journal_files[index].number;
+            let from = match slot == end.place.file_number {
                 true => end.place.at,
                 false if self.has_damaged_head(index)? => 0,
                 false => continue,
             };
             let mut at = from + BLOCK as u64;
-            while at + BLOCK as u64 <= self.slots[index].size_bytes {
-                if let Some(header) = self.header_at(JournalPlace { slot, at })? {
+            while at + BLOCK as u64 <= self.journal_files[index].size_bytes {
+                if let Some(header) = self.header_at(JournalPosition { file_number: slot, at })? {
                     offer(header);
                     if header.0.number > end.number {
                         break;
@@ -56,36 +59,46 @@ impl Walker<'_> {
         if self.heads[index].is_some() {
             return Ok(false);
         }
-        let block = self.buffer.read(&self.slots[index], 0, BLOCK as u64)?;
+        let block = self.buffer.read(&self.journal_files[index], 0, BLOCK as u64)?;
         Ok(block.is_some_and(|block| block.iter().any(|byte| *byte != 0)))
     }
 
     /// Salvages a group whose header is sound.
-    pub(super) fn salvage(&mut self, header: &GroupHeader) -> Result<Salvaged, OpenError> {
+    pub(super) fn salvage(&mut self, header: &CommitBatchHeader) -> Result<SalvagedCommit, OpenError> {
         let blocks_bytes = header.blocks_bytes();
-        let lost = Salvaged { records: Vec::new(), is_incomplete: header.records > 0, blocks_bytes };
-        let Some(slot) = self.slot(header.place.slot) else { return Ok(lost) };
+        let lost = SalvagedCommit { records: Vec::new(), is_incomplete: header.records > 0, blocks_bytes };
+        let Some(slot) = self.slot(header.place.file_number) else { return Ok(lost) };
         let Some(bytes) = self.buffer.read(slot, header.place.at, blocks_bytes)? else { return Ok(lost) };
         let content = &bytes[SECTOR..header.size_bytes as usize];
-        Ok(Salvaged { blocks_bytes, ..records_of(content, header.number, header.run, header.place) })
+        Ok(SalvagedCommit { blocks_bytes, ..records_of(content, header.number, header.incarnation, header.place) })
     }
 
     /// Salvages a group whose header is damaged. It ends where `next` begins, if that is in the same file.
-    pub(super) fn salvage_headless(&mut self, end: &LanePoint, next: &GroupHeader) -> Result<Salvaged, OpenError> {
+    pub(super) fn salvage_headless(
+        &mut self,
+        end: &JournalCursor,
+        next: &CommitBatchHeader,
+    ) -> Result<SalvagedCommit, OpenError> {
         let place = match next.place {
-            JournalPlace { slot, at } if at > 0 && slot != end.place.slot => JournalPlace { slot, at: 0 },
+            JournalPosition { file_number: slot, at } if at > 0 && slot != end.place.file_number => {
+                JournalPosition { file_number: slot, at: 0 }
+            }
             _ => end.place,
         };
-        let is_bounded = place.slot == next.place.slot && next.place.at > place.at;
-        let lost = Salvaged { records: Vec::new(), is_incomplete: true, blocks_bytes: 0 };
-        let Some(slot) = self.slot(place.slot) else { return Ok(lost) };
+        let is_bounded = place.file_number == next.place.file_number && next.place.at > place.at;
+        let lost = SalvagedCommit { records: Vec::new(), is_incomplete: true, blocks_bytes: 0 };
+        let Some(slot) = self.slot(place.file_number) else { return Ok(lost) };
         let limit = if is_bounded { next.place.at } else { slot.size_bytes };
         let Some(len) = limit.checked_sub(place.at).filter(|len| *len >= BLOCK as u64) else { return Ok(lost) };
         let Some(bytes) = self.buffer.read(slot, place.at, len)? else { return Ok(lost) };
         let (mut records, mut rest) = (Vec::new(), &bytes[SECTOR..]);
-        while let Some((record, behind)) = JournalRecord::decode(rest, next.run) {
+        while let Some((record, behind)) = JournalRecord::decode(rest, next.incarnation) {
             let at = place.at + (len - rest.len() as u64);
-            records.push(WalkedRecord::of(&record, end.number, JournalPlace { slot: place.slot, at }));
+            records.push(ScannedRecord::of(
+                &record,
+                end.number,
+                JournalPosition { file_number: place.file_number, at },
+            ));
             rest = behind;
         }
         // Behind the last record there must be nothing but the padding of its block.
@@ -95,7 +108,7 @@ impl Walker<'_> {
         let ends_here = !is_bounded || used_bytes.next_multiple_of(BLOCK as u64) == len;
         // A group without records is a seal, or the first of a run. A block of zeros was never written.
         let has_begun = !records.is_empty() || bytes[..SECTOR].iter().any(|byte| *byte != 0);
-        Ok(Salvaged {
+        Ok(SalvagedCommit {
             records,
             is_incomplete: !(is_padded && ends_here && has_begun),
             blocks_bytes: used_bytes.next_multiple_of(BLOCK as u64),
@@ -104,25 +117,29 @@ impl Walker<'_> {
 }
 
 /// The group's records. A damaged one is mended, or replaced by what it says of itself.
-fn records_of(content: &[u8], group: u64, run: u64, place: JournalPlace) -> Salvaged {
-    let mut salvaged = Salvaged { records: Vec::new(), is_incomplete: false, blocks_bytes: 0 };
+fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosition) -> SalvagedCommit {
+    let mut salvaged = SalvagedCommit { records: Vec::new(), is_incomplete: false, blocks_bytes: 0 };
     let mut rest = content;
     while !rest.is_empty() {
         let at = place.at + (SECTOR + content.len() - rest.len()) as u64;
-        if let Some((record, behind)) = JournalRecord::decode(rest, run) {
-            salvaged.records.push(WalkedRecord::of(&record, group, JournalPlace { slot: place.slot, at }));
+        if let Some((record, behind)) = JournalRecord::decode(rest, incarnation) {
+            salvaged.records.push(ScannedRecord::of(
+                &record,
+                commit,
+                JournalPosition { file_number: place.file_number, at },
+            ));
             rest = behind;
             continue;
         }
         // The damaged record ends where its length says, if a sound one begins there, or else at the next sound one or
         // at the end.
-        let said =
-            said_size(rest).filter(|size| *size == rest.len() || JournalRecord::decode(&rest[*size..], run).is_some());
+        let claimed = claimed_size(rest)
+            .filter(|size| *size == rest.len() || JournalRecord::decode(&rest[*size..], incarnation).is_some());
         let steps = || (ALIGN..rest.len()).step_by(ALIGN);
-        let size = said.or_else(|| steps().find(|at| JournalRecord::decode(&rest[*at..], run).is_some()));
+        let size = claimed.or_else(|| steps().find(|at| JournalRecord::decode(&rest[*at..], incarnation).is_some()));
         let size = size.unwrap_or(rest.len());
-        let place = JournalPlace { slot: place.slot, at };
-        match mended(&rest[..size], run, group, place).or_else(|| lost_record(&rest[..size], group)) {
+        let place = JournalPosition { file_number: place.file_number, at };
+        match repair_record(&rest[..size], incarnation, commit, place).or_else(|| lost_record(&rest[..size], commit)) {
             Some(record) => salvaged.records.push(record),
             None => salvaged.is_incomplete = true,
         }
@@ -133,33 +150,33 @@ fn records_of(content: &[u8], group: u64, run: u64, place: JournalPlace) -> Salv
 
 /// Mends a record if one bit of its head is wrong: the checksum tells which. Otherwise it might pass for a record of
 /// another log that happens to end there, and its own log would end early without a word.
-fn mended(bytes: &[u8], run: u64, group: u64, place: JournalPlace) -> Option<WalkedRecord> {
+fn repair_record(bytes: &[u8], incarnation: u64, commit: u64, place: JournalPosition) -> Option<ScannedRecord> {
     let mut bytes = bytes.to_vec();
     for bit in 0..HEAD_BYTES.min(bytes.len()) * 8 {
         bytes[bit / 8] ^= 1 << (bit % 8);
-        if let Some((record, rest)) = JournalRecord::decode(&bytes, run)
+        if let Some((record, rest)) = JournalRecord::decode(&bytes, incarnation)
             && rest.is_empty()
         {
-            return Some(WalkedRecord::of(&record, group, place));
+            return Some(ScannedRecord::of(&record, commit, place));
         }
         bytes[bit / 8] ^= 1 << (bit % 8);
     }
     None
 }
 
-fn said_size(bytes: &[u8]) -> Option<usize> {
+fn claimed_size(bytes: &[u8]) -> Option<usize> {
     let size = u32::from_be_bytes(bytes.get(4..8)?.try_into().ok()?) as usize;
     let size = size.checked_next_multiple_of(ALIGN)?;
     (HEAD_BYTES..=bytes.len()).contains(&size).then_some(size)
 }
 
 /// What a damaged record says of itself. Only the log that it names can tell whether that is true.
-fn lost_record(bytes: &[u8], group: u64) -> Option<WalkedRecord> {
+fn lost_record(bytes: &[u8], commit: u64) -> Option<ScannedRecord> {
     let u64_at = |at: usize| Some(u64::from_be_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
     let end = u64_at(HEAD_BYTES).map(|end| Offset(end as i64)).filter(|_| matches!(bytes[8], 2 | 3));
     let confirmed_end = end.filter(|end| bytes[8] == 2 && batches_end(&bytes[HEAD_BYTES + DATA_BYTES..]) == Some(*end));
-    let body = WalkedBody::Lost { kind: *bytes.get(8)?, confirmed_end };
-    Some(WalkedRecord { group, log_id: u64_at(16)?, previous_end: Offset(u64_at(24)? as i64), body })
+    let body = ScannedBody::Lost { kind: *bytes.get(8)?, confirmed_end };
+    Some(ScannedRecord { commit, log_id: u64_at(16)?, previous_end: Offset(u64_at(24)? as i64), body })
 }
 
 /// Where the batches say that they end, if they fill the record.

@@ -7,64 +7,64 @@ use ::record::{Offset, TopicId, TopicPartition};
 use env::AlignedBuffer;
 
 use super::BLOCK;
-use super::header::{GoesOn, GroupHeader, GroupKind, JournalPlace, SECTOR};
-use super::record::{Body, DATA_BYTES, HEAD_BYTES, JournalRecord, SegmentPlace};
-use super::writer::{LanePoint, Slot, slot_path};
+use super::header::{CommitBatchHeader, CommitBatchKind, JournalPosition, NextLocation, SECTOR};
+use super::record::{Body, DATA_BYTES, HEAD_BYTES, JournalRecord, SegmentPosition};
+use super::writer::{JournalCursor, JournalFile, journal_file_path};
 use crate::recovery::{OpenError, io_error};
-use crate::segment::Summary;
+use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 /// What a walk has found.
 #[derive(Debug, Default)]
-pub(crate) struct Walked {
-    pub groups: Vec<WalkedGroup>,
+pub(crate) struct JournalScan {
+    pub commits: Vec<ScannedCommit>,
     /// The records of all groups, in their order.
-    pub records: Vec<WalkedRecord>,
+    pub records: Vec<ScannedRecord>,
     /// Where the walk began.
-    pub start: LanePoint,
+    pub start: JournalCursor,
     /// The point behind the last group.
-    pub end: LanePoint,
+    pub end: JournalCursor,
     /// The newest group that is known to be durable.
-    pub durable_group: u64,
+    pub durable_commit: u64,
     /// Groups that were durable and are not whole.
-    pub damage: Vec<LaneDamage>,
+    pub damage: Vec<JournalDamage>,
     /// The journal ends at a torn group, of which only the header is whole.
     pub is_torn: bool,
 }
 
 /// A place where the journal does not hold what was acknowledged.
 #[derive(Clone, Debug)]
-pub(crate) struct LaneDamage {
+pub(crate) struct JournalDamage {
     /// Up to this group something is missing.
-    pub group: u64,
-    pub place: JournalPlace,
+    pub commit: u64,
+    pub place: JournalPosition,
     /// Something is lost, and nobody can say of which log.
     pub is_unattributed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct WalkedGroup {
+pub(crate) struct ScannedCommit {
     pub number: u64,
-    pub place: JournalPlace,
+    pub place: JournalPosition,
     pub size_bytes: u64,
     /// The point behind this group.
-    pub point: LanePoint,
-    pub goes_on: GoesOn,
+    pub point: JournalCursor,
+    pub next_location: NextLocation,
     /// How many records there are up to the end of this group.
     pub records_end: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct WalkedRecord {
-    pub group: u64,
+pub(crate) struct ScannedRecord {
+    pub commit: u64,
     pub log_id: u64,
     pub previous_end: Offset,
-    pub body: WalkedBody,
+    pub body: ScannedBody,
 }
 
 /// A record without its batches, which stay in the journal until they are wanted.
 #[derive(Clone, Debug)]
-pub(crate) enum WalkedBody {
+pub(crate) enum ScannedBody {
     Create {
         topic_id: TopicId,
         name: TopicPartition,
@@ -73,24 +73,24 @@ pub(crate) enum WalkedBody {
     },
     Data {
         end: Offset,
-        place: SegmentPlace,
-        lane: JournalPlace,
+        place: SegmentPosition,
+        journal: JournalPosition,
         size_bytes: u32,
     },
-    Cut {
+    Truncation {
         to: Offset,
         high_watermark: Offset,
         set_aside: u32,
-        left: Summary,
+        left: SegmentSummary,
     },
     Delete,
     Faulty {
         from: Offset,
         to: Offset,
     },
-    Identity {
+    DirectWrite {
         end: Offset,
-        place: SegmentPlace,
+        place: SegmentPosition,
         size_bytes: u32,
         crc: u32,
     },
@@ -107,7 +107,7 @@ pub(crate) enum WalkedBody {
         from: Offset,
         to: Offset,
         compacted_end: Offset,
-        summary: Summary,
+        summary: SegmentSummary,
     },
     Reset {
         log_start: Offset,
@@ -116,75 +116,76 @@ pub(crate) enum WalkedBody {
     },
     Synced {
         end: Offset,
-        place: SegmentPlace,
+        place: SegmentPosition,
         durability: Durability,
     },
-    Truncate {
+    LegacyTruncation {
         to: Offset,
     },
     /// A kind that is in the format and was never written.
-    Unserved,
+    Unsupported,
 }
 
-impl WalkedRecord {
+impl ScannedRecord {
     /// `place` is where the record lies.
-    pub(super) fn of(record: &JournalRecord<'_>, group: u64, place: JournalPlace) -> Self {
+    pub(super) fn of(record: &JournalRecord<'_>, commit: u64, place: JournalPosition) -> Self {
         let (log_id, previous_end) = (record.log_id, record.previous_end);
-        Self { group, log_id, previous_end, body: walked_body(&record.body, place) }
+        Self { commit, log_id, previous_end, body: scanned_body(&record.body, place) }
     }
 }
 
-impl Walked {
-    fn accept(&mut self, header: &GroupHeader, crc: u32) {
-        self.durable_group = self.durable_group.max(header.durable_group);
-        let place = JournalPlace { slot: header.place.slot, at: header.end_at() };
-        self.end = LanePoint { number: header.number + 1, run: header.run, previous_crc: crc, place };
-        self.groups.push(WalkedGroup {
+impl JournalScan {
+    fn accept(&mut self, header: &CommitBatchHeader, crc: u32) {
+        self.durable_commit = self.durable_commit.max(header.durable_commit);
+        let place = JournalPosition { file_number: header.place.file_number, at: header.end_at() };
+        self.end =
+            JournalCursor { number: header.number + 1, incarnation: header.incarnation, previous_crc: crc, place };
+        self.commits.push(ScannedCommit {
             number: header.number,
             place: header.place,
             size_bytes: header.size_bytes,
             point: self.end,
-            goes_on: header.goes_on,
+            next_location: header.next_location,
             records_end: self.records.len(),
         });
     }
 
-    fn lose(&mut self, header: &GroupHeader, is_unattributed: bool) {
-        self.damage.push(LaneDamage { group: header.number, place: header.place, is_unattributed });
+    fn lose(&mut self, header: &CommitBatchHeader, is_unattributed: bool) {
+        self.damage.push(JournalDamage { commit: header.number, place: header.place, is_unattributed });
     }
 
     /// Where the journal goes on, as the last group says.
-    pub fn goes_on(&self) -> GoesOn {
-        self.groups.last().map_or(GoesOn::Unsaid, |group| group.goes_on)
+    pub fn next_location(&self) -> NextLocation {
+        self.commits.last().map_or(NextLocation::Unknown, |commit| commit.next_location)
     }
 
     /// Ends the journal before the group at `kept`. Returns the records that are not believed.
-    pub fn end_before(&mut self, kept: usize) -> Vec<WalkedRecord> {
-        let before = self.groups[..kept].last();
-        self.end = before.map_or(self.start, |group| group.point);
-        let records_end = before.map_or(0, |group| group.records_end);
-        self.groups.truncate(kept);
+    pub fn end_before(&mut self, kept: usize) -> Vec<ScannedRecord> {
+        let before = self.commits[..kept].last();
+        self.end = before.map_or(self.start, |commit| commit.point);
+        let records_end = before.map_or(0, |commit| commit.records_end);
+        self.commits.truncate(kept);
         self.records.split_off(records_end)
     }
 }
 
-pub(crate) struct Walker<'a> {
-    pub(super) slots: &'a [Slot],
+pub(crate) struct JournalScanner<'a> {
+    pub(super) journal_files: &'a [JournalFile],
     /// The header with which each file begins.
-    pub(super) heads: Vec<Option<(GroupHeader, u32)>>,
+    pub(super) heads: Vec<Option<(CommitBatchHeader, u32)>>,
     pub(super) buffer: ReadBuffer,
 }
 
-impl<'a> Walker<'a> {
+impl<'a> JournalScanner<'a> {
     /// `directory` is that of the journal.
-    pub fn new(directory: &Path, slots: &'a [Slot]) -> Result<Self, OpenError> {
+    pub fn new(directory: &Path, journal_files: &'a [JournalFile]) -> Result<Self, OpenError> {
         let mut buffer = ReadBuffer::new(directory);
         let mut heads = Vec::new();
-        for slot in slots {
-            let head = buffer.read_only(slot, 0, BLOCK as u64)?.and_then(GroupHeader::decode);
-            heads.push(head.filter(|(header, _)| header.place == JournalPlace { slot: slot.number, at: 0 }));
+        for slot in journal_files {
+            let head = buffer.read_only(slot, 0, BLOCK as u64)?.and_then(CommitBatchHeader::decode);
+            heads.push(head.filter(|(header, _)| header.place == JournalPosition { file_number: slot.number, at: 0 }));
         }
-        Ok(Self { slots, heads, buffer })
+        Ok(Self { journal_files, heads, buffer })
     }
 
     /// The number of the group that each file begins with.
@@ -194,94 +195,103 @@ impl<'a> Walker<'a> {
 
     /// Walks from `start` on. `durable_group` is the newest group that the checkpoint knows to be durable. `keeps_torn`
     /// is a planted bug: of a torn group, what is whole is believed.
-    pub fn walk(&mut self, start: LanePoint, durable_group: u64, keeps_torn: bool) -> Result<Walked, OpenError> {
-        let mut walked = Walked { start, end: start, durable_group, ..Walked::default() };
+    pub fn scan(
+        &mut self,
+        start: JournalCursor,
+        durable_commit: u64,
+        keeps_torn: bool,
+    ) -> Result<JournalScan, OpenError> {
+        let mut scanned = JournalScan { start, end: start, durable_commit, ..JournalScan::default() };
         loop {
-            let Some((header, crc)) = self.next_header(&walked.end)? else {
-                if self.go_on_behind(&mut walked)? {
+            let Some((header, crc)) = self.next_header(&scanned.end)? else {
+                if self.skip_damage(&mut scanned)? {
                     continue;
                 }
                 break;
             };
-            let records_before = walked.records.len();
-            if !self.take_records(&header, &mut walked.records)? {
-                let torn = walked.records.split_off(records_before);
-                if self.is_durable(&walked, &header)? {
+            let records_before = scanned.records.len();
+            if !self.take_records(&header, &mut scanned.records)? {
+                let torn = scanned.records.split_off(records_before);
+                if self.is_durable(&scanned, &header)? {
                     let salvaged = self.salvage(&header)?;
-                    walked.lose(&header, salvaged.is_incomplete);
-                    walked.records.extend(salvaged.records);
+                    scanned.lose(&header, salvaged.is_incomplete);
+                    scanned.records.extend(salvaged.records);
                 } else {
                     if keeps_torn {
-                        walked.records.extend(torn);
+                        scanned.records.extend(torn);
                     }
-                    walked.is_torn = true;
+                    scanned.is_torn = true;
                     break;
                 }
             }
-            walked.accept(&header, crc);
+            scanned.accept(&header, crc);
         }
-        Ok(walked)
+        Ok(scanned)
     }
 
     /// Whether the walk may have ended too early: a file was cut or is gone, and the next group could have been in what
     /// is missing. A group goes to another file only if its own has no room for it.
-    pub fn may_be_cut(&self, walked: &Walked, file_bytes: u64, group_bytes: u64) -> bool {
-        let end = &walked.end;
-        let is_short = |slot: &&Slot| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64;
+    pub fn may_be_truncated(&self, scanned: &JournalScan, file_bytes: u64, commit_bytes: u64) -> bool {
+        let end = &scanned.end;
+        let is_short = |slot: &&JournalFile| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64;
         let is_whole = |number: u32| self.slot(number).is_some_and(|slot| !is_short(&slot));
-        match walked.goes_on() {
-            GoesOn::Here => return !is_whole(end.place.slot),
-            GoesOn::In(next) => return !is_whole(next),
-            GoesOn::Unsaid => {}
+        match scanned.next_location() {
+            NextLocation::Here => return !is_whole(end.place.file_number),
+            NextLocation::In(next) => return !is_whole(next),
+            NextLocation::Unknown => {}
         }
-        let has_room = |slot: &Slot| slot.size_bytes.saturating_sub(end.place.at) >= group_bytes;
-        let whole = || self.slots.iter().filter(|slot| !is_short(slot)).map(|slot| slot.number);
-        if whole().max().is_some_and(|highest| highest as usize >= self.slots.len())
-            && !self.slot(end.place.slot).is_some_and(has_room)
+        let has_room = |slot: &JournalFile| slot.size_bytes.saturating_sub(end.place.at) >= commit_bytes;
+        let whole = || self.journal_files.iter().filter(|slot| !is_short(slot)).map(|slot| slot.number);
+        if whole().max().is_some_and(|highest| highest as usize >= self.journal_files.len())
+            && !self.slot(end.place.file_number).is_some_and(has_room)
         {
             return true; // Files are numbered without a gap, so one is gone.
         }
-        self.slots.iter().zip(&self.heads).filter(|(slot, _)| is_short(slot)).any(|(slot, head)| {
-            let current = self.slot(end.place.slot);
-            slot.number == end.place.slot || head.is_none() && !current.is_some_and(has_room)
+        self.journal_files.iter().zip(&self.heads).filter(|(slot, _)| is_short(slot)).any(|(slot, head)| {
+            let current = self.slot(end.place.file_number);
+            slot.number == end.place.file_number || head.is_none() && !current.is_some_and(has_room)
         })
     }
 
     /// No header continues the chain. If a group behind is sound, or known to be durable, the journal is damaged here,
     /// and the walk goes on at the next sound group. False if the journal ends here.
-    fn go_on_behind(&mut self, walked: &mut Walked) -> Result<bool, OpenError> {
-        let end = walked.end;
-        let Some((next, crc)) = self.resume_behind(&end)? else {
-            if walked.durable_group >= end.number {
-                let (group, place) = (walked.durable_group, end.place);
-                walked.damage.push(LaneDamage { group, place, is_unattributed: true });
+    fn skip_damage(&mut self, scanned: &mut JournalScan) -> Result<bool, OpenError> {
+        let end = scanned.end;
+        let Some((next, crc)) = self.next_valid_header(&end)? else {
+            if scanned.durable_commit >= end.number {
+                let (commit, place) = (scanned.durable_commit, end.place);
+                scanned.damage.push(JournalDamage { commit, place, is_unattributed: true });
                 // The next group must not take the number of a lost one.
-                walked.end.number = walked.durable_group + 1;
+                scanned.end.number = scanned.durable_commit + 1;
             }
             return Ok(false);
         };
         let only_one = next.number == end.number + 1;
         // If the next group is of another run, the lost one opened that run, and had no records.
-        let opens_run = only_one && next.run != end.run;
+        let opens_incarnation = only_one && next.incarnation != end.incarnation;
         let mut is_unattributed = !only_one;
         let mut blocks_bytes = 0;
-        if only_one && !opens_run {
+        if only_one && !opens_incarnation {
             let salvaged = self.salvage_headless(&end, &next)?;
-            walked.records.extend(salvaged.records);
+            scanned.records.extend(salvaged.records);
             (is_unattributed, blocks_bytes) = (salvaged.is_incomplete, salvaged.blocks_bytes);
         }
-        walked.damage.push(LaneDamage { group: next.number - 1, place: end.place, is_unattributed });
+        scanned.damage.push(JournalDamage { commit: next.number - 1, place: end.place, is_unattributed });
         if blocks_bytes > 0 {
-            let (number, place, records_end) = (end.number, end.place, walked.records.len());
+            let (number, place, records_end) = (end.number, end.place, scanned.records.len());
             let size_bytes = blocks_bytes;
-            let goes_on = GoesOn::Unsaid;
-            walked.groups.push(WalkedGroup { number, place, size_bytes, point: end, goes_on, records_end });
+            let next_location = NextLocation::Unknown;
+            scanned.commits.push(ScannedCommit { number, place, size_bytes, point: end, next_location, records_end });
         }
         // The walk goes on as if it had read the group before `next`.
-        walked.end =
-            LanePoint { number: next.number, run: next.run, previous_crc: next.previous_crc, place: next.place };
+        scanned.end = JournalCursor {
+            number: next.number,
+            incarnation: next.incarnation,
+            previous_crc: next.previous_crc,
+            place: next.place,
+        };
         let whole = self.take_records(&next, &mut Vec::new())?;
-        if !whole && !self.is_durable(walked, &next)? {
+        if !whole && !self.is_durable(scanned, &next)? {
             return Ok(false);
         }
         debug_assert!(self.header_at(next.place)?.is_some_and(|(_, found)| found == crc));
@@ -289,111 +299,115 @@ impl<'a> Walker<'a> {
     }
 
     /// Whether this group was durable: some header says so, or one that comes behind it is there.
-    fn is_durable(&mut self, walked: &Walked, header: &GroupHeader) -> Result<bool, OpenError> {
-        if header.number <= walked.durable_group {
+    fn is_durable(&mut self, scanned: &JournalScan, header: &CommitBatchHeader) -> Result<bool, OpenError> {
+        if header.number <= scanned.durable_commit {
             return Ok(true);
         }
-        let at = LanePoint { number: header.number, place: header.place, ..walked.end };
-        Ok(self.resume_behind(&at)?.is_some())
+        let at = JournalCursor { number: header.number, place: header.place, ..scanned.end };
+        Ok(self.next_valid_header(&at)?.is_some())
     }
 
     /// The header that continues the chain: behind the last group, or at the beginning of another file. If an earlier
     /// recovery has ended the journal here, its opening group counts, and not the group that it discarded.
-    fn next_header(&mut self, point: &LanePoint) -> Result<Option<(GroupHeader, u32)>, OpenError> {
+    fn next_header(&mut self, point: &JournalCursor) -> Result<Option<(CommitBatchHeader, u32)>, OpenError> {
         let here = self.header_at(point.place)?.filter(|(header, _)| continues(header, point));
-        if here.is_some_and(|(header, _)| header.kind == GroupKind::Opening) {
+        if here.is_some_and(|(header, _)| header.kind == CommitBatchKind::Opening) {
             return Ok(here);
         }
         let elsewhere = || self.heads.iter().flatten().filter(|(header, _)| continues(header, point));
-        let opening = elsewhere().find(|(header, _)| header.kind == GroupKind::Opening);
+        let opening = elsewhere().find(|(header, _)| header.kind == CommitBatchKind::Opening);
         Ok(opening.copied().or(here).or_else(|| elsewhere().next().copied()))
     }
 
-    pub(super) fn slot(&self, number: u32) -> Option<&'a Slot> {
-        self.slots.iter().find(|slot| slot.number == number)
+    pub(super) fn slot(&self, number: u32) -> Option<&'a JournalFile> {
+        self.journal_files.iter().find(|slot| slot.number == number)
     }
 
-    pub(super) fn header_at(&mut self, place: JournalPlace) -> Result<Option<(GroupHeader, u32)>, OpenError> {
-        let Some(slot) = self.slot(place.slot) else { return Ok(None) };
+    pub(super) fn header_at(&mut self, place: JournalPosition) -> Result<Option<(CommitBatchHeader, u32)>, OpenError> {
+        let Some(slot) = self.slot(place.file_number) else { return Ok(None) };
         let block = self.buffer.read(slot, place.at, BLOCK as u64)?;
-        Ok(block.and_then(GroupHeader::decode).filter(|(header, _)| header.place == place))
+        Ok(block.and_then(CommitBatchHeader::decode).filter(|(header, _)| header.place == place))
     }
 
     /// Takes the group's records. False if the group is not whole.
-    fn take_records(&mut self, header: &GroupHeader, records: &mut Vec<WalkedRecord>) -> Result<bool, OpenError> {
-        let Some(slot) = self.slot(header.place.slot) else { return Ok(false) };
+    fn take_records(
+        &mut self,
+        header: &CommitBatchHeader,
+        records: &mut Vec<ScannedRecord>,
+    ) -> Result<bool, OpenError> {
+        let Some(slot) = self.slot(header.place.file_number) else { return Ok(false) };
         let Some(bytes) = self.buffer.read(slot, header.place.at, header.blocks_bytes())? else { return Ok(false) };
         let content = &bytes[SECTOR..header.size_bytes as usize];
         let mut rest = content;
         for _ in 0..header.records {
             let at = header.place.at + (SECTOR + content.len() - rest.len()) as u64;
-            let Some((record, behind)) = JournalRecord::decode(rest, header.run) else { return Ok(false) };
-            records.push(WalkedRecord::of(&record, header.number, JournalPlace { slot: slot.number, at }));
+            let Some((record, behind)) = JournalRecord::decode(rest, header.incarnation) else { return Ok(false) };
+            records.push(ScannedRecord::of(&record, header.number, JournalPosition { file_number: slot.number, at }));
             rest = behind;
         }
         Ok(rest.is_empty())
     }
 
     /// The batches of a data record.
-    pub fn data(&mut self, lane: JournalPlace, size_bytes: u32) -> Result<Vec<u8>, OpenError> {
-        let slot = self.slot(lane.slot).expect("the walk came through it");
-        let first = lane.at / BLOCK as u64 * BLOCK as u64;
-        let end = (lane.at + u64::from(size_bytes)).next_multiple_of(BLOCK as u64);
-        let skip = (lane.at - first) as usize;
+    pub fn data(&mut self, journal: JournalPosition, size_bytes: u32) -> Result<Vec<u8>, OpenError> {
+        let slot = self.slot(journal.file_number).expect("the walk came through it");
+        let first = journal.at / BLOCK as u64 * BLOCK as u64;
+        let end = (journal.at + u64::from(size_bytes)).next_multiple_of(BLOCK as u64);
+        let skip = (journal.at - first) as usize;
         let bytes = self.buffer.read(slot, first, end - first)?.expect("the walk has read it");
         Ok(bytes[skip..skip + size_bytes as usize].to_vec())
     }
 
     /// The bytes of a group, with its padding.
-    pub fn group_bytes(&mut self, group: &WalkedGroup) -> Result<&[u8], OpenError> {
-        let slot = self.slot(group.place.slot).expect("the walk came through it");
-        let len = group.size_bytes.next_multiple_of(BLOCK as u64);
-        Ok(self.buffer.read(slot, group.place.at, len)?.expect("the walk has read it"))
+    pub fn commit_bytes(&mut self, commit: &ScannedCommit) -> Result<&[u8], OpenError> {
+        let slot = self.slot(commit.place.file_number).expect("the walk came through it");
+        let len = commit.size_bytes.next_multiple_of(BLOCK as u64);
+        Ok(self.buffer.read(slot, commit.place.at, len)?.expect("the walk has read it"))
     }
 }
 
 /// Whether a group continues the chain. It has the next number, names the last header, and is of the same run or opens
 /// a later one.
-fn continues(header: &GroupHeader, point: &LanePoint) -> bool {
+fn continues(header: &CommitBatchHeader, point: &JournalCursor) -> bool {
     header.number == point.number
         && header.previous_crc == point.previous_crc
-        && (header.run == point.run || header.kind == GroupKind::Opening)
+        && (header.incarnation == point.incarnation || header.kind == CommitBatchKind::Opening)
 }
 
-fn walked_body(body: &Body<'_>, record: JournalPlace) -> WalkedBody {
+fn scanned_body(body: &Body<'_>, record: JournalPosition) -> ScannedBody {
     match body {
-        Body::Create { topic_id, partition, durability, log_start, topic } => WalkedBody::Create {
+        Body::Create { topic_id, partition, durability, log_start, topic } => ScannedBody::Create {
             topic_id: *topic_id,
             name: TopicPartition::new(*topic, *partition),
             durability: *durability,
             log_start: *log_start,
         },
-        Body::Data { end, place, batches } => WalkedBody::Data {
+        Body::Data { end, place, batches } => ScannedBody::Data {
             end: *end,
             place: *place,
-            lane: JournalPlace { at: record.at + (HEAD_BYTES + DATA_BYTES) as u64, ..record },
+            journal: JournalPosition { at: record.at + (HEAD_BYTES + DATA_BYTES) as u64, ..record },
             size_bytes: batches.len() as u32,
         },
-        Body::Cut { to, high_watermark, set_aside, left, .. } => {
-            WalkedBody::Cut { to: *to, high_watermark: *high_watermark, set_aside: *set_aside, left: *left }
+        Body::Truncation { to, high_watermark, set_aside, left, .. } => {
+            ScannedBody::Truncation { to: *to, high_watermark: *high_watermark, set_aside: *set_aside, left: *left }
         }
-        Body::Delete => WalkedBody::Delete,
-        Body::Faulty { from, to } => WalkedBody::Faulty { from: *from, to: *to },
-        Body::Identity { end, place, size_bytes, crc } => {
-            WalkedBody::Identity { end: *end, place: *place, size_bytes: *size_bytes, crc: *crc }
+        Body::Delete => ScannedBody::Delete,
+        Body::Faulty { from, to } => ScannedBody::Faulty { from: *from, to: *to },
+        Body::DirectWrite { end, place, size_bytes, crc } => {
+            ScannedBody::DirectWrite { end: *end, place: *place, size_bytes: *size_bytes, crc: *crc }
         }
-        Body::LogStart { to } => WalkedBody::LogStart { to: *to },
+        Body::LogStart { to } => ScannedBody::LogStart { to: *to },
         Body::Replace { from, to, compacted_end, summary } => {
-            WalkedBody::Replace { from: *from, to: *to, compacted_end: *compacted_end, summary: *summary }
+            ScannedBody::Replace { from: *from, to: *to, compacted_end: *compacted_end, summary: *summary }
         }
         Body::Reset { log_start, base, set_aside } => {
-            WalkedBody::Reset { log_start: *log_start, base: *base, set_aside: *set_aside }
+            ScannedBody::Reset { log_start: *log_start, base: *base, set_aside: *set_aside }
         }
-        Body::SwapIn { .. } => WalkedBody::Unserved,
+        Body::SwapIn { .. } => ScannedBody::Unsupported,
         Body::Synced { end, place, durability } => {
-            WalkedBody::Synced { end: *end, place: *place, durability: *durability }
+            ScannedBody::Synced { end: *end, place: *place, durability: *durability }
         }
-        Body::Truncate { to, .. } => WalkedBody::Truncate { to: *to },
+        Body::LegacyTruncation { to, .. } => ScannedBody::LegacyTruncation { to: *to },
     }
 }
 
@@ -414,16 +428,16 @@ impl ReadBuffer {
     }
 
     /// Whole blocks; `None` if the file does not have them.
-    pub(super) fn read(&mut self, slot: &Slot, at: u64, len: u64) -> Result<Option<&[u8]>, OpenError> {
+    pub(super) fn read(&mut self, slot: &JournalFile, at: u64, len: u64) -> Result<Option<&[u8]>, OpenError> {
         self.read_ahead(slot, at, len, READ_BYTES)
     }
 
     /// As `read`, without reading ahead.
-    fn read_only(&mut self, slot: &Slot, at: u64, len: u64) -> Result<Option<&[u8]>, OpenError> {
+    fn read_only(&mut self, slot: &JournalFile, at: u64, len: u64) -> Result<Option<&[u8]>, OpenError> {
         self.read_ahead(slot, at, len, len)
     }
 
-    fn read_ahead(&mut self, slot: &Slot, at: u64, len: u64, ahead: u64) -> Result<Option<&[u8]>, OpenError> {
+    fn read_ahead(&mut self, slot: &JournalFile, at: u64, len: u64, ahead: u64) -> Result<Option<&[u8]>, OpenError> {
         let Some(end) = at.checked_add(len).filter(|end| *end <= slot.size_bytes) else { return Ok(None) };
         let is_here = slot.number == self.slot && self.start <= at && end <= self.start + self.len;
         if !is_here {
@@ -432,7 +446,7 @@ impl ReadBuffer {
                 self.buffer = AlignedBuffer::new(wanted as usize);
             }
             let read = slot.file.read_at(&mut self.buffer[..wanted as usize], at);
-            let read = read.map_err(|error| io_error(&slot_path(&self.directory, slot.number), &error))?;
+            let read = read.map_err(|error| io_error(&journal_file_path(&self.directory, slot.number), &error))?;
             (self.slot, self.start, self.len) = (slot.number, at, read as u64);
             if (read as u64) < len {
                 return Ok(None);

@@ -7,25 +7,25 @@ use std::sync::Arc;
 
 use env::File;
 
-use super::header::{GoesOn, GroupHeader, GroupKind, JournalPlace};
-use super::{BLOCK, GroupBuilder};
+use super::header::{CommitBatchHeader, CommitBatchKind, JournalPosition, NextLocation};
+use super::{BLOCK, CommitBatchBuilder};
 
 /// The place between two groups: where a walk may begin, and what it must find there.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct LanePoint {
+pub(crate) struct JournalCursor {
     /// The next group's number.
     pub number: u64,
     /// The run of the group before.
-    pub run: u64,
+    pub incarnation: u64,
     /// The checksum of that group's header.
     pub previous_crc: u32,
     /// The place behind the group before. The next group may also be the first in any other file.
-    pub place: JournalPlace,
+    pub place: JournalPosition,
 }
 
 /// One file of the journal.
 #[derive(Clone)]
-pub(crate) struct Slot {
+pub(crate) struct JournalFile {
     pub number: u32,
     pub file: Arc<dyn File>,
     pub size_bytes: u64,
@@ -34,18 +34,18 @@ pub(crate) struct Slot {
 /// The journal's files. `used` is in the order of use, each with the number of its first group; the last is being
 /// written.
 #[derive(Default)]
-pub(crate) struct LaneSpace {
-    pub used: VecDeque<(Slot, u64)>,
-    pub free: VecDeque<Slot>,
+pub(crate) struct JournalFiles {
+    pub used: VecDeque<(JournalFile, u64)>,
+    pub free: VecDeque<JournalFile>,
     /// Numbers that no new file gets.
     pub taken: BTreeSet<u32>,
     /// Numbers of files that are gone. New files get these first, since a gap would mean that a file was lost.
     pub gaps: BTreeSet<u32>,
     pub total_bytes: u64,
     /// Files that were cut. They are not used again, and are removed when no checkpoint needs them.
-    pub short: Vec<Slot>,
+    pub short: Vec<JournalFile>,
     /// The point behind the newest group whose records have taken effect.
-    pub published: LanePoint,
+    pub published: JournalCursor,
     /// The bytes of all groups, and a quarter of those of direct pieces, count towards the next checkpoint.
     pub written_bytes: u64,
     /// A checkpoint is due once `written_bytes` is this much.
@@ -54,7 +54,7 @@ pub(crate) struct LaneSpace {
     pub wanted_bytes: Option<u64>,
 }
 
-impl LaneSpace {
+impl JournalFiles {
     /// The number of a new file.
     pub fn take_number(&mut self) -> u32 {
         let free = || (0..).find(|number| !self.taken.contains(number)).expect("more than there are files");
@@ -67,7 +67,7 @@ impl LaneSpace {
     /// Both checkpoints begin at `start` or later: files with only older groups are free. Returns how many came free.
     pub fn recycle(&mut self, start: u64) -> usize {
         let mut count = 0;
-        while self.used.get(1).is_some_and(|(_, first_group)| *first_group <= start) {
+        while self.used.get(1).is_some_and(|(_, first_commit)| *first_commit <= start) {
             let (slot, _) = self.used.pop_front().expect("there are two");
             if !self.short.iter().any(|short| short.number == slot.number) {
                 self.free.push_back(slot);
@@ -78,28 +78,28 @@ impl LaneSpace {
     }
 }
 
-impl LaneSpace {
+impl JournalFiles {
     /// Takes out the cut files that nobody needs any more.
-    pub fn take_short(&mut self) -> Vec<Slot> {
-        let is_used = |slot: &Slot| self.used.iter().any(|(used, _)| used.number == slot.number);
+    pub fn take_short(&mut self) -> Vec<JournalFile> {
+        let is_used = |slot: &JournalFile| self.used.iter().any(|(used, _)| used.number == slot.number);
         let (kept, gone) = std::mem::take(&mut self.short).into_iter().partition(is_used);
         self.short = kept;
-        self.gaps.extend(gone.iter().map(|slot: &Slot| slot.number));
-        self.total_bytes -= gone.iter().map(|slot: &Slot| slot.size_bytes).sum::<u64>();
+        self.gaps.extend(gone.iter().map(|slot: &JournalFile| slot.number));
+        self.total_bytes -= gone.iter().map(|slot: &JournalFile| slot.size_bytes).sum::<u64>();
         gone
     }
 }
 
-pub(crate) fn slot_path(lane_dir: &Path, slot: u32) -> PathBuf {
-    lane_dir.join(format!("lane-{slot:05}"))
+pub(crate) fn journal_file_path(journal_dir: &Path, slot: u32) -> PathBuf {
+    journal_dir.join(format!("lane-{slot:05}"))
 }
 
 /// The path of a file until it is whole. A file that is too short under its final name was cut.
-pub(crate) fn new_slot_path(lane_dir: &Path, slot: u32) -> PathBuf {
-    lane_dir.join(format!("lane-{slot:05}.new"))
+pub(crate) fn new_journal_file_path(journal_dir: &Path, slot: u32) -> PathBuf {
+    journal_dir.join(format!("lane-{slot:05}.new"))
 }
 
-pub(crate) fn parse_slot(name: &str) -> Option<u32> {
+pub(crate) fn parse_journal_file_name(name: &str) -> Option<u32> {
     let digits = name.strip_prefix("lane-")?;
     (digits.len() == 5).then(|| digits.parse().ok())?
 }
@@ -107,33 +107,33 @@ pub(crate) fn parse_slot(name: &str) -> Option<u32> {
 /// The space at the end of a file for the group that names the next file.
 pub(crate) const KEPT_BYTES: u64 = BLOCK as u64;
 
-pub(crate) struct Lane {
-    pub run: u64,
-    slot: Slot,
+pub(crate) struct JournalWriter {
+    pub incarnation: u64,
+    slot: JournalFile,
     at: u64,
     /// The next group's number.
     number: u64,
     previous_crc: u32,
-    pub durable_group: u64,
+    pub durable_commit: u64,
     /// The file that the newest group has named as the next one, or that the next group is to name.
-    next_slot: Option<u32>,
+    next_file: Option<u32>,
 }
 
 /// Where a group finds room.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Room {
+pub(crate) enum Placement {
     Here,
     /// In the next file, once a group at the end of this one has named it.
-    OnceSaid,
-    Nowhere,
+    NextFile,
+    NoSpace,
 }
 
-impl Lane {
+impl JournalWriter {
     /// Goes on at `point`, in the file that is used now.
-    pub fn new(run: u64, slot: Slot, point: LanePoint, next_slot: Option<u32>) -> Self {
-        let at = if slot.number == point.place.slot { point.place.at } else { 0 };
-        let LanePoint { number, previous_crc, .. } = point;
-        Self { run, slot, at, number, previous_crc, durable_group: number - 1, next_slot }
+    pub fn new(incarnation: u64, slot: JournalFile, point: JournalCursor, next_file: Option<u32>) -> Self {
+        let at = if slot.number == point.place.file_number { point.place.at } else { 0 };
+        let JournalCursor { number, previous_crc, .. } = point;
+        Self { incarnation, slot, at, number, previous_crc, durable_commit: number - 1, next_file }
     }
 
     pub fn next_number(&self) -> u64 {
@@ -142,32 +142,32 @@ impl Lane {
 
     /// Finds room for a group of this size. A start must notice if the next file is lost, with the newest groups in it:
     /// so a durable group names that file before it is used.
-    pub fn make_room(&mut self, space: &mut LaneSpace, bytes: u64) -> Room {
+    pub fn reserve(&mut self, space: &mut JournalFiles, bytes: u64) -> Placement {
         let bytes = bytes + KEPT_BYTES;
-        if let Some(next) = self.next_slot.take()
+        if let Some(next) = self.next_file.take()
             && let Some(index) = space.free.iter().position(|slot| slot.number == next)
         {
             self.move_to(space, index);
         }
         if self.at + bytes <= self.slot.size_bytes {
             space.wanted_bytes = None;
-            return Room::Here;
+            return Placement::Here;
         }
         let Some(index) = space.free.iter().position(|slot| slot.size_bytes >= bytes) else {
             space.wanted_bytes = Some(bytes);
-            return Room::Nowhere;
+            return Placement::NoSpace;
         };
         if self.at + KEPT_BYTES <= self.slot.size_bytes {
-            self.next_slot = Some(space.free[index].number);
-            return Room::OnceSaid;
+            self.next_file = Some(space.free[index].number);
+            return Placement::NextFile;
         }
         // An early build has filled this file to its end: no group in it can name the next file.
         self.move_to(space, index);
         space.wanted_bytes = None;
-        Room::Here
+        Placement::Here
     }
 
-    fn move_to(&mut self, space: &mut LaneSpace, index: usize) {
+    fn move_to(&mut self, space: &mut JournalFiles, index: usize) {
         let slot = space.free.remove(index).expect("it was just found");
         assert!(space.used.iter().all(|(used, _)| used.number != slot.number), "no file is free and in use");
         space.used.push_back((slot.clone(), self.number));
@@ -176,19 +176,19 @@ impl Lane {
     }
 
     /// The next group's header, which the builder completes.
-    pub fn next_header(&self, kind: GroupKind) -> (GroupHeader, JournalPlace) {
-        assert!(self.durable_group < self.number, "a group says of earlier ones only that they are durable");
-        let place = JournalPlace { slot: self.slot.number, at: self.at };
-        let header = GroupHeader {
+    pub fn next_header(&self, kind: CommitBatchKind) -> (CommitBatchHeader, JournalPosition) {
+        assert!(self.durable_commit < self.number, "a group says of earlier ones only that they are durable");
+        let place = JournalPosition { file_number: self.slot.number, at: self.at };
+        let header = CommitBatchHeader {
             kind,
-            run: self.run,
+            incarnation: self.incarnation,
             number: self.number,
             size_bytes: 0,
             records: 0,
             previous_crc: self.previous_crc,
-            durable_group: self.durable_group,
+            durable_commit: self.durable_commit,
             place,
-            goes_on: self.next_slot.map_or(GoesOn::Here, GoesOn::In),
+            next_location: self.next_file.map_or(NextLocation::Here, NextLocation::In),
         };
         (header, place)
     }
@@ -205,8 +205,8 @@ impl Lane {
     }
 
     /// Writes a group without records. Returns how many bytes it took.
-    pub fn write_empty(&mut self, kind: GroupKind) -> io::Result<usize> {
-        let mut builder = GroupBuilder::new(self.run, BLOCK);
+    pub fn write_empty(&mut self, kind: CommitBatchKind) -> io::Result<usize> {
+        let mut builder = CommitBatchBuilder::new(self.incarnation, BLOCK);
         let (header, place) = self.next_header(kind);
         let header = builder.header(header, place);
         let (bytes, crc) = builder.finish(header);
@@ -219,12 +219,12 @@ impl Lane {
     }
 
     /// The point behind the newest group.
-    pub fn point(&self) -> LanePoint {
-        LanePoint {
+    pub fn point(&self) -> JournalCursor {
+        JournalCursor {
             number: self.number,
-            run: self.run,
+            incarnation: self.incarnation,
             previous_crc: self.previous_crc,
-            place: JournalPlace { slot: self.slot.number, at: self.at },
+            place: JournalPosition { file_number: self.slot.number, at: self.at },
         }
     }
 }

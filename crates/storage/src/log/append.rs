@@ -7,11 +7,11 @@ use bytes::Bytes;
 use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 
 use super::state::{LockedLogState, index_settings};
-use super::{Gate, Log, LogState};
-use crate::producer_state::{Checked, ProducerError, TransactionVersion};
-use crate::rare_states::Rare;
-use crate::roll::Incoming;
-use crate::segment::{Fault, Segment, Summary, check_next};
+use super::{AppendGate, Log, LogState};
+use crate::producer_state::{ProducerCheck, ProducerError, TransactionVersion};
+use crate::rare_states::RareState;
+use crate::roll::IncomingBatch;
+use crate::segment::{Fault, Segment, SegmentSummary, check_next};
 use crate::settings::Mutant;
 use crate::validate::{Origin, Validated};
 
@@ -32,12 +32,12 @@ pub struct AppendedBatch {
 pub enum AppendError {
     Deleted,
     /// A follower's batches do not continue its log.
-    NotNext {
+    NotContiguous {
         expected: Offset,
         found: Offset,
     },
     /// What a leader has sent holds no batch at this byte, or a damaged one.
-    NotWhole {
+    CorruptBatch {
         position: usize,
     },
     /// A follower's batches go back to an older leader.
@@ -52,7 +52,7 @@ pub enum AppendError {
     Paused,
     Producer(ProducerError),
     /// Acknowledged records may be lost behind this end: the next offsets were theirs.
-    Suspect {
+    UnknownEnd {
         end: Offset,
     },
 }
@@ -75,7 +75,7 @@ impl Log {
         }
         if let Some(mut original) = check_producer(&state, batch, base_offset)? {
             if original.end > state.ends().durable_end {
-                self.shared.settings.reached(Rare::DuplicateInFlight);
+                self.shared.settings.reached(RareState::DuplicateInFlight);
             }
             if self.shared.settings.has(Mutant::AnswerDuplicateEarly) {
                 original.end = Offset::ZERO;
@@ -128,7 +128,7 @@ impl Log {
     /// last one that is cut off, since a leader cuts its answer at the size that was asked for. Appends all others or
     /// none.
     pub fn append_as_follower(&self, batches: &Bytes, now: Timestamp) -> Result<AppendedBatch, AppendError> {
-        let batches = &batches.slice(..sound_bytes(batches)?);
+        let batches = &batches.slice(..valid_bytes(batches)?);
         let mut state = self.enter()?;
         let first = state.ends().log_end;
         check_continuation(&state, batches)?;
@@ -166,17 +166,17 @@ impl Log {
         }
         let state = self.state();
         match state.gate() {
-            Gate::Open if state.is_suspect() => Err(AppendError::Suspect { end: state.ends().log_end }),
-            Gate::Open => Ok(state),
-            Gate::Paused => Err(AppendError::Paused),
-            Gate::Deleted => Err(AppendError::Deleted),
+            AppendGate::Open if state.has_unknown_end() => Err(AppendError::UnknownEnd { end: state.ends().log_end }),
+            AppendGate::Open => Ok(state),
+            AppendGate::Paused => Err(AppendError::Paused),
+            AppendGate::Deleted => Err(AppendError::Deleted),
         }
     }
 
     /// Places the batch, rolls if need be, and puts the bytes into the tail.
     fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
         let incoming =
-            Incoming { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
+            IncomingBatch { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
         if state.rolls(&incoming, now) {
             self.roll(state, new.base, now);
         }
@@ -185,11 +185,11 @@ impl Log {
 
     /// Goes on in a new segment that begins at `base`. Its file is made when its first piece is written.
     pub(crate) fn roll(&self, state: &mut LogState, base: Offset, now: Timestamp) {
-        let segment = self.make_segment(state.config(), Summary::empty(base, now));
+        let segment = self.make_segment(state.config(), SegmentSummary::empty(base, now));
         state.roll(segment);
     }
 
-    pub(crate) fn make_segment(&self, config: &crate::LogConfig, summary: Summary) -> Arc<Segment> {
+    pub(crate) fn make_segment(&self, config: &crate::LogConfig, summary: SegmentSummary) -> Arc<Segment> {
         Segment::new(&self.shared.files, self.directory(), summary, index_settings(config))
     }
 
@@ -241,8 +241,8 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
         return Ok(None);
     }
     match state.producers.check_client(producer, offset, state.verifications.of(producer.id))? {
-        Checked::Append => Ok(None),
-        Checked::Duplicate(original) => Ok(Some(AppendedBatch {
+        ProducerCheck::Append => Ok(None),
+        ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
             last_offset: original.last_offset,
             // Kafka answers with the original's timestamp, even if its producer set it (`UnifiedLog.append`).
@@ -255,20 +255,20 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
 }
 
 /// How many bytes of what a leader has sent are whole batches. Needs no lock, since checksums take time.
-fn sound_bytes(batches: &[u8]) -> Result<usize, AppendError> {
+fn valid_bytes(batches: &[u8]) -> Result<usize, AppendError> {
     let (mut position, mut expected_min) = (0, Offset::ZERO);
     for batch in Batches::new(batches) {
         let batch = match batch {
             Ok(batch) => batch,
             Err(BatchError::Truncated { .. }) => break,
-            Err(_) => return Err(AppendError::NotWhole { position }),
+            Err(_) => return Err(AppendError::CorruptBatch { position }),
         };
         match check_next(&batch, expected_min) {
             Ok(()) => (position, expected_min) = (position + batch.size_bytes(), batch.next_offset()),
             Err(Fault::Offsets { base, .. }) => {
-                return Err(AppendError::NotNext { expected: expected_min, found: base });
+                return Err(AppendError::NotContiguous { expected: expected_min, found: base });
             }
-            Err(_) => return Err(AppendError::NotWhole { position }),
+            Err(_) => return Err(AppendError::CorruptBatch { position }),
         }
     }
     Ok(position)
@@ -281,7 +281,7 @@ fn check_continuation(state: &LogState, batches: &[u8]) -> Result<(), AppendErro
         let batch = batch.expect("all were just parsed");
         // Compaction leaves gaps, never overlaps.
         if index == 0 && batch.base_offset() < expected {
-            return Err(AppendError::NotNext { expected, found: batch.base_offset() });
+            return Err(AppendError::NotContiguous { expected, found: batch.base_offset() });
         }
         if batch.partition_leader_epoch() < latest {
             return Err(AppendError::OldEpoch { latest, found: batch.partition_leader_epoch() });
@@ -304,10 +304,12 @@ impl fmt::Display for AppendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AppendError::Deleted => f.write_str("the log is deleted"),
-            AppendError::NotNext { expected, found } => {
+            AppendError::NotContiguous { expected, found } => {
                 write!(f, "a batch at offset {found} does not continue a log that ends at {expected}")
             }
-            AppendError::NotWhole { position } => write!(f, "no sound batch at byte {position} of the fetched data"),
+            AppendError::CorruptBatch { position } => {
+                write!(f, "no sound batch at byte {position} of the fetched data")
+            }
             AppendError::OldEpoch { latest, found } => {
                 write!(f, "a batch of leader epoch {found} after one of epoch {latest}")
             }
@@ -315,7 +317,7 @@ impl fmt::Display for AppendError {
             AppendError::Overflow => f.write_str("the log has no offset left"),
             AppendError::Paused => f.write_str("the log is paused"),
             AppendError::Producer(error) => error.fmt(f),
-            AppendError::Suspect { end } => write!(f, "acknowledged records behind offset {end} may be lost"),
+            AppendError::UnknownEnd { end } => write!(f, "acknowledged records behind offset {end} may be lost"),
         }
     }
 }

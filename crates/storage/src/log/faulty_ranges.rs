@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use record::Offset;
 
-use super::state::{Control, Gate, LogState};
+use super::state::{AppendGate, LogOperation, LogState};
 use super::{Log, ReadError};
 use crate::ranges::unite;
-use crate::rare_states::Rare;
+use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentError};
 
 impl Log {
@@ -24,7 +24,7 @@ impl Log {
         let mut state = self.state();
         let range = state.ends().log_start..Offset(i64::MAX);
         mark(&mut state.faulty, range.clone());
-        state.ask(Control::Faulty { range });
+        state.request(LogOperation::Faulty { range });
         self.enqueue(&mut state);
         drop(state);
         tracing::error!(log = %self.name(), "this log is lost: reads and appends are refused");
@@ -33,7 +33,7 @@ impl Log {
 
     /// A read has met damage in this segment. Finds out where it is, marks it, and logs it; waits for the disk. False
     /// if there is none: the segment was replaced, or the disk has answered wrongly once.
-    pub(crate) fn survey(&self, segment: &Arc<Segment>) -> Result<bool, ReadError> {
+    pub(crate) fn scan_for_damage(&self, segment: &Arc<Segment>) -> Result<bool, ReadError> {
         let (written, epochs) = {
             let state = self.state();
             if !state.files().holds(segment) {
@@ -41,28 +41,28 @@ impl Log {
             }
             (state.written_of(segment), state.epochs.clone())
         };
-        segment.proven().forget_all();
-        let found = segment.survey(written, &epochs)?;
+        segment.verified().forget_all();
+        let found = segment.scan_for_damage(written, &epochs)?;
         if !found.is_empty() && self.shared.is_taken_away() {
             return Err(ReadError::Offline); // The segment is not damaged: its directory is gone.
         }
         let mut is_new = false;
         let mut state = self.state();
-        if !state.files().holds(segment) || state.gate() == Gate::Deleted {
+        if !state.files().holds(segment) || state.gate() == AppendGate::Deleted {
             return Ok(false);
         }
         for damage in &found {
             let offsets = damage.offsets.start.max(state.ends().log_start)..damage.offsets.end;
             if !offsets.is_empty() && mark(&mut state.faulty, offsets.clone()) {
                 is_new = true;
-                self.shared.settings.reached(Rare::DamageFound);
+                self.shared.settings.reached(RareState::DamageFound);
                 tracing::error!(
                     log = %self.name(), directory = %self.directory().display(), segment = %segment.base_offset(),
                     from = %offsets.start, to = %offsets.end, position = damage.positions.start,
                     size_bytes = damage.positions.end - damage.positions.start,
                     "records on the disk are damaged: reads of this range are refused"
                 );
-                state.ask(Control::Faulty { range: offsets });
+                state.request(LogOperation::Faulty { range: offsets });
             }
         }
         if is_new && self.shared.takes_appends() {
@@ -75,13 +75,13 @@ impl Log {
 
     /// Runs `read`. If it meets damage, marks the damaged range and runs `read` again, which now steps over it. Waits for
     /// the disk.
-    pub(super) fn in_sound_file<T>(
+    pub(super) fn read_skipping_damage<T>(
         &self,
         segment: &Arc<Segment>,
         mut read: impl FnMut() -> Result<T, SegmentError>,
     ) -> Result<T, ReadError> {
         match read() {
-            Err(error) if is_damage(&error) => match self.survey(segment)? {
+            Err(error) if is_damage(&error) => match self.scan_for_damage(segment)? {
                 true => Ok(read()?),
                 false => Err(error.into()),
             },
@@ -97,7 +97,7 @@ pub(super) fn is_damage(error: &SegmentError) -> bool {
 
 impl LogState {
     /// Nobody knows how far the log reached (invariant 8).
-    pub(super) fn is_suspect(&self) -> bool {
+    pub(super) fn has_unknown_end(&self) -> bool {
         self.faulty.last().is_some_and(|range| range.end == Offset(i64::MAX))
     }
 
@@ -106,7 +106,7 @@ impl LogState {
     }
 
     /// Where the first damage above `offset` begins.
-    pub(super) fn sound_end(&self, offset: Offset) -> Offset {
+    pub(super) fn undamaged_end(&self, offset: Offset) -> Offset {
         self.faulty.iter().map(|range| range.start).find(|start| *start > offset).unwrap_or(Offset(i64::MAX))
     }
 

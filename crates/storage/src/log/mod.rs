@@ -15,16 +15,16 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use append::{AppendError, AppendedBatch};
-pub(crate) use operations::answer_now;
+pub(crate) use operations::resolve;
 pub use operations::{LogStartError, TruncateError};
 use parking_lot::Mutex;
 pub use read::{FileSlice, Read, ReadError, Slice};
 use record::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
-pub(crate) use state::{Control, Gate, LockedLogState, LogState};
-pub use transaction_verification::Guard;
+pub(crate) use state::{AppendGate, LockedLogState, LogOperation, LogState};
+pub use transaction_verification::VerificationGuard;
 pub(crate) use transaction_verification::Verifications;
 
-use crate::context::Shared;
+use crate::context::LogDirContext;
 use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
@@ -43,14 +43,14 @@ pub trait LogListener: Send + Sync {
 /// `log_start <= durable_end <= log_end`, except that a log start may lie above both for the moment in which the log is
 /// being reset to it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Ends {
+pub struct LogOffsets {
     pub log_start: Offset,
     pub log_end: Offset,
     pub durable_end: Offset,
 }
 
 pub struct Log {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<LogDirContext>,
     me: Weak<Log>,
     name: TopicPartition,
     topic_id: TopicId,
@@ -62,7 +62,7 @@ pub struct Log {
 
 impl Log {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<LogDirContext>,
         name: TopicPartition,
         topic_id: TopicId,
         log_id: u64,
@@ -112,7 +112,7 @@ impl Log {
         self.state().lsn() > 0
     }
 
-    pub fn ends(&self) -> Ends {
+    pub fn ends(&self) -> LogOffsets {
         self.state().ends().public()
     }
 
@@ -179,7 +179,7 @@ impl Log {
     /// Takes over what `source` knows of its producers, before this log, a whole copy, takes its place. Batches that
     /// compaction or DeleteRecords has removed were never copied, and producers may send them again.
     /// [`Self::has_durable_producers`] tells when the knowledge is durable.
-    pub fn remember_producers_of(&self, source: &Log) {
+    pub fn inherit_producers_of(&self, source: &Log) {
         let mut producers = source.state().producers.clone();
         producers.high_watermark_moved(self.high_watermark_learned());
         let mut state = self.state();
@@ -252,7 +252,7 @@ impl Log {
     /// start they are forgotten, so a reader must not deliver what it has read there.
     pub fn aborted_transactions(&self, range: Range<Offset>) -> Result<Vec<AbortedTransaction>, ReadError> {
         let state = self.state();
-        let Ends { log_start, log_end, .. } = state.ends().public();
+        let LogOffsets { log_start, log_end, .. } = state.ends().public();
         match range.start < log_start {
             true => Err(ReadError::OutOfRange { log_start, log_end }),
             false => Ok(state.producers.aborted_within(range)),
@@ -263,9 +263,9 @@ impl Log {
     /// enough.
     pub(crate) fn is_settled(&self, leaves_tail: bool) -> bool {
         let state = self.state();
-        let is_written = state.gate() == Gate::Deleted
+        let is_written = state.gate() == AppendGate::Deleted
             || (leaves_tail || state.tail().is_empty()) && state.ends().durable_end == state.ends().log_end;
-        is_written && !state.is_asked_anything() && !state.queues.is_with_committer() && !state.is_cutting()
+        is_written && !state.has_operations() && !state.queues.is_with_committer() && !state.is_truncating()
     }
 
     /// Puts the log into the committer's queue. Called under the log's lock.

@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use record::{Offset, Timestamp};
 use tokio::sync::oneshot;
 
-use super::{Control, Gate, LockedLogState, Log, LogState};
-use crate::context::{Offline, Ticket, TicketAnswer};
-use crate::flusher::{CutAnswer, CutGoal, FlusherJob};
+use super::{AppendGate, LockedLogState, Log, LogOperation, LogState};
+use crate::context::{Offline, Ticket, TicketSender};
+use crate::flusher::{FlusherJob, TruncationSender, TruncationTarget};
 use crate::producer_state::ProducerState;
-use crate::segment::{Segment, Summary};
+use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -25,7 +25,7 @@ pub enum TruncateError {
     Offline,
     /// The truncation would go below the log start, or take records in whose favour compaction may have removed older
     /// ones. Nothing is cut: the log can only be reset.
-    OnlyReset,
+    ResetRequired,
     /// Another truncation is going on.
     Paused,
 }
@@ -43,8 +43,8 @@ impl Log {
     pub fn truncate_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
         let high_watermark = self.high_watermark_learned();
         if offset < high_watermark {
-            let (answer, ticket) = oneshot::channel();
-            answer_now(answer, Err(TruncateError::BelowHighWatermark { high_watermark }));
+            let (sender, ticket) = oneshot::channel();
+            resolve(sender, Err(TruncateError::BelowHighWatermark { high_watermark }));
             return ticket;
         }
         self.truncate_committed_to(offset)
@@ -62,22 +62,22 @@ impl Log {
         self.truncate(offset, true)
     }
 
-    fn truncate(&self, offset: Offset, keeps: bool) -> Ticket<Result<Offset, TruncateError>> {
-        let (answer, ticket) = oneshot::channel();
+    fn truncate(&self, offset: Offset, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+        let (sender, ticket) = oneshot::channel();
         let mut state = self.state();
         match self.may_change(&state) {
-            Err(error) => answer_now(answer, Err(error)),
+            Err(error) => resolve(sender, Err(error)),
             Ok(()) if offset >= state.ends().log_end => {
                 let end = state.ends().log_end;
                 // Nothing is cut, but the log may know the epoch of a leader that wrote nothing. A leader that has
                 // never heard of that epoch would find for ever that the log diverges (`UnifiedLog.truncateTo`).
                 state.epochs.truncate_from_end(end);
-                answer_now(answer, Ok(end));
+                resolve(sender, Ok(end));
             }
-            Ok(()) if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, keeps) => {
-                answer_now(answer, Err(TruncateError::OnlyReset));
+            Ok(()) if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, sets_aside) => {
+                resolve(sender, Err(TruncateError::ResetRequired));
             }
-            Ok(()) => self.plan(state, CutGoal::Truncate { to: offset }, offset, keeps, answer),
+            Ok(()) => self.plan(state, TruncationTarget::Truncate { to: offset }, offset, sets_aside, sender),
         }
         ticket
     }
@@ -108,13 +108,13 @@ impl Log {
         self.reset(start, true)
     }
 
-    fn reset(&self, start: Offset, keeps: bool) -> Ticket<Result<Offset, TruncateError>> {
-        let (answer, ticket) = oneshot::channel();
+    fn reset(&self, start: Offset, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+        let (sender, ticket) = oneshot::channel();
         let state = self.state();
         match self.may_change(&state) {
-            Err(error) => answer_now(answer, Err(error)),
-            Ok(()) if start < Offset::ZERO => answer_now(answer, Err(TruncateError::OnlyReset)),
-            Ok(()) => self.plan(state, CutGoal::Reset { start }, start, keeps, answer),
+            Err(error) => resolve(sender, Err(error)),
+            Ok(()) if start < Offset::ZERO => resolve(sender, Err(TruncateError::ResetRequired)),
+            Ok(()) => self.plan(state, TruncationTarget::Reset { start }, start, sets_aside, sender),
         }
         ticket
     }
@@ -124,41 +124,53 @@ impl Log {
             return Err(TruncateError::Offline);
         }
         match state.gate() {
-            Gate::Deleted => Err(TruncateError::Deleted),
-            Gate::Paused => Err(TruncateError::Paused),
-            Gate::Open => Ok(()),
+            AppendGate::Deleted => Err(TruncateError::Deleted),
+            AppendGate::Paused => Err(TruncateError::Paused),
+            AppendGate::Open => Ok(()),
         }
     }
 
     /// Has the flusher plan a change that removes everything from `lost_from` on. That is set aside if `keeps`
     /// says so, or if committed records are among it.
-    fn plan(&self, mut state: LockedLogState<'_>, goal: CutGoal, lost_from: Offset, keeps: bool, answer: CutAnswer) {
+    fn plan(
+        &self,
+        mut state: LockedLogState<'_>,
+        goal: TruncationTarget,
+        lost_from: Offset,
+        sets_aside: bool,
+        sender: TruncationSender,
+    ) {
         let committed_end = self.high_watermark_learned().min(state.ends().log_end);
-        let keeps = (keeps || lost_from < committed_end) && state.ends().log_start < state.ends().log_end;
-        let is_ordinary = !keeps && matches!(goal, CutGoal::Truncate { .. });
+        let sets_aside = (sets_aside || lost_from < committed_end) && state.ends().log_start < state.ends().log_end;
+        let is_ordinary = !sets_aside && matches!(goal, TruncationTarget::Truncate { .. });
         if state.coming_log_start().is_some_and(|start| !is_ordinary || lost_from < start) {
-            answer_now(answer, Err(TruncateError::Paused));
+            resolve(sender, Err(TruncateError::Paused));
             return;
         }
         let stays_below = if is_ordinary { committed_end } else { state.ends().log_start };
         state.pause(stays_below);
         drop(state);
-        self.shared.give(FlusherJob::Plan { log: self.me.upgrade().expect("it is being called"), goal, keeps, answer });
+        self.shared.give(FlusherJob::PlanTruncation {
+            log: self.me.upgrade().expect("it is being called"),
+            goal,
+            sets_aside,
+            sender,
+        });
     }
 
     /// Has the committer record a planned change in the journal.
-    pub(crate) fn record(&self, control: Control) {
+    pub(crate) fn record(&self, operation: LogOperation) {
         let mut state = self.state();
-        state.ask(control);
+        state.request(operation);
         self.enqueue(&mut state);
         drop(state);
         self.shared.wake_committer();
     }
 
     /// The record of a truncation is durable: applies it in memory. Returns the segments whose files are to go.
-    pub(crate) fn cut(&self, left: Summary, producers: ProducerState) -> VecDeque<Arc<Segment>> {
+    pub(crate) fn apply_truncation(&self, left: SegmentSummary, producers: ProducerState) -> VecDeque<Arc<Segment>> {
         let mut state = self.state();
-        let removed = state.cut(left, producers, &self.shared.budget);
+        let removed = state.truncate(left, producers, &self.shared.budget);
         if !self.shared.settings.has(Mutant::KeepHighWatermarkOverCut) {
             self.high_watermark.fetch_min(left.end_offset.0, Ordering::Relaxed);
         }
@@ -172,7 +184,7 @@ impl Log {
     pub(crate) fn restart(&self, start: Offset) -> VecDeque<Arc<Segment>> {
         let now = Timestamp(self.shared.env.clock.wall_ms());
         let mut state = self.state();
-        let segment = self.make_segment(state.config(), Summary::empty(start, now));
+        let segment = self.make_segment(state.config(), SegmentSummary::empty(start, now));
         let removed = state.restart(start, segment, &self.shared.budget);
         self.high_watermark.store(start.0, Ordering::Relaxed);
         removed
@@ -181,19 +193,19 @@ impl Log {
     /// Gives up everything below `offset` (DeleteRecords, retention). The answer is the log start, once that is
     /// durable; a log start never moves back.
     pub fn advance_log_start(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         let mut state = self.state();
         let (log_start, log_end) = (state.ends().log_start, state.log_start_max());
-        if state.gate() == Gate::Deleted {
-            answer_now(answer, Err(LogStartError::Deleted));
+        if state.gate() == AppendGate::Deleted {
+            resolve(sender, Err(LogStartError::Deleted));
         } else if !self.shared.takes_appends() {
-            answer_now(answer, Err(LogStartError::Offline));
+            resolve(sender, Err(LogStartError::Offline));
         } else if offset > log_end || offset < Offset::ZERO {
-            answer_now(answer, Err(LogStartError::OutOfRange { log_start, log_end }));
+            resolve(sender, Err(LogStartError::OutOfRange { log_start, log_end }));
         } else if offset <= log_start {
-            answer_now(answer, Ok(log_start));
+            resolve(sender, Ok(log_start));
         } else {
-            state.ask_log_start(offset, answer);
+            state.request_log_start(offset, sender);
             self.enqueue(&mut state);
             drop(state);
             self.shared.wake_committer();
@@ -202,14 +214,14 @@ impl Log {
     }
 
     pub(crate) fn delete(&self) -> Ticket<Result<(), Offline>> {
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         let mut state = self.state();
         if self.shared.is_offline() {
-            answer_now(answer, Err(Offline));
+            resolve(sender, Err(Offline));
             return ticket;
         }
         state.begin_deletion();
-        state.ask(Control::Delete { answer });
+        state.request(LogOperation::Delete { sender });
         self.enqueue(&mut state);
         drop(state);
         self.shared.wake_committer();
@@ -219,13 +231,13 @@ impl Log {
     /// Lets appends in again.
     pub(crate) fn open_gate(&self, state: &mut LogState) {
         state.resume();
-        self.shared.budget.room.notify_waiters();
+        self.shared.budget.capacity_changed.notify_waiters();
     }
 }
 
 /// Answers whoever still waits.
-pub(crate) fn answer_now<T>(answer: TicketAnswer<T>, with: T) {
-    let _ = answer.send(with);
+pub(crate) fn resolve<T>(sender: TicketSender<T>, with: T) {
+    let _ = sender.send(with);
 }
 
 impl fmt::Display for TruncateError {
@@ -236,7 +248,7 @@ impl fmt::Display for TruncateError {
             }
             TruncateError::Deleted => f.write_str("the log is deleted"),
             TruncateError::Offline => f.write_str("the log directory is offline"),
-            TruncateError::OnlyReset => f.write_str("the log lacks records that the truncation would leave"),
+            TruncateError::ResetRequired => f.write_str("the log lacks records that the truncation would leave"),
             TruncateError::Paused => f.write_str("the log is being truncated already"),
         }
     }

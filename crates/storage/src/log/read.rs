@@ -9,9 +9,9 @@ use env::File;
 use record::{BatchHeader, Batches, HEADER_BYTES, Offset, TopicPartition};
 
 use super::faulty_ranges::is_damage;
-use super::{Ends, Gate, Log, LogState};
+use super::{AppendGate, Log, LogOffsets, LogState};
 use crate::leader_epochs::LeaderEpochs;
-use crate::segment::{Access, Located, ReadRequest, Segment, SegmentError, Written, fault_of};
+use crate::segment::{Access, FilePosition, ReadRequest, ReadResult, Segment, SegmentError, fault_of};
 
 /// What a read has found. Empty at the log's end, and where everything lies at or above the bound.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub struct Read {
     pub size_bytes: usize,
     /// No batch of the read reaches beyond this offset.
     pub end: Offset,
-    pub ends: Ends,
+    pub ends: LogOffsets,
 }
 
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub struct FileSlice {
     /// The offset that was asked for.
     from: Offset,
     /// How far the file reached when the slice was made.
-    written: Written,
+    written: FilePosition,
     /// The batches were checked a moment ago, which has also brought them into the page cache: the slice may be sent as
     /// it is.
     pub is_checked: bool,
@@ -107,124 +107,124 @@ impl Log {
         minimum_one: bool,
         access: Access,
     ) -> Result<Read, ReadError> {
-        let mut surveys = 0;
-        let mut want = Want { from, bytes_max, up_to, minimum_one };
+        let mut damage_scans = 0;
+        let mut bounds = ReadBounds { from, bytes_max, up_to, minimum_one };
         // Segments are read without the lock: below `written` no file changes.
         loop {
             let (segment, written, then) = {
                 let state = self.state();
-                self.check_range(&state, want.from)?;
-                want.up_to = up_to.min(state.sound_end(want.from));
+                self.check_range(&state, bounds.from)?;
+                bounds.up_to = up_to.min(state.undamaged_end(bounds.from));
                 let ends = state.ends().public();
-                let mut read = Read { slices: Vec::new(), size_bytes: 0, end: want.from, ends };
-                if want.from >= want.up_to {
+                let mut read = Read { slices: Vec::new(), size_bytes: 0, end: bounds.from, ends };
+                if bounds.from >= bounds.up_to {
                     return Ok(read);
                 }
-                if want.from >= state.ends().written.offset {
-                    want.take_tail(&state, &mut read);
+                if bounds.from >= state.ends().written.offset {
+                    bounds.take_tail(&state, &mut read);
                     return Ok(read);
                 }
-                let index = state.files().index_of(want.from);
+                let index = state.files().index_of(bounds.from);
                 let segment = state.files().segments[index].clone();
                 let written = state.written_of(&segment);
                 let next = state.files().segments.get(index + 1).map(|next| next.base_offset());
                 (segment, written, next.unwrap_or(Offset(i64::MAX)).min(state.ends().written.offset))
             };
-            let read = || self.read_segment(&segment, written, &want, access);
+            let read = || self.read_segment(&segment, written, &bounds, access);
             let found = match (read(), access) {
                 // Compaction or retention has taken the file from under the reader.
                 (Err(_), _) if !self.state().files().holds(&segment) => continue,
                 // The survey has marked the damage: the next round refuses the range, or reads around it.
                 (Err(error), Access::Blocking)
-                    if is_damage(&error) && surveys < SURVEYS_MAX && self.survey(&segment)? =>
+                    if is_damage(&error) && damage_scans < DAMAGE_SCANS_MAX && self.scan_for_damage(&segment)? =>
                 {
-                    surveys += 1;
+                    damage_scans += 1;
                     continue;
                 }
                 // A read that may block will find out where the damage is.
-                (Err(error), Access::Cached) if is_damage(&error) => InFile::Cold,
+                (Err(error), Access::Cached) if is_damage(&error) => SegmentRead::Cold,
                 (found, _) => found?,
             };
             match found {
                 // One file a read, as in Kafka: what follows comes with the next fetch.
-                InFile::Found(slice) => {
-                    let (size_bytes, end) = (slice.size_bytes, slice.end.min(want.up_to));
+                SegmentRead::Found(slice) => {
+                    let (size_bytes, end) = (slice.size_bytes, slice.end.min(bounds.up_to));
                     return Ok(Read { size_bytes, slices: vec![Slice::File(slice)], end, ends: self.ends() });
                 }
-                InFile::NoRoom => {
-                    return Ok(Read { slices: Vec::new(), size_bytes: 0, end: want.from, ends: self.ends() });
+                SegmentRead::TooLarge => {
+                    return Ok(Read { slices: Vec::new(), size_bytes: 0, end: bounds.from, ends: self.ends() });
                 }
-                InFile::Cold => return Err(ReadError::Cold),
-                InFile::Beyond => {}
+                SegmentRead::Cold => return Err(ReadError::Cold),
+                SegmentRead::Beyond => {}
             }
-            if then <= want.from {
-                return Err(ReadError::Io(format!("{}: offset {} is nowhere", self.name(), want.from)));
+            if then <= bounds.from {
+                return Err(ReadError::Io(format!("{}: offset {} is nowhere", self.name(), bounds.from)));
             }
-            want.from = then;
+            bounds.from = then;
         }
     }
 
     fn read_segment(
         &self,
         segment: &Arc<Segment>,
-        written: Written,
-        want: &Want,
+        written: FilePosition,
+        bounds: &ReadBounds,
         access: Access,
-    ) -> Result<InFile, SegmentError> {
+    ) -> Result<SegmentRead, SegmentError> {
         let request = ReadRequest {
-            from: want.from,
-            up_to: want.up_to,
-            bytes_max: want.bytes_max.min(u32::MAX as usize) as u32,
-            at_least_one: want.minimum_one,
+            from: bounds.from,
+            up_to: bounds.up_to,
+            bytes_max: bounds.bytes_max.min(u32::MAX as usize) as u32,
+            at_least_one: bounds.minimum_one,
             written,
         };
         match segment.read(&request, access)? {
-            Located::At(range) => Ok(InFile::Found(FileSlice {
+            ReadResult::At(range) => Ok(SegmentRead::Found(FileSlice {
                 file: range.file,
                 position: u64::from(range.position),
                 size_bytes: range.size_bytes as usize,
                 end: range.end,
                 log: self.me.upgrade().expect("it is being called"),
                 segment: segment.clone(),
-                from: want.from,
+                from: bounds.from,
                 written,
                 is_checked: false,
             })),
-            Located::End => Ok(InFile::Beyond),
-            Located::NoRoom => Ok(InFile::NoRoom),
-            Located::Cold => Ok(InFile::Cold),
+            ReadResult::End => Ok(SegmentRead::Beyond),
+            ReadResult::TooLarge => Ok(SegmentRead::TooLarge),
+            ReadResult::Cold => Ok(SegmentRead::Cold),
         }
     }
 }
 
 /// How many damaged segments one read surveys before it gives up.
-const SURVEYS_MAX: u32 = 3;
+const DAMAGE_SCANS_MAX: u32 = 3;
 
-enum InFile {
+enum SegmentRead {
     /// The wanted offset lies behind everything that this file holds.
     Beyond,
     /// The disk must be asked.
     Cold,
     Found(FileSlice),
-    NoRoom,
+    TooLarge,
 }
 
 #[derive(Clone, Copy)]
-struct Want {
+struct ReadBounds {
     from: Offset,
     bytes_max: usize,
     up_to: Offset,
     minimum_one: bool,
 }
 
-impl Want {
+impl ReadBounds {
     fn taken(&mut self, size_bytes: usize) {
         self.bytes_max = self.bytes_max.saturating_sub(size_bytes);
         self.minimum_one = false;
     }
 
     fn take_tail(&mut self, state: &LogState, read: &mut Read) {
-        let Want { from, up_to, .. } = *self;
+        let ReadBounds { from, up_to, .. } = *self;
         for batch in state.tail().from(from).take_while(|batch| batch.next <= up_to) {
             if batch.bytes.len() > self.bytes_max && !self.minimum_one {
                 break;
@@ -239,9 +239,9 @@ impl Want {
 
 impl Log {
     fn check_range(&self, state: &LogState, from: Offset) -> Result<(), ReadError> {
-        let Ends { log_start, log_end, .. } = state.ends().public();
+        let LogOffsets { log_start, log_end, .. } = state.ends().public();
         match state.gate() {
-            Gate::Deleted => Err(ReadError::Deleted),
+            AppendGate::Deleted => Err(ReadError::Deleted),
             _ if from < log_start || from > log_end => Err(ReadError::OutOfRange { log_start, log_end }),
             _ => match state.faulty_at(from) {
                 Some(range) => Err(ReadError::Faulty { name: self.name().clone(), range: range.clone() }),
@@ -263,7 +263,7 @@ impl FileSlice {
     /// Whether the slice may be sent as it is: its batches were checked, and a probe finds them in the page cache. The
     /// probe may be wrong about a range that has just begun to leave the cache.
     pub fn may_be_sent(&self) -> bool {
-        if !self.segment.proven().covers(&self.positions()) {
+        if !self.segment.verified().covers(&self.positions()) {
             return false;
         }
         let last = self.size_bytes.saturating_sub(1);
@@ -273,7 +273,7 @@ impl FileSlice {
             matches!(self.file.read_cached_at(&mut byte, self.position + place as u64), Ok(Some(1)))
         });
         if !is_cached {
-            self.segment.proven().forget(self.positions());
+            self.segment.verified().forget(self.positions());
         }
         is_cached
     }
@@ -295,29 +295,29 @@ impl FileSlice {
         let epochs = self.log.epochs();
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
         let read = self.file.read_at(&mut bytes, self.position).map_err(|error| {
-            self.segment.proven().forget(self.positions());
+            self.segment.verified().forget(self.positions());
             ReadError::Io(error.to_string())
         })?;
         bytes.truncate(read);
-        let Err((sound_bytes, reason)) = self.check(&bytes, &epochs) else {
-            self.segment.proven().add(self.positions());
+        let Err((valid_bytes, reason)) = self.check(&bytes, &epochs) else {
+            self.segment.verified().add(self.positions());
             bytes.truncate(self.size_bytes);
             return Ok(bytes.into());
         };
-        self.segment.proven().forget(self.positions());
-        self.log.survey(&self.segment)?;
+        self.segment.verified().forget(self.positions());
+        self.log.scan_for_damage(&self.segment)?;
         let positions = self.positions();
         let damage = self.segment.damage();
         let hit = damage
             .iter()
             .find(|damage| damage.positions.end > positions.start && damage.positions.start < positions.end);
-        let sound_bytes = match hit {
+        let valid_bytes = match hit {
             Some(damage) => damage.positions.start.saturating_sub(positions.start) as usize,
             // The slice is sound: at most the batch behind it is damaged.
             None if self.check_batches(&bytes, &epochs).is_ok() => self.size_bytes,
-            None => sound_bytes,
+            None => valid_bytes,
         };
-        if sound_bytes == 0 {
+        if valid_bytes == 0 {
             return Err(match hit {
                 Some(damage) if damage.offsets.contains(&self.from) => {
                     ReadError::Faulty { name: self.log.name().clone(), range: damage.offsets.clone() }
@@ -327,7 +327,7 @@ impl FileSlice {
                 None => ReadError::Corrupt { name: self.log.name().clone(), position: self.position, reason },
             });
         }
-        bytes.truncate(sound_bytes);
+        bytes.truncate(valid_bytes);
         Ok(bytes.into())
     }
 

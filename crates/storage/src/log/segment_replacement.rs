@@ -8,7 +8,7 @@ use record::Offset;
 use tokio::sync::oneshot;
 
 use super::state::Replacement;
-use super::{Control, Gate, Log, LogState};
+use super::{AppendGate, Log, LogOperation, LogState};
 use crate::context::Ticket;
 use crate::flusher::FlusherJob;
 use crate::segment::Segment;
@@ -32,9 +32,9 @@ impl Log {
             summary.base_offset == range.start && summary.end_offset <= range.end,
             "a compacted segment lies where its sources were"
         );
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         state.compaction.begin_replacing();
-        state.ask(Control::Replace(Replacement { range, segment, compacted_end, answer }));
+        state.request(LogOperation::Replace(Replacement { range, segment, compacted_end, sender }));
         self.enqueue(&mut state);
         drop(state);
         if self.shared.settings.has(Mutant::RemoveReplacedEarly) {
@@ -47,14 +47,14 @@ impl Log {
     /// The record of a replacement is durable: changes the list of segments.
     pub(crate) fn replace_segments(&self, state: &mut LogState, replacement: Replacement) {
         state.compaction.end_replacing();
-        if state.gate() == Gate::Deleted {
+        if state.gate() == AppendGate::Deleted {
             return; // All files of a deleted log go.
         }
-        let Replacement { range, segment, compacted_end, answer } = replacement;
+        let Replacement { range, segment, compacted_end, sender } = replacement;
         let removed = state.replace(&range, segment, compacted_end);
         self.remove_replaced(removed);
-        super::answer_now(answer, ());
-        self.shared.wake_compactor();
+        super::resolve(sender, ());
+        self.shared.wake_cleaner();
     }
 
     fn remove_replaced(&self, removed: VecDeque<Arc<Segment>>) {
@@ -73,7 +73,7 @@ fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::R
         .enumerate()
         .all(|(at, source)| state.files().segments.get(index + at).is_some_and(|segment| Arc::ptr_eq(segment, source)));
     let end = state.files().segments.get(index + sources.len())?.base_offset();
-    let is_quiet = state.gate() == Gate::Open && !state.is_cutting() && !state.compaction.is_replacing();
+    let is_quiet = state.gate() == AppendGate::Open && !state.is_truncating() && !state.compaction.is_replacing();
     let below = state.compaction.checkpointed.replaceable_below();
     let is_old =
         [below, state.ends().synced.place.segment, state.ends().written.place.segment, state.files().sealed_below];

@@ -7,10 +7,10 @@ use record::{BatchView, Decompressor, Offset, Timestamp};
 use super::{Log, ReadError};
 use crate::context::Ticket;
 use crate::log_tail::TailBatch;
-use crate::segment::{Segment, TimestampOffset, Written};
+use crate::segment::{FilePosition, Segment, TimestampOffset};
 
 /// A segment, and how far its file reaches.
-type InFile = (Arc<Segment>, Written);
+type WrittenSegment = (Arc<Segment>, FilePosition);
 
 impl Log {
     /// The first record with this timestamp or a later one; none at or above `up_to`.
@@ -51,7 +51,7 @@ impl Log {
             if written.offset <= log_start || segment.summary().max_timestamp < timestamp {
                 continue;
             }
-            let found = self.in_sound_file(segment, || {
+            let found = self.read_skipping_damage(segment, || {
                 segment.offset_for_timestamp(timestamp, log_start, *written, &mut decompressor)
             })?;
             if let Some(found) = found {
@@ -79,7 +79,8 @@ impl Log {
             if best.is_some_and(|best| segment.summary().max_timestamp <= best.timestamp) {
                 continue;
             }
-            let found = self.in_sound_file(segment, || segment.offset_of_max_timestamp(*written, &mut decompressor))?;
+            let found =
+                self.read_skipping_damage(segment, || segment.offset_of_max_timestamp(*written, &mut decompressor))?;
             if let Some(found) = found
                 && best.is_none_or(|best| found.timestamp > best.timestamp)
             {
@@ -98,7 +99,7 @@ impl Log {
     }
 
     /// The segments that have files, with how far these reach; the batches in memory; the log start.
-    fn view(&self) -> (Vec<InFile>, Vec<TailBatch>, Offset) {
+    fn view(&self) -> (Vec<WrittenSegment>, Vec<TailBatch>, Offset) {
         let state = self.state();
         let segments = state.files().segments.iter().map(|segment| (segment.clone(), state.written_of(segment)));
         let in_files = segments.filter(|(_, written)| written.position > 0).collect();

@@ -10,22 +10,22 @@ use crate::producer_state::{ProducerBatch, ProducerError, Verification};
 
 /// Never given out twice by one log.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Guard(pub u64);
+pub struct VerificationGuard(pub u64);
 
-impl Guard {
+impl VerificationGuard {
     /// For a batch whose transaction was open already, so that its coordinator was not asked.
-    pub const NONE: Guard = Guard(0);
+    pub const NONE: VerificationGuard = VerificationGuard(0);
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Verifications {
-    entries: BTreeMap<ProducerId, Entry>,
+    entries: BTreeMap<ProducerId, VerificationEntry>,
     last: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Entry {
-    guard: Guard,
+struct VerificationEntry {
+    guard: VerificationGuard,
     epoch: ProducerEpoch,
     lowest_sequence: Sequence,
     supports_epoch_bump: bool,
@@ -35,7 +35,7 @@ struct Entry {
 const ENTRIES_MAX: usize = 10_000;
 
 impl Verifications {
-    fn begin(&mut self, batch: &ProducerBatch, supports_epoch_bump: bool) -> Guard {
+    fn begin(&mut self, batch: &ProducerBatch, supports_epoch_bump: bool) -> VerificationGuard {
         if self.entries.len() >= ENTRIES_MAX && !self.entries.contains_key(&batch.id) {
             let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.guard).map(|(id, _)| *id);
             oldest.map(|id| self.entries.remove(&id));
@@ -44,7 +44,7 @@ impl Verifications {
         let entry = self.entries.entry(batch.id).or_insert_with(|| {
             *last += 1;
             let (epoch, lowest_sequence) = (batch.epoch, batch.first_sequence);
-            Entry { guard: Guard(*last), epoch, lowest_sequence, supports_epoch_bump }
+            VerificationEntry { guard: VerificationGuard(*last), epoch, lowest_sequence, supports_epoch_bump }
         });
         if batch.epoch > entry.epoch {
             (entry.epoch, entry.lowest_sequence) = (batch.epoch, batch.first_sequence);
@@ -54,12 +54,12 @@ impl Verifications {
         entry.guard
     }
 
-    pub fn holds(&self, id: ProducerId, guard: Guard) -> bool {
+    pub fn holds(&self, id: ProducerId, guard: VerificationGuard) -> bool {
         self.entries.get(&id).is_some_and(|entry| entry.guard == guard)
     }
 
     pub fn of(&self, id: ProducerId) -> Option<Verification> {
-        let Entry { lowest_sequence, supports_epoch_bump, .. } = *self.entries.get(&id)?;
+        let VerificationEntry { lowest_sequence, supports_epoch_bump, .. } = *self.entries.get(&id)?;
         Some(Verification { lowest_sequence, supports_epoch_bump })
     }
 
@@ -89,7 +89,7 @@ impl Log {
         &self,
         batch: &ProducerBatch,
         supports_epoch_bump: bool,
-    ) -> Result<Option<Guard>, ProducerError> {
+    ) -> Result<Option<VerificationGuard>, ProducerError> {
         let mut state = self.state();
         state.producers.check_epoch(batch, state.ends().log_end)?;
         if state.producers.has_open_transaction(batch.id, batch.epoch) {

@@ -10,7 +10,7 @@ use super::{BatchMetadata, ProducerBatch, ProducerEntry, ProducerState};
 
 /// What to do with a batch that has passed the checks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Checked {
+pub enum ProducerCheck {
     Append,
     /// The log has the batch already. Nothing is appended, and the answer names this original.
     Duplicate(BatchMetadata),
@@ -71,16 +71,16 @@ impl ProducerState {
         batch: &ProducerBatch,
         offset: Offset,
         verification: Option<Verification>,
-    ) -> Result<Checked, ProducerError> {
+    ) -> Result<ProducerCheck, ProducerError> {
         if let Some(original) = self.duplicate_of(batch) {
-            return Ok(Checked::Duplicate(original));
+            return Ok(ProducerCheck::Duplicate(original));
         }
         let unknown = ProducerEntry::default();
         let entry = self.producer(batch.id).unwrap_or(&unknown);
         check_epoch(entry, batch, offset)?;
         check_sequence(entry, batch, offset, verification)?;
         check_transaction(entry, batch, offset)?;
-        Ok(Checked::Append)
+        Ok(ProducerCheck::Append)
     }
 
     /// The batch that these sequences were appended with before, if it is one of the last five. Offsets that are

@@ -31,21 +31,21 @@ pub struct ProducerEntry {
     // The first `count` elements are known batches, the newest last.
     batches: [BatchMetadata; BATCHES_MAX],
     count: u8,
-    silence: Silence,
+    idle_since: IdleSince,
 }
 
 /// Since when this process knows that nothing has come from a producer. It is no part of what a log says of the producer: all
 /// silences are equal.
 #[derive(Clone, Copy, Debug, Default)]
-struct Silence(Option<Instant>);
+struct IdleSince(Option<Instant>);
 
-impl PartialEq for Silence {
-    fn eq(&self, _other: &Silence) -> bool {
+impl PartialEq for IdleSince {
+    fn eq(&self, _other: &IdleSince) -> bool {
         true
     }
 }
 
-impl Eq for Silence {}
+impl Eq for IdleSince {}
 
 impl Default for ProducerEntry {
     fn default() -> ProducerEntry {
@@ -56,7 +56,7 @@ impl Default for ProducerEntry {
             txn_first_offset: None,
             batches: [BatchMetadata::default(); BATCHES_MAX],
             count: 0,
-            silence: Silence::default(),
+            idle_since: IdleSince::default(),
         }
     }
 }
@@ -110,13 +110,13 @@ impl ProducerEntry {
     /// Whether the producer was silent for `expiration`, as far as this process has seen: the time runs from the first
     /// call after its last batch. Records may have any timestamp, and a wall clock may leap.
     pub(super) fn is_expired(&mut self, now: Instant, expiration: Duration) -> bool {
-        let since = *self.silence.0.get_or_insert(now);
+        let since = *self.idle_since.0.get_or_insert(now);
         self.txn_first_offset.is_none() && now.since(since) >= expiration
     }
 
     /// Something has come from the producer.
-    pub(super) fn end_silence(&mut self) {
-        self.silence = Silence::default();
+    pub(super) fn mark_active(&mut self) {
+        self.idle_since = IdleSince::default();
     }
 
     /// The kept batch of this epoch with exactly these sequences.
@@ -136,7 +136,7 @@ impl ProducerEntry {
         self.batches[usize::from(self.count)] = batch;
         self.count += 1;
         self.last_timestamp = batch.timestamp;
-        self.end_silence();
+        self.mark_active();
     }
 
     /// Sequences begin anew with an epoch, so the batches of the old one say nothing any more.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-pub use check::{Checked, ProducerError, TransactionVersion, Verification};
+pub use check::{ProducerCheck, ProducerError, TransactionVersion, Verification};
 pub use entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use env::Instant;
 use record::control::EndTxnMarker;
@@ -92,7 +92,7 @@ impl ProducerState {
     /// Takes note of data that was appended at `first..=last`. Epochs and sequences are taken as they are: a leader
     /// has checked them, and a follower must follow.
     pub fn apply_batch(&mut self, batch: &ProducerBatch, first: Offset, last: Offset, max_timestamp: Timestamp) {
-        self.make_room_for(batch.id);
+        self.evict_for(batch.id);
         let entry = self.producers.entry(batch.id).or_default();
         entry.add(
             batch.epoch,
@@ -119,13 +119,13 @@ impl ProducerState {
         offset: Offset,
         timestamp: Timestamp,
     ) -> Option<CompletedTxn> {
-        self.make_room_for(id);
+        self.evict_for(id);
         let entry = self.producers.entry(id).or_default();
         let first_offset = entry.txn_first_offset.take();
         entry.move_to_epoch(epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp = timestamp;
-        entry.end_silence();
+        entry.mark_active();
         self.end = offset.next();
         let completed = self.transactions.end(id, first_offset?, offset, !marker.committed);
         Some(completed)
@@ -220,7 +220,7 @@ impl ProducerState {
         self.end = self.end.max(log_start);
     }
 
-    fn make_room_for(&mut self, id: ProducerId) {
+    fn evict_for(&mut self, id: ProducerId) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&id) {
             return;
         }

@@ -38,11 +38,11 @@ impl Log {
         let first = self.state.end();
         let last = first + i64::from(records - 1);
         match self.state.check_client(&batch, first, verification)? {
-            Checked::Append => {
+            ProducerCheck::Append => {
                 self.state.apply_batch(&batch, first, last, Timestamp(first.0 * 10));
                 Ok((first.0, last.0))
             }
-            Checked::Duplicate(original) => Ok((original.first_offset().0, original.last_offset.0)),
+            ProducerCheck::Duplicate(original) => Ok((original.first_offset().0, original.last_offset.0)),
         }
     }
 
@@ -69,7 +69,7 @@ fn transactional(batch: ProducerBatch) -> ProducerBatch {
 }
 
 #[test]
-fn the_five_newest_batches_are_known_again_and_answered_with_their_own_offsets() {
+fn duplicates_of_the_five_newest_batches_get_their_original_offsets() {
     let mut log = Log::default();
     for index in 0..7 {
         assert_eq!(log.send(batch(0, index * 2, 2), 2), Ok((i64::from(index) * 2, i64::from(index) * 2 + 1)));
@@ -101,7 +101,7 @@ fn sequences_wrap_to_zero() {
 }
 
 #[test]
-fn whoever_has_no_state_may_begin_anywhere_and_a_new_epoch_only_at_zero() {
+fn an_unknown_producer_may_begin_at_any_sequence_and_a_new_epoch_only_at_zero() {
     let mut log = Log::default();
     assert_eq!(log.send(batch(3, 77, 1), 1), Ok((0, 0)));
     let current = ProducerEpoch(3);
@@ -185,7 +185,7 @@ fn markers_are_fenced_by_epoch_and_coordinator() {
 }
 
 #[test]
-fn the_silent_are_forgotten_unless_a_transaction_is_open() {
+fn idle_producers_expire_unless_a_transaction_is_open() {
     let mut log = Log::default();
     log.send(batch(0, 0, 11), 11).unwrap(); // At 0 ms.
     let mut other = ProducerBatch { id: ProducerId(2), ..transactional(batch(0, 0, 1)) };
@@ -205,7 +205,7 @@ fn the_silent_are_forgotten_unless_a_transaction_is_open() {
 }
 
 #[test]
-fn more_producers_than_the_bound_push_out_those_silent_longest() {
+fn producers_beyond_the_limit_evict_those_idle_longest() {
     let mut state = ProducerState::default();
     let of = |id: i64| ProducerBatch { id: ProducerId(id), ..batch(0, 0, 1) };
     let open = transactional(of(0));
@@ -273,7 +273,7 @@ fn replay_finds_the_same_as_a_leader_had() {
 }
 
 #[test]
-fn what_compaction_has_taken_is_known_after_a_cut_all_the_same() {
+fn compacted_batches_of_a_producer_are_still_known_after_a_truncation() {
     let batches = logged();
     let mut whole = ProducerState::default();
     replay(&mut whole, &batches);

@@ -8,11 +8,11 @@ use env::{Disk, File, OpenOptions};
 use super::{OpenError, io_error};
 use crate::checkpoint::{self, CheckpointEntry, CheckpointError, CheckpointHeader};
 use crate::journal::BLOCK;
-use crate::journal::writer::{Slot, parse_slot, slot_path};
+use crate::journal::writer::{JournalFile, journal_file_path, parse_journal_file_name};
 use crate::layout;
 
 /// The checkpoint files, and what the newest sound one says.
-pub(super) struct Found {
+pub(super) struct LoadedCheckpoints {
     pub files: [Arc<dyn File>; 2],
     pub starts: [u64; 2],
     pub newest: usize,
@@ -34,7 +34,7 @@ pub(crate) fn read_checkpoint(
     Ok((file, bytes))
 }
 
-pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<Found, OpenError> {
+pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedCheckpoints, OpenError> {
     let mut files: Vec<Arc<dyn File>> = Vec::new();
     let mut contents = Vec::new();
     let mut found = Vec::new();
@@ -60,7 +60,8 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<Found, Op
         found.push(checkpoint::decode(&bytes));
         contents.push(bytes);
     }
-    let starts = [&found[0], &found[1]].map(|found| found.as_ref().map_or(0, |(header, _)| header.lane_start.number));
+    let starts =
+        [&found[0], &found[1]].map(|found| found.as_ref().map_or(0, |(header, _)| header.journal_start.number));
     let sequence = |found: &Result<(CheckpointHeader, Vec<CheckpointEntry>), CheckpointError>| {
         found.as_ref().map(|f| f.0.sequence).ok()
     };
@@ -78,19 +79,19 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<Found, Op
     files[newest].write_all_at(&[IoSlice::new(&contents[newest])], 0).map_err(io)?;
     files[newest].sync_data().map_err(io)?;
     let files = files.try_into().unwrap_or_else(|_| unreachable!("two were opened"));
-    Ok(Found { files, starts, newest, header, entries })
+    Ok(LoadedCheckpoints { files, starts, newest, header, entries })
 }
 
-pub(crate) fn open_lane(disk: &dyn Disk, path: &Path, options: OpenOptions) -> Result<Vec<Slot>, OpenError> {
-    let directory = path.join(layout::LANE);
-    let mut slots = Vec::new();
+pub(crate) fn open_journal(disk: &dyn Disk, path: &Path, options: OpenOptions) -> Result<Vec<JournalFile>, OpenError> {
+    let directory = path.join(layout::JOURNAL);
+    let mut journal_files = Vec::new();
     for entry in disk.read_dir(&directory).map_err(|error| io_error(&directory, &error))? {
-        let Some(number) = parse_slot(&entry.name).filter(|_| !entry.is_dir) else { continue };
-        let path = slot_path(&directory, number);
+        let Some(number) = parse_journal_file_name(&entry.name).filter(|_| !entry.is_dir) else { continue };
+        let path = journal_file_path(&directory, number);
         let opened = disk.open(&path, options);
         let file = opened.map_err(|error| io_error(&path, &error))?;
         let len = file.len().map_err(|error| io_error(&path, &error))?;
-        slots.push(Slot { number, file, size_bytes: len / BLOCK as u64 * BLOCK as u64 });
+        journal_files.push(JournalFile { number, file, size_bytes: len / BLOCK as u64 * BLOCK as u64 });
     }
-    Ok(slots)
+    Ok(journal_files)
 }

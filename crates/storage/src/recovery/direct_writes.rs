@@ -6,34 +6,38 @@ use std::path::{Path, PathBuf};
 use env::{Disk, OpenOptions};
 
 use super::{OpenError, io_error};
-use crate::journal::record::SegmentPlace;
-use crate::journal::scan::{Walked, WalkedBody, WalkedRecord};
+use crate::journal::record::SegmentPosition;
+use crate::journal::scan::{JournalScan, ScannedBody, ScannedRecord};
 use crate::layout;
 use crate::segment::{FileKind, file_name};
 
 /// Ends the journal before the first group with a torn direct piece, if no header calls that group durable. Returns the
 /// logs with pieces that were discarded.
-pub(crate) fn end_at_torn_piece(disk: &dyn Disk, root: &Path, walked: &mut Walked) -> Result<BTreeSet<u64>, OpenError> {
+pub(crate) fn end_at_torn_direct_write(
+    disk: &dyn Disk,
+    root: &Path,
+    scanned: &mut JournalScan,
+) -> Result<BTreeSet<u64>, OpenError> {
     let mut torn = None;
-    for record in walked.records.iter().filter(|record| record.group > walked.durable_group) {
-        let WalkedBody::Identity { place, size_bytes, crc, .. } = &record.body else { continue };
-        if !is_piece_whole(disk, root, record.log_id, place, *size_bytes, *crc)? {
-            torn = Some(record.group);
+    for record in scanned.records.iter().filter(|record| record.commit > scanned.durable_commit) {
+        let ScannedBody::DirectWrite { place, size_bytes, crc, .. } = &record.body else { continue };
+        if !is_direct_write_intact(disk, root, record.log_id, place, *size_bytes, *crc)? {
+            torn = Some(record.commit);
             break;
         }
     }
     let Some(torn) = torn else { return Ok(BTreeSet::new()) };
-    let kept = walked.groups.partition_point(|group| group.number < torn);
-    let discarded = walked.end_before(kept);
-    let is_piece = |record: &&WalkedRecord| matches!(record.body, WalkedBody::Identity { .. });
-    Ok(discarded.iter().filter(is_piece).map(|record| record.log_id).collect())
+    let kept = scanned.commits.partition_point(|commit| commit.number < torn);
+    let discarded = scanned.end_before(kept);
+    let is_direct_write = |record: &&ScannedRecord| matches!(record.body, ScannedBody::DirectWrite { .. });
+    Ok(discarded.iter().filter(is_direct_write).map(|record| record.log_id).collect())
 }
 
-pub(crate) fn is_piece_whole(
+pub(crate) fn is_direct_write_intact(
     disk: &dyn Disk,
     root: &Path,
     log_id: u64,
-    place: &SegmentPlace,
+    place: &SegmentPosition,
     size_bytes: u32,
     crc: u32,
 ) -> Result<bool, OpenError> {

@@ -2,7 +2,7 @@
 use std::fmt;
 use std::path::Path;
 
-use super::plan::MapError;
+use super::plan::ReplayError;
 use crate::meta_properties::MetaError;
 
 /// Why a directory is not opened. Nothing in it was changed for the worse.
@@ -18,7 +18,7 @@ pub enum OpenError {
         error: String,
     },
     /// The journal does not hold what was acknowledged, or contradicts itself.
-    Lane {
+    Journal {
         directory: String,
         error: String,
     },
@@ -34,8 +34,8 @@ pub(crate) fn io_error(path: &Path, error: &std::io::Error) -> OpenError {
     OpenError::Io { path: path.display().to_string(), error: error.to_string() }
 }
 
-pub(crate) fn lane_error(path: &Path, error: &MapError) -> OpenError {
-    OpenError::Lane { directory: path.display().to_string(), error: error.to_string() }
+pub(crate) fn journal_error(path: &Path, error: &ReplayError) -> OpenError {
+    OpenError::Journal { directory: path.display().to_string(), error: error.to_string() }
 }
 
 impl From<MetaError> for OpenError {
@@ -51,7 +51,7 @@ impl fmt::Display for OpenError {
                 write!(f, "{directory}: neither checkpoint can be believed ({first}; {second})")
             }
             OpenError::Io { path, error } => write!(f, "{path}: {error}"),
-            OpenError::Lane { directory, error } => write!(f, "{directory}: {error}"),
+            OpenError::Journal { directory, error } => write!(f, "{directory}: {error}"),
             OpenError::Locked { directory } => write!(f, "{directory} is used by another process"),
             OpenError::Meta(error) => error.fmt(f),
             OpenError::Segment(error) => f.write_str(error),

@@ -14,30 +14,30 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use checkpoint_loader::{open_lane, read_checkpoints};
-use direct_writes::end_at_torn_piece;
+use checkpoint_loader::{open_journal, read_checkpoints};
+use direct_writes::end_at_torn_direct_write;
 use env::{Disk, OpenOptions};
 pub use error::OpenError;
-pub(crate) use error::{io_error, lane_error};
-pub(crate) use journal_restart::extra_slot;
-use journal_restart::{make_durable, open_run};
+pub(crate) use error::{io_error, journal_error};
+pub(crate) use journal_restart::create_journal_file;
+use journal_restart::{begin_incarnation, make_durable};
 use log_replay::repair_all;
 use orphan_directories::set_orphans_aside;
-use plan::Maps;
+use plan::RecoveryPlans;
 
-use crate::context::Shared;
+use crate::context::LogDirContext;
 use crate::flusher::Checkpoints;
-use crate::journal::Lane;
-use crate::journal::scan::{LaneDamage, WalkedBody, WalkedRecord, Walker};
+use crate::journal::JournalWriter;
+use crate::journal::scan::{JournalDamage, JournalScanner, ScannedBody, ScannedRecord};
 use crate::layout;
-use crate::log_registry::Registry;
-use crate::rare_states::Rare;
+use crate::log_registry::LogRegistry;
+use crate::rare_states::RareState;
 use crate::settings::Mutant;
 
 pub(crate) struct RecoveredDirectory {
-    pub lane: Lane,
+    pub journal: JournalWriter,
     pub checkpoints: Checkpoints,
-    pub registry: Registry,
+    pub registry: LogRegistry,
     pub was_clean: bool,
     /// A checkpoint is due at once: damage was found, a checkpoint is not sound, or the operator has accepted a loss.
     pub wants_checkpoint: bool,
@@ -45,86 +45,88 @@ pub(crate) struct RecoveredDirectory {
     pub may_lack_logs: bool,
 }
 
-pub(crate) fn recover(shared: &Arc<Shared>) -> Result<RecoveredDirectory, OpenError> {
+pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory, OpenError> {
     let env = &shared.env;
     let found = read_checkpoints(&*env.disk, &shared.path)?;
     let header = found.header.clone();
-    let slots = open_lane(&*env.disk, &shared.path, OpenOptions::WRITE.direct())?;
-    let mut walker = Walker::new(&shared.path.join(layout::LANE), &slots)?;
+    let journal_files = open_journal(&*env.disk, &shared.path, OpenOptions::WRITE.direct())?;
+    let mut scanner = JournalScanner::new(&shared.path.join(layout::JOURNAL), &journal_files)?;
     let keeps_torn = shared.settings.has(Mutant::ReplayDiscardedGroup);
-    let mut walked = walker.walk(header.lane_start, header.durable_group, keeps_torn)?;
-    let file_bytes = header.lane_file_bytes.min(shared.settings.lane_file_bytes);
-    if walker.may_be_cut(&walked, file_bytes, shared.settings.group_bytes_max as u64) {
-        let (group, place) = (walked.end.number, walked.end.place);
-        walked.damage.push(LaneDamage { group, place, is_unattributed: true });
+    let mut scanned = scanner.scan(header.journal_start, header.durable_commit, keeps_torn)?;
+    let file_bytes = header.journal_file_bytes.min(shared.settings.journal_file_bytes);
+    if scanner.may_be_truncated(&scanned, file_bytes, shared.settings.commit_bytes_max as u64) {
+        let (commit, place) = (scanned.end.number, scanned.end.place);
+        scanned.damage.push(JournalDamage { commit, place, is_unattributed: true });
     }
-    for damage in &walked.damage {
-        shared.settings.reached(Rare::DamageFound);
+    for damage in &scanned.damage {
+        shared.settings.reached(RareState::DamageFound);
         tracing::error!(
-            directory = %shared.path.display(), group = damage.group, file = damage.place.slot, at = damage.place.at,
+            directory = %shared.path.display(), group = damage.commit, file = damage.place.file_number, at = damage.place.at,
             "the journal is damaged; acknowledged records may be lost"
         );
     }
-    let discarded = end_at_torn_piece(&*env.disk, &shared.path, &mut walked)?;
-    if walked.is_torn {
-        shared.settings.reached(Rare::GroupTorn);
+    let discarded = end_at_torn_direct_write(&*env.disk, &shared.path, &mut scanned)?;
+    if scanned.is_torn {
+        shared.settings.reached(RareState::GroupTorn);
     }
     if !discarded.is_empty() {
-        shared.settings.reached(Rare::TornDirectPiece);
+        shared.settings.reached(RareState::TornDirectWrite);
     }
     if found.starts.contains(&0) {
-        shared.settings.reached(Rare::CheckpointTorn);
+        shared.settings.reached(RareState::CheckpointTorn);
     }
-    if shared.settings.has(Mutant::CutAcknowledgedGroup) && walked.groups.len() > 1 {
-        walked.end_before(walked.groups.len() - 1);
+    if shared.settings.has(Mutant::CutAcknowledgedGroup) && scanned.commits.len() > 1 {
+        scanned.end_before(scanned.commits.len() - 1);
     }
-    make_durable(shared, &slots, &mut walker, &walked)?;
-    let mut maps = Maps::new(found.entries, header.next_log_id);
-    let ignored = |record: &&WalkedRecord| match record.body {
-        WalkedBody::Create { .. } => shared.settings.has(Mutant::IgnoreCreateInReplay),
-        WalkedBody::Delete => shared.settings.has(Mutant::IgnoreDeleteInReplay),
-        WalkedBody::Replace { .. } => shared.settings.has(Mutant::IgnoreReplaceInReplay),
-        WalkedBody::Cut { .. } | WalkedBody::Reset { .. } | WalkedBody::Truncate { .. } => {
+    make_durable(shared, &journal_files, &mut scanner, &scanned)?;
+    let mut plans = RecoveryPlans::new(found.entries, header.next_log_id);
+    let ignored = |record: &&ScannedRecord| match record.body {
+        ScannedBody::Create { .. } => shared.settings.has(Mutant::IgnoreCreateInReplay),
+        ScannedBody::Delete => shared.settings.has(Mutant::IgnoreDeleteInReplay),
+        ScannedBody::Replace { .. } => shared.settings.has(Mutant::IgnoreReplaceInReplay),
+        ScannedBody::Truncation { .. } | ScannedBody::Reset { .. } | ScannedBody::LegacyTruncation { .. } => {
             shared.settings.has(Mutant::IgnoreTruncateInReplay)
         }
         _ => false,
     };
-    maps.replay(walked.records.iter().filter(|record| !ignored(record)), &walked.damage)
-        .map_err(|error| lane_error(&shared.path, &error))?;
-    if !maps.deleted.is_empty() {
-        shared.settings.reached(Rare::DeletedLogInLane);
+    plans
+        .replay(scanned.records.iter().filter(|record| !ignored(record)), &scanned.damage)
+        .map_err(|error| journal_error(&shared.path, &error))?;
+    if !plans.deleted.is_empty() {
+        shared.settings.reached(RareState::DeletedLogInJournal);
     }
     if has_accepted_loss(shared)? {
-        let count = maps.logs.values_mut().map(|map| map.accept_loss()).filter(|was_suspect| *was_suspect).count();
+        let count =
+            plans.logs.values_mut().map(|plan| plan.accept_loss()).filter(|had_unknown_end| *had_unknown_end).count();
         tracing::warn!(logs = count, "logs go on without records that may be lost, as the file accept-loss asks");
         // The file accept-loss is removed once a checkpoint knows of the loss.
         shared.has_accepted_loss.store(true, Ordering::Relaxed);
     }
-    set_orphans_aside(shared, &mut maps, header.next_log_id)?;
-    let may_lack_logs = maps.may_lack_logs;
+    set_orphans_aside(shared, &mut plans, header.next_log_id)?;
+    let may_lack_logs = plans.may_lack_logs;
 
-    let registry = Registry::new(maps.next_log_id);
-    repair_all(shared, maps, &walked, &discarded, &mut walker, &registry)?;
+    let registry = LogRegistry::new(plans.next_log_id);
+    repair_all(shared, plans, &scanned, &discarded, &mut scanner, &registry)?;
     sync_dir(&*env.disk, &shared.path)?;
 
-    let has_damage = !walked.damage.is_empty() || found.starts.contains(&0);
+    let has_damage = !scanned.damage.is_empty() || found.starts.contains(&0);
     let wants_checkpoint = has_damage || shared.has_accepted_loss.load(Ordering::Relaxed);
     // A clean stop takes a checkpoint last, so the journal has no group that the checkpoint does not know.
-    let was_clean = header.is_clean && walked.end.number == header.durable_group + 1 && walked.damage.is_empty();
+    let was_clean = header.is_clean && scanned.end.number == header.durable_commit + 1 && scanned.damage.is_empty();
     let oldest = found.starts[0].min(found.starts[1]);
-    let lane = open_run(shared, &slots, &walker.heads(), &walked, oldest)?;
+    let journal = begin_incarnation(shared, &journal_files, &scanner.heads(), &scanned, oldest)?;
     let checkpoints = Checkpoints {
         files: found.files,
         starts: found.starts,
         older: 1 - found.newest,
         sequence: header.sequence,
-        start: header.lane_start,
+        start: header.journal_start,
     };
-    Ok(RecoveredDirectory { lane, checkpoints, registry, was_clean, wants_checkpoint, may_lack_logs })
+    Ok(RecoveredDirectory { journal, checkpoints, registry, was_clean, wants_checkpoint, may_lack_logs })
 }
 
-fn has_accepted_loss(shared: &Shared) -> Result<bool, OpenError> {
-    shared.is_asked(layout::ACCEPT_LOSS).map_err(|error| io_error(&shared.path, &error))
+fn has_accepted_loss(shared: &LogDirContext) -> Result<bool, OpenError> {
+    shared.has_marker_file(layout::ACCEPT_LOSS).map_err(|error| io_error(&shared.path, &error))
 }
 
 pub(crate) fn sync_dir(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {

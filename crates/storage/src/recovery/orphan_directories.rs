@@ -1,34 +1,38 @@
 //! Log directories that no record accounts for.
 use std::io::ErrorKind;
 
-use super::plan::Maps;
+use super::plan::RecoveryPlans;
 use super::{OpenError, io_error, sync_dir};
-use crate::context::Shared;
+use crate::context::LogDirContext;
 use crate::layout;
-use crate::rare_states::Rare;
+use crate::rare_states::RareState;
 
 /// No log of Ottla's has a higher identity. A directory whose name has one must not use them up.
 const LOG_ID_MAX: u64 = 1 << 48;
 
 /// Removes directories of deleted logs. Directories that no record accounts for are set aside for people to look at,
 /// and their identities are never used again.
-pub(super) fn set_orphans_aside(shared: &Shared, maps: &mut Maps, checkpointed_log_id: u64) -> Result<(), OpenError> {
+pub(super) fn set_orphans_aside(
+    shared: &LogDirContext,
+    plans: &mut RecoveryPlans,
+    checkpointed_log_id: u64,
+) -> Result<(), OpenError> {
     let disk = &*shared.env.disk;
     let root = &shared.path;
-    let known_before = maps.next_log_id;
+    let known_before = plans.next_log_id;
     for entry in disk.read_dir(root).map_err(|error| io_error(root, &error))? {
         let Some(log_id) = layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) else { continue };
         if log_id < LOG_ID_MAX {
-            maps.next_log_id = maps.next_log_id.max(log_id + 1);
+            plans.next_log_id = plans.next_log_id.max(log_id + 1);
         }
-        if maps.logs.contains_key(&log_id) {
+        if plans.logs.contains_key(&log_id) {
             continue;
         }
         let path = root.join(&entry.name);
         // If records of creations may be lost, a directory that the checkpoint does not know may be a log's.
-        let is_deleted = log_id < checkpointed_log_id || maps.deleted.contains(&log_id);
-        if log_id < known_before && (is_deleted || !maps.may_lack_logs) {
-            shared.settings.reached(Rare::OrphanOfDeleted);
+        let is_deleted = log_id < checkpointed_log_id || plans.deleted.contains(&log_id);
+        if log_id < known_before && (is_deleted || !plans.may_lack_logs) {
+            shared.settings.reached(RareState::OrphanOfDeleted);
             env::disk::remove_dir_all(disk, &path).map_err(|error| io_error(&path, &error))?;
             continue;
         }
@@ -37,7 +41,7 @@ pub(super) fn set_orphans_aside(shared: &Shared, maps: &mut Maps, checkpointed_l
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&aside, &error)),
             _ => {}
         }
-        shared.settings.reached(Rare::OrphanSetAside);
+        shared.settings.reached(RareState::OrphanSetAside);
         tracing::warn!(directory = %path.display(), "no record speaks of this log: its directory is set aside");
         let mut to = aside.join(&entry.name);
         for attempt in 1.. {

@@ -7,17 +7,17 @@ use std::ops::Range;
 use record::{Offset, TopicId, TopicPartition};
 
 use crate::checkpoint::CheckpointEntry;
-use crate::journal::JournalPlace;
-use crate::journal::record::SegmentPlace;
-use crate::journal::scan::{LaneDamage, WalkedBody, WalkedRecord};
+use crate::journal::JournalPosition;
+use crate::journal::record::SegmentPosition;
+use crate::journal::scan::{JournalDamage, ScannedBody, ScannedRecord};
 use crate::log::faulty_ranges::mark;
-use crate::log::state::Reach;
-use crate::segment::Summary;
+use crate::log::state::LogPosition;
+use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 /// One log, and where each of its bytes above S comes from.
 #[derive(Debug)]
-pub(crate) struct LogMap {
+pub(crate) struct RecoveryPlan {
     pub log_id: u64,
     pub topic_id: TopicId,
     pub name: TopicPartition,
@@ -29,11 +29,11 @@ pub(crate) struct LogMap {
     /// `None` if the log is younger than the checkpoint.
     pub entry: Option<CheckpointEntry>,
     /// S, lowered by later truncations. The place belongs to the offset only if `cut` lies above the offset.
-    pub synced: Reach,
+    pub synced: LogPosition,
     /// The lowest end to which a truncation behind the entry has cut the log.
-    pub cut: Option<Offset>,
+    pub truncated_to: Option<Offset>,
     /// What the truncation to `cut` has left of the log's last segment, if its record says so.
-    pub left: Option<Summary>,
+    pub left: Option<SegmentSummary>,
     /// The log was reset behind the entry: `entry` is `None` then.
     pub is_reset: bool,
     /// The number of the directory for committed records that the last truncation or reset has cut off; 0 if there are
@@ -41,17 +41,17 @@ pub(crate) struct LogMap {
     pub set_aside: u32,
     /// The last truncation behind the entry, if no `synced` record has followed it. The files of a relaxed log may
     /// still hold the records that it cut.
-    pub open_cut: Option<Offset>,
+    pub unsynced_truncation: Option<Offset>,
     /// What the journal has of the log from S on, contiguous and in order.
-    pub pieces: Vec<Piece>,
+    pub ranges: Vec<JournaledRange>,
     /// The newest group with a record of this log.
     pub lsn: u64,
     /// Ranges that are known to be damaged.
     pub faulty: Vec<Range<Offset>>,
     /// The newest group with a sound record of this log, which proves the log's end before it.
-    proven_group: u64,
+    confirmed_commit: u64,
     /// Acknowledged records may have followed the log's end, and nothing says how many.
-    pub is_suspect: bool,
+    pub has_unknown_end: bool,
     /// Everything below has been compacted.
     pub compacted_end: Offset,
     /// A group behind the checkpoint's start has a record of this log.
@@ -60,21 +60,21 @@ pub(crate) struct LogMap {
 
 /// A range of a log of which the journal has a record.
 #[derive(Clone, Debug)]
-pub(crate) struct Piece {
-    pub group: u64,
+pub(crate) struct JournaledRange {
+    pub commit: u64,
     pub from: Offset,
     pub to: Offset,
     /// Where the batch at `from` lies.
-    pub place: SegmentPlace,
-    pub source: Source,
+    pub place: SegmentPosition,
+    pub source: RangeSource,
     /// The size of the piece, with what a truncation has cut off at its end.
     pub size_bytes: u32,
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Source {
-    Lane(JournalPlace),
+pub(crate) enum RangeSource {
+    Journal(JournalPosition),
     /// The piece went straight to its segment, and has this checksum.
     Direct {
         crc: u32,
@@ -83,31 +83,31 @@ pub(crate) enum Source {
     Lost,
 }
 
-impl LogMap {
+impl RecoveryPlan {
     /// Some of its segments lie wholly below the log start.
     pub fn drops_segments(&self) -> bool {
         let entry = self.entry.iter().flat_map(|entry| entry.segments.iter().map(|summary| summary.base_offset));
-        let pieces = self.pieces.iter().filter(|piece| !matches!(piece.source, Source::Lost));
-        let pieces = pieces.map(|piece| piece.place.segment);
-        let bases = || entry.clone().chain(pieces.clone());
+        let ranges = self.ranges.iter().filter(|range| !matches!(range.source, RangeSource::Lost));
+        let ranges = ranges.map(|range| range.place.segment);
+        let bases = || entry.clone().chain(ranges.clone());
         let first = bases().min();
         bases().any(|base| base <= self.log_start && Some(base) > first)
     }
 }
 
-impl Piece {
+impl JournaledRange {
     /// Where the piece lies in its journal file; 0 if it is not in the journal.
-    pub fn lane_at(&self) -> u64 {
+    pub fn journal_at(&self) -> u64 {
         match self.source {
-            Source::Lane(lane) => lane.at,
-            Source::Direct { .. } | Source::Lost => 0,
+            RangeSource::Journal(journal) => journal.at,
+            RangeSource::Direct { .. } | RangeSource::Lost => 0,
         }
     }
 }
 
 /// The journal contradicts itself or the checkpoint.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum MapError {
+pub(crate) enum ReplayError {
     /// Records were acknowledged up to `expected`, and the journal ends before.
     EndsEarly {
         log_id: u64,
@@ -116,103 +116,103 @@ pub(crate) enum MapError {
     },
     Gap {
         log_id: u64,
-        group: u64,
+        commit: u64,
         expected: Offset,
         found: Offset,
     },
     UnknownLog {
         log_id: u64,
-        group: u64,
+        commit: u64,
     },
     /// Compaction has replaced segments that the checkpoint does not know to be synced.
     Replaced {
         log_id: u64,
-        group: u64,
+        commit: u64,
     },
     /// A kind of record that this build does not write.
-    Unserved {
-        group: u64,
+    Unsupported {
+        commit: u64,
     },
 }
 
-pub(crate) struct Maps {
-    pub logs: BTreeMap<u64, LogMap>,
+pub(crate) struct RecoveryPlans {
+    pub logs: BTreeMap<u64, RecoveryPlan>,
     pub deleted: BTreeSet<u64>,
     pub next_log_id: u64,
     /// Logs of which there are records, but not that of their creation.
-    pub nameless: BTreeSet<u64>,
+    pub without_creation: BTreeSet<u64>,
     /// Records of creations may be lost: a log that is missing here may have existed.
     pub may_lack_logs: bool,
 }
 
 /// How far the journal's records have brought each log, by its identity. Records below S are not in the map, but must
 /// fit too.
-type Ends = BTreeMap<u64, Offset>;
+type ReplayedEnds = BTreeMap<u64, Offset>;
 
-impl Maps {
+impl RecoveryPlans {
     pub fn new(entries: Vec<CheckpointEntry>, next_log_id: u64) -> Self {
-        let logs = entries.into_iter().map(|entry| (entry.log_id, LogMap::of_entry(entry))).collect();
-        Self { logs, deleted: BTreeSet::new(), next_log_id, nameless: BTreeSet::new(), may_lack_logs: false }
+        let logs = entries.into_iter().map(|entry| (entry.log_id, RecoveryPlan::of_entry(entry))).collect();
+        Self { logs, deleted: BTreeSet::new(), next_log_id, without_creation: BTreeSet::new(), may_lack_logs: false }
     }
 
     /// `damage` is where the journal is not whole. What does not fit behind it was lost there, and is no contradiction.
     pub fn replay<'a>(
         &mut self,
-        records: impl Iterator<Item = &'a WalkedRecord>,
-        damage: &[LaneDamage],
-    ) -> Result<(), MapError> {
+        records: impl Iterator<Item = &'a ScannedRecord>,
+        damage: &[JournalDamage],
+    ) -> Result<(), ReplayError> {
         let known_before = self.next_log_id;
-        let mut ends = Ends::new();
-        let mut unattributed = damage.iter().filter(|damage| damage.is_unattributed).map(|damage| damage.group).max();
-        let first_damage = damage.first().map_or(u64::MAX, |damage| damage.group);
+        let mut ends = ReplayedEnds::new();
+        let mut unattributed = damage.iter().filter(|damage| damage.is_unattributed).map(|damage| damage.commit).max();
+        let first_damage = damage.first().map_or(u64::MAX, |damage| damage.commit);
         for record in records {
-            let (log_id, group) = (record.log_id, record.group);
-            if let WalkedBody::Lost { kind, confirmed_end } = record.body {
-                let map = self.logs.get_mut(&log_id);
-                if !map.is_some_and(|map| map.lose(record, kind, confirmed_end, &mut ends)) {
-                    unattributed = unattributed.max(Some(group));
+            let (log_id, commit) = (record.log_id, record.commit);
+            if let ScannedBody::Lost { kind, confirmed_end } = record.body {
+                let plan = self.logs.get_mut(&log_id);
+                if !plan.is_some_and(|plan| plan.lose(record, kind, confirmed_end, &mut ends)) {
+                    unattributed = unattributed.max(Some(commit));
                 }
                 continue;
             }
             self.next_log_id = self.next_log_id.max(log_id + 1);
-            if let WalkedBody::Create { topic_id, name, durability, log_start } = &record.body {
+            if let ScannedBody::Create { topic_id, name, durability, log_start } = &record.body {
                 if !self.deleted.contains(&log_id) {
-                    let new = || LogMap::created(log_id, *topic_id, name.clone(), *durability, *log_start);
-                    self.logs.entry(log_id).or_insert_with(new).touch(group);
+                    let new = || RecoveryPlan::created(log_id, *topic_id, name.clone(), *durability, *log_start);
+                    self.logs.entry(log_id).or_insert_with(new).touch(commit);
                 }
                 continue;
             }
-            let Some(map) = self.logs.get_mut(&log_id) else {
+            let Some(plan) = self.logs.get_mut(&log_id) else {
                 // The log was deleted before the checkpoint, or by an earlier record.
                 if log_id < known_before || self.deleted.contains(&log_id) {
                     continue;
                 }
-                if group >= first_damage {
-                    self.nameless.insert(log_id);
+                if commit >= first_damage {
+                    self.without_creation.insert(log_id);
                     continue;
                 }
-                return Err(MapError::UnknownLog { log_id, group });
+                return Err(ReplayError::UnknownLog { log_id, commit });
             };
-            map.touch(group);
-            if let WalkedBody::Delete = record.body {
+            plan.touch(commit);
+            if let ScannedBody::Delete = record.body {
                 self.logs.remove(&log_id);
                 self.deleted.insert(log_id);
                 continue;
             }
-            map.apply(record, &mut ends, group >= first_damage)?;
+            plan.apply(record, &mut ends, commit >= first_damage)?;
         }
-        self.may_lack_logs = unattributed.is_some() || !self.nameless.is_empty();
-        for map in self.logs.values_mut() {
-            map.settle(!damage.is_empty())?;
+        self.may_lack_logs = unattributed.is_some() || !self.without_creation.is_empty();
+        for plan in self.logs.values_mut() {
+            plan.settle(!damage.is_empty())?;
             // The journal says little of a relaxed log: its files show the rest.
-            let is_proven = unattributed.is_none_or(|group| map.proven_group.max(map.entry_lsn()) > group);
-            map.is_suspect |= !is_proven && map.durability == Durability::Flush;
+            let is_confirmed = unattributed.is_none_or(|commit| plan.confirmed_commit.max(plan.entry_lsn()) > commit);
+            plan.has_unknown_end |= !is_confirmed && plan.durability == Durability::Flush;
         }
         Ok(())
     }
 }
 
-impl LogMap {
+impl RecoveryPlan {
     fn of_entry(entry: CheckpointEntry) -> Self {
         Self {
             log_id: entry.log_id,
@@ -223,16 +223,16 @@ impl LogMap {
             base: entry.log_start,
             high_watermark: entry.high_watermark,
             synced: entry.synced,
-            cut: None,
+            truncated_to: None,
             left: None,
             is_reset: false,
             set_aside: 0,
-            open_cut: None,
-            pieces: Vec::new(),
+            unsynced_truncation: None,
+            ranges: Vec::new(),
             lsn: entry.lsn,
             faulty: entry.faulty.clone(),
-            proven_group: 0,
-            is_suspect: false,
+            confirmed_commit: 0,
+            has_unknown_end: false,
             compacted_end: entry.compacted_end,
             is_touched: false,
             entry: Some(entry),
@@ -246,7 +246,7 @@ impl LogMap {
         durability: Durability,
         log_start: Offset,
     ) -> Self {
-        let place = SegmentPlace { segment: log_start, position: 0 };
+        let place = SegmentPosition { segment: log_start, position: 0 };
         Self {
             log_id,
             topic_id,
@@ -256,17 +256,17 @@ impl LogMap {
             base: log_start,
             high_watermark: log_start,
             entry: None,
-            synced: Reach { offset: log_start, place },
-            cut: None,
+            synced: LogPosition { offset: log_start, place },
+            truncated_to: None,
             left: None,
             is_reset: false,
             set_aside: 0,
-            open_cut: None,
-            pieces: Vec::new(),
+            unsynced_truncation: None,
+            ranges: Vec::new(),
             lsn: 0,
             faulty: Vec::new(),
-            proven_group: 0,
-            is_suspect: false,
+            confirmed_commit: 0,
+            has_unknown_end: false,
             compacted_end: log_start,
             is_touched: true,
         }
@@ -276,13 +276,13 @@ impl LogMap {
     pub fn accept_loss(&mut self) -> bool {
         let marks = self.faulty.len();
         self.faulty.retain(|range| range.end < Offset(i64::MAX));
-        std::mem::take(&mut self.is_suspect) || self.faulty.len() < marks
+        std::mem::take(&mut self.has_unknown_end) || self.faulty.len() < marks
     }
 
-    fn touch(&mut self, group: u64) {
+    fn touch(&mut self, commit: u64) {
         self.is_touched = true;
-        self.lsn = self.lsn.max(group);
-        self.proven_group = group;
+        self.lsn = self.lsn.max(commit);
+        self.confirmed_commit = commit;
     }
 
     fn entry_lsn(&self) -> u64 {
@@ -290,9 +290,15 @@ impl LogMap {
     }
 
     /// Takes note of a damaged record, if it can be this log's. False if it may be of any log.
-    fn lose(&mut self, record: &WalkedRecord, kind: u8, confirmed_end: Option<Offset>, ends: &mut Ends) -> bool {
+    fn lose(
+        &mut self,
+        record: &ScannedRecord,
+        kind: u8,
+        confirmed_end: Option<Offset>,
+        ends: &mut ReplayedEnds,
+    ) -> bool {
         let from = record.previous_end;
-        let known = ends.get(&self.log_id).copied().or(self.pieces.last().map(|piece| piece.to));
+        let known = ends.get(&self.log_id).copied().or(self.ranges.last().map(|range| range.to));
         let is_its_own = match (known, &self.entry) {
             (Some(known), _) => known == from,
             (None, Some(entry)) => (entry.log_start..=entry.end).contains(&from),
@@ -304,12 +310,12 @@ impl LogMap {
         match (kind, confirmed_end) {
             (2, Some(end)) if end > from => {
                 ends.insert(self.log_id, end);
-                self.lost(record.group, from, end);
+                self.lost(record.commit, from, end);
             }
             // The record's end is unknown, and a later record may tell it. Even its kind may be wrong.
             _ => {
-                self.is_suspect |= self.durability == Durability::Flush;
-                self.proven_group = self.proven_group.min(record.group);
+                self.has_unknown_end |= self.durability == Durability::Flush;
+                self.confirmed_commit = self.confirmed_commit.min(record.commit);
                 self.is_touched = true;
             }
         }
@@ -317,102 +323,118 @@ impl LogMap {
     }
 
     /// The journal has lost everything from `from` to `to`.
-    fn lost(&mut self, group: u64, from: Offset, to: Offset) {
+    fn lost(&mut self, commit: u64, from: Offset, to: Offset) {
         self.is_touched = true;
-        let place = SegmentPlace { segment: from, position: 0 };
-        self.pieces.push(Piece { group, from, to, place, source: Source::Lost, size_bytes: 0, is_cut: false });
+        let place = SegmentPosition { segment: from, position: 0 };
+        self.ranges.push(JournaledRange {
+            commit,
+            from,
+            to,
+            place,
+            source: RangeSource::Lost,
+            size_bytes: 0,
+            is_truncated: false,
+        });
     }
 
     /// Whether the entry speaks of the log as it was before this group.
-    fn is_behind_entry(&self, group: u64) -> bool {
-        self.entry.as_ref().is_none_or(|entry| group > entry.lsn)
+    fn is_behind_entry(&self, commit: u64) -> bool {
+        self.entry.as_ref().is_none_or(|entry| commit > entry.lsn)
     }
 
-    fn apply(&mut self, record: &WalkedRecord, ends: &mut Ends, has_damage: bool) -> Result<(), MapError> {
-        let group = record.group;
+    fn apply(&mut self, record: &ScannedRecord, ends: &mut ReplayedEnds, has_damage: bool) -> Result<(), ReplayError> {
+        let commit = record.commit;
         // A sound record tells the log's end before it, whatever was lost earlier.
-        self.is_suspect = false;
+        self.has_unknown_end = false;
         let from = record.previous_end;
-        let piece = |to, place, size_bytes, source| Piece { group, from, to, place, source, size_bytes, is_cut: false };
+        let range = |to, place, size_bytes, source| JournaledRange {
+            commit,
+            from,
+            to,
+            place,
+            source,
+            size_bytes,
+            is_truncated: false,
+        };
         match &record.body {
-            WalkedBody::Data { end, place, lane, size_bytes } => {
-                self.add(piece(*end, *place, *size_bytes, Source::Lane(*lane)), ends, has_damage)?;
+            ScannedBody::Data { end, place, journal, size_bytes } => {
+                self.add(range(*end, *place, *size_bytes, RangeSource::Journal(*journal)), ends, has_damage)?;
             }
-            WalkedBody::Identity { end, place, size_bytes, crc } => {
-                self.add(piece(*end, *place, *size_bytes, Source::Direct { crc: *crc }), ends, has_damage)?;
+            ScannedBody::DirectWrite { end, place, size_bytes, crc } => {
+                self.add(range(*end, *place, *size_bytes, RangeSource::Direct { crc: *crc }), ends, has_damage)?;
             }
-            WalkedBody::Truncate { to } => self.truncate(group, *to, None, ends),
-            WalkedBody::Cut { to, high_watermark, set_aside, left } => {
-                self.truncate(group, *to, Some(*left), ends);
-                if self.is_behind_entry(group) {
+            ScannedBody::LegacyTruncation { to } => self.truncate(commit, *to, None, ends),
+            ScannedBody::Truncation { to, high_watermark, set_aside, left } => {
+                self.truncate(commit, *to, Some(*left), ends);
+                if self.is_behind_entry(commit) {
                     self.high_watermark = *high_watermark;
                     self.set_aside = *set_aside;
                 }
             }
-            WalkedBody::Reset { log_start, base, set_aside } => {
-                self.pieces.clear();
+            ScannedBody::Reset { log_start, base, set_aside } => {
+                self.ranges.clear();
                 ends.insert(self.log_id, *base);
-                if self.is_behind_entry(group) {
+                if self.is_behind_entry(commit) {
                     self.restart(*log_start, *base, *set_aside);
                 }
             }
-            WalkedBody::LogStart { to } => {
-                if self.is_behind_entry(group) {
+            ScannedBody::LogStart { to } => {
+                if self.is_behind_entry(commit) {
                     self.log_start = self.log_start.max(*to);
                 }
             }
-            WalkedBody::Synced { end, place, durability } => {
-                if self.is_behind_entry(group) {
+            ScannedBody::Synced { end, place, durability } => {
+                if self.is_behind_entry(commit) {
                     self.durability = *durability;
-                    self.open_cut = None;
-                    self.synced = Reach { offset: *end, place: *place };
+                    self.unsynced_truncation = None;
+                    self.synced = LogPosition { offset: *end, place: *place };
                 }
                 ends.insert(self.log_id, *end);
             }
-            WalkedBody::Faulty { from, to } => {
-                if self.is_behind_entry(group) {
+            ScannedBody::Faulty { from, to } => {
+                if self.is_behind_entry(commit) {
                     mark(&mut self.faulty, *from..*to);
                 }
             }
-            WalkedBody::Replace { from, to, compacted_end, summary } => {
-                if self.is_behind_entry(group) && !self.replace(*from..*to, *compacted_end, summary) {
-                    return Err(MapError::Replaced { log_id: self.log_id, group });
+            ScannedBody::Replace { from, to, compacted_end, summary } => {
+                if self.is_behind_entry(commit) && !self.replace(*from..*to, *compacted_end, summary) {
+                    return Err(ReplayError::Replaced { log_id: self.log_id, commit });
                 }
             }
-            WalkedBody::Unserved => return Err(MapError::Unserved { group }),
-            WalkedBody::Create { .. } | WalkedBody::Delete | WalkedBody::Lost { .. } => {
+            ScannedBody::Unsupported => return Err(ReplayError::Unsupported { commit }),
+            ScannedBody::Create { .. } | ScannedBody::Delete | ScannedBody::Lost { .. } => {
                 unreachable!("seen to by the caller")
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, piece: Piece, ends: &mut Ends, has_damage: bool) -> Result<(), MapError> {
-        let (group, from) = (piece.group, piece.from);
-        if let Some(expected) = ends.insert(self.log_id, piece.to)
+    fn add(&mut self, range: JournaledRange, ends: &mut ReplayedEnds, has_damage: bool) -> Result<(), ReplayError> {
+        let (commit, from) = (range.commit, range.from);
+        if let Some(expected) = ends.insert(self.log_id, range.to)
             && expected != from
         {
             if !has_damage {
-                return Err(MapError::Gap { log_id: self.log_id, group, expected, found: from });
+                return Err(ReplayError::Gap { log_id: self.log_id, commit, expected, found: from });
             }
             if from > expected {
-                self.lost(group, expected, from);
+                self.lost(commit, expected, from);
             }
             // A damaged record has claimed too large an end: its range is shortened.
-            while self.pieces.last().is_some_and(|last| matches!(last.source, Source::Lost) && last.to > from) {
-                let last = self.pieces.pop().expect("just seen");
+            while self.ranges.last().is_some_and(|last| matches!(last.source, RangeSource::Lost) && last.to > from) {
+                let last = self.ranges.pop().expect("just seen");
                 if last.from < from {
-                    self.lost(last.group, last.from, from);
+                    self.lost(last.commit, last.from, from);
                 }
             }
         }
-        self.pieces.push(piece);
+        self.ranges.push(range);
         Ok(())
     }
 
     /// Puts a compacted segment in the place of those that begin in `range`. False if that cannot be: both checkpoints
     /// knew the old segments to be synced when the replacement was recorded.
-    fn replace(&mut self, range: Range<Offset>, compacted_end: Offset, summary: &Summary) -> bool {
+    fn replace(&mut self, range: Range<Offset>, compacted_end: Offset, summary: &SegmentSummary) -> bool {
         let Some(entry) = &mut self.entry else { return false };
         if summary.base_offset != range.start || summary.end_offset > range.end || range.end > self.synced.place.segment
         {
@@ -425,20 +447,20 @@ impl LogMap {
         true
     }
 
-    fn truncate(&mut self, group: u64, to: Offset, left: Option<Summary>, ends: &mut Ends) {
-        self.cut_pieces(to);
+    fn truncate(&mut self, commit: u64, to: Offset, left: Option<SegmentSummary>, ends: &mut ReplayedEnds) {
+        self.truncate_ranges(to);
         ends.insert(self.log_id, to);
-        if !self.is_behind_entry(group) {
+        if !self.is_behind_entry(commit) {
             return; // The entry was taken after this cut.
         }
         self.faulty.retain_mut(|range| {
             range.end = range.end.min(to);
             !range.is_empty()
         });
-        if self.cut.is_none_or(|cut| to < cut) {
-            (self.cut, self.left) = (Some(to), left);
+        if self.truncated_to.is_none_or(|cut| to < cut) {
+            (self.truncated_to, self.left) = (Some(to), left);
         }
-        self.open_cut = Some(to);
+        self.unsynced_truncation = Some(to);
         self.set_aside = 0;
         self.compacted_end = self.compacted_end.min(to);
         self.synced.offset = self.synced.offset.min(to);
@@ -448,72 +470,80 @@ impl LogMap {
     fn restart(&mut self, log_start: Offset, base: Offset, set_aside: u32) {
         self.entry = None;
         (self.log_start, self.base, self.high_watermark) = (log_start, base, log_start);
-        self.synced = Reach::start_of(base);
-        (self.cut, self.left, self.open_cut) = (None, None, None);
+        self.synced = LogPosition::start_of(base);
+        (self.truncated_to, self.left, self.unsynced_truncation) = (None, None, None);
         self.faulty.clear();
         self.compacted_end = base;
         (self.is_reset, self.set_aside) = (true, set_aside);
     }
 
-    fn cut_pieces(&mut self, to: Offset) {
-        while self.pieces.last().is_some_and(|piece| piece.from >= to) {
-            self.pieces.pop();
+    fn truncate_ranges(&mut self, to: Offset) {
+        while self.ranges.last().is_some_and(|range| range.from >= to) {
+            self.ranges.pop();
         }
-        if let Some(last) = self.pieces.last_mut().filter(|last| last.to > to) {
+        if let Some(last) = self.ranges.last_mut().filter(|last| last.to > to) {
             last.to = to;
-            last.is_cut = true;
+            last.is_truncated = true;
         }
     }
 
     /// Keeps the pieces above S. They must reach the acknowledged end without a gap.
-    fn settle(&mut self, has_damage: bool) -> Result<(), MapError> {
+    fn settle(&mut self, has_damage: bool) -> Result<(), ReplayError> {
         let synced = self.synced.offset;
-        self.pieces.retain(|piece| piece.to > synced);
+        self.ranges.retain(|range| range.to > synced);
         let mut expected = synced;
         let mut index = 0;
-        while let Some(piece) = self.pieces.get(index) {
-            let (from, to, group, log_id) = (piece.from, piece.to, piece.group, self.log_id);
+        while let Some(range) = self.ranges.get(index) {
+            let (from, to, commit, log_id) = (range.from, range.to, range.commit, self.log_id);
             if from > expected && has_damage {
-                let place = SegmentPlace { segment: expected, position: 0 };
-                let source = Source::Lost;
-                let lost = Piece { group, from: expected, to: from, place, source, size_bytes: 0, is_cut: false };
-                self.pieces.insert(index, lost);
+                let place = SegmentPosition { segment: expected, position: 0 };
+                let source = RangeSource::Lost;
+                let lost = JournaledRange {
+                    commit,
+                    from: expected,
+                    to: from,
+                    place,
+                    source,
+                    size_bytes: 0,
+                    is_truncated: false,
+                };
+                self.ranges.insert(index, lost);
                 index += 1;
             } else if from > expected || (from < expected && expected != synced) {
-                return Err(MapError::Gap { log_id, group, expected, found: from });
+                return Err(ReplayError::Gap { log_id, commit, expected, found: from });
             }
             expected = to;
             index += 1;
         }
         let acknowledged = self.entry.as_ref().map_or(Offset(i64::MIN), |entry| entry.end);
-        if self.cut.is_none() && expected < acknowledged {
+        if self.truncated_to.is_none() && expected < acknowledged {
             if !has_damage {
-                return Err(MapError::EndsEarly { log_id: self.log_id, expected: acknowledged, end: expected });
+                return Err(ReplayError::EndsEarly { log_id: self.log_id, expected: acknowledged, end: expected });
             }
             self.lost(u64::MAX, expected, acknowledged);
-            self.is_suspect |= self.durability == Durability::Flush;
+            self.has_unknown_end |= self.durability == Durability::Flush;
         }
         Ok(())
     }
 }
 
-impl fmt::Display for MapError {
+impl fmt::Display for ReplayError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            MapError::EndsEarly { log_id, expected, end } => {
+            ReplayError::EndsEarly { log_id, expected, end } => {
                 write!(f, "log {log_id:x} was acknowledged up to offset {expected}, and the journal ends at {end}")
             }
-            MapError::Gap { log_id, group, expected, found } => {
-                write!(f, "group {group} goes on at offset {found} of log {log_id:x}, which ends at {expected}")
+            ReplayError::Gap { log_id, commit, expected, found } => {
+                write!(f, "group {commit} goes on at offset {found} of log {log_id:x}, which ends at {expected}")
             }
-            MapError::UnknownLog { log_id, group } => {
-                write!(f, "group {group} speaks of log {log_id:x}, which was never made")
+            ReplayError::UnknownLog { log_id, commit } => {
+                write!(f, "group {commit} speaks of log {log_id:x}, which was never made")
             }
-            MapError::Replaced { log_id, group } => {
-                write!(f, "group {group} replaces segments of log {log_id:x} that the checkpoint does not know")
+            ReplayError::Replaced { log_id, commit } => {
+                write!(f, "group {commit} replaces segments of log {log_id:x} that the checkpoint does not know")
             }
-            MapError::Unserved { group } => {
-                write!(f, "group {group} holds a record of a later version of Ottla")
+            ReplayError::Unsupported { commit } => {
+                write!(f, "group {commit} holds a record of a later version of Ottla")
             }
         }
     }

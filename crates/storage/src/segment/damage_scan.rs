@@ -8,8 +8,8 @@ use env::File;
 use record::{BatchHeader, BatchView, HEADER_BYTES, LeaderEpoch, Offset};
 
 use super::error::Fault;
-use super::scan::{Buffer, check_next};
-use super::{Segment, SegmentError, Written};
+use super::scan::{ScanBuffer, check_next};
+use super::{FilePosition, Segment, SegmentError};
 use crate::leader_epochs::LeaderEpochs;
 
 /// A damaged stretch of the file, from where a batch must begin up to where the next sound one does.
@@ -30,30 +30,30 @@ const MAGIC: u8 = 2;
 
 impl Segment {
     /// Reads the file through and changes nothing. Returns each damaged part, with the first fault in it.
-    pub(crate) fn look(
+    pub(crate) fn find_damage(
         &self,
         file: &dyn File,
-        written: Written,
+        written: FilePosition,
         epochs: &LeaderEpochs,
     ) -> Result<Vec<(Damage, Fault)>, SegmentError> {
-        Survey { segment: self, file, written, epochs }.run()
+        DamageScan { segment: self, file, written, epochs }.run()
     }
 
     /// Reads the file through and takes note of what is damaged. Waits for the disk.
-    pub fn survey(&self, written: Written, epochs: &LeaderEpochs) -> Result<Vec<Damage>, SegmentError> {
-        let cuts = self.state.lock().cuts;
+    pub fn scan_for_damage(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<Vec<Damage>, SegmentError> {
+        let truncations = self.state.lock().truncations;
         let all = Damage { positions: 0..written.position, offsets: self.base_offset..written.offset };
         let found = match self.file() {
-            Ok(file) => self.look(&*file, written, epochs)?.into_iter().map(|(damage, _)| damage).collect(),
+            Ok(file) => self.find_damage(&*file, written, epochs)?.into_iter().map(|(damage, _)| damage).collect(),
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && written.position > 0 => vec![all],
             Err(error) => return Err(error),
         };
         if found != self.damage() {
             // The indexes may have been made by walks that ended at the damage, or may be wrong themselves.
-            if self.state.lock().cuts != cuts {
+            if self.state.lock().truncations != truncations {
                 return Ok(Vec::new()); // The segment was cut meanwhile: the damage may be gone.
             }
-            self.doubt(written)?;
+            self.invalidate_indexes(written)?;
             self.state.lock().damage = found.clone();
         }
         Ok(found)
@@ -86,18 +86,18 @@ pub(crate) fn fault_of(
     }
 }
 
-struct Survey<'a> {
+struct DamageScan<'a> {
     segment: &'a Segment,
     file: &'a dyn File,
-    written: Written,
+    written: FilePosition,
     epochs: &'a LeaderEpochs,
 }
 
-impl Survey<'_> {
+impl DamageScan<'_> {
     fn run(&self) -> Result<Vec<(Damage, Fault)>, SegmentError> {
         let mut damage = Vec::new();
-        let mut buffer = Buffer::new(self.file, self.written.position);
-        let mut at = Written { position: 0, offset: self.segment.base_offset };
+        let mut buffer = ScanBuffer::new(self.file, self.written.position);
+        let mut at = FilePosition { position: 0, offset: self.segment.base_offset };
         while at.position < self.written.position {
             let fault = match self.batch(&mut buffer, at)? {
                 Ok(end) => {
@@ -106,7 +106,7 @@ impl Survey<'_> {
                 }
                 Err(fault) => fault,
             };
-            let next = self.next_sound(&mut buffer, at)?;
+            let next = self.next_valid(&mut buffer, at)?;
             let found = Damage { positions: at.position..next.position, offsets: at.offset..next.offset };
             damage.push((found, fault));
             at = next;
@@ -115,7 +115,11 @@ impl Survey<'_> {
     }
 
     /// Where the batch ends, if it is sound. The inner error is what is wrong with it.
-    fn batch(&self, buffer: &mut Buffer<'_>, at: Written) -> Result<Result<Written, Fault>, SegmentError> {
+    fn batch(
+        &self,
+        buffer: &mut ScanBuffer<'_>,
+        at: FilePosition,
+    ) -> Result<Result<FilePosition, Fault>, SegmentError> {
         let (end, has_gap) = {
             let batch = match buffer.batch_at(at.position) {
                 Ok(batch) => batch,
@@ -125,7 +129,7 @@ impl Survey<'_> {
             if let Some(fault) = fault_of(&batch, at.offset, self.written.offset, self.epochs) {
                 return Ok(Err(fault));
             }
-            let end = Written { position: at.position + batch.size_bytes() as u32, offset: batch.next_offset() };
+            let end = FilePosition { position: at.position + batch.size_bytes() as u32, offset: batch.next_offset() };
             (end, batch.base_offset() > at.offset)
         };
         // Compaction leaves gaps, and an offset that is too large looks the same: the next batch tells.
@@ -143,7 +147,7 @@ impl Survey<'_> {
     }
 
     /// The beginning of the next sound batch behind the damage at `at`.
-    fn next_sound(&self, buffer: &mut Buffer<'_>, at: Written) -> Result<Written, SegmentError> {
+    fn next_valid(&self, buffer: &mut ScanBuffer<'_>, at: FilePosition) -> Result<FilePosition, SegmentError> {
         let limit = self.written.position;
         // Most probably only the body is damaged, and the header says where the next batch is.
         if let Ok(header) = buffer.header_at(at.position) {
@@ -184,17 +188,17 @@ impl Survey<'_> {
     /// Where the batch at `position` begins, if `chain` batches from there on are sound.
     fn candidate(
         &self,
-        buffer: &mut Buffer<'_>,
+        buffer: &mut ScanBuffer<'_>,
         position: u32,
         expected_min: Offset,
         chain: usize,
-    ) -> Result<Option<Written>, SegmentError> {
+    ) -> Result<Option<FilePosition>, SegmentError> {
         let Ok(header) = buffer.header_at(position) else { return Ok(None) };
         let base = header.base_offset();
         if base < expected_min || u64::from(position) + header.size_bytes() as u64 > u64::from(self.written.position) {
             return Ok(None);
         }
-        let mut at = Written { position, offset: base };
+        let mut at = FilePosition { position, offset: base };
         for _ in 0..chain {
             match self.batch(buffer, at)? {
                 Ok(end) => at = end,
@@ -204,11 +208,11 @@ impl Survey<'_> {
                 break;
             }
         }
-        Ok(Some(Written { position, offset: base }))
+        Ok(Some(FilePosition { position, offset: base }))
     }
 }
 
-impl Buffer<'_> {
+impl ScanBuffer<'_> {
     fn header_at(&mut self, position: u32) -> Result<BatchHeader, Fault> {
         self.fill(position, HEADER_BYTES)?;
         Ok(BatchHeader::parse(self.from(position))?)

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use env::{File, OpenOptions};
 
-use super::index::{self, SparseIndex, Stored};
+use super::index::{self, SparseIndex, StoredEntries};
 use super::index_entry::IndexEntry;
-use super::{FileKind, Segment, SegmentError, SegmentState, Written, file_name};
+use super::{FileKind, FilePosition, Segment, SegmentError, SegmentState, file_name};
 
 /// This many entries are worth a write: 4 KiB apart, they cover 256 KiB.
 const ENTRIES_DUE: usize = 64;
@@ -64,7 +64,7 @@ impl Segment {
         assert!(is_noted, "only batches that have been noted are written");
         self.change(&file, || file.write_all_at(parts, position.into()))
             .map_err(|error| self.error_at(position, error))?;
-        self.proven.add(position..position + size_bytes);
+        self.verified.add(position..position + size_bytes);
         Ok(())
     }
 
@@ -106,14 +106,14 @@ impl Segment {
     }
 
     /// Whether `write_indexes` has enough to do.
-    pub fn indexes_due(&self, written: Written) -> bool {
+    pub fn indexes_due(&self, written: FilePosition) -> bool {
         let state = self.state.lock();
         state.offsets.due(self.base_offset, &written) >= ENTRIES_DUE
     }
 
     /// Moves the entries of batches below `written` from memory to the index files, without a sync: lost entries are
     /// found again in the log.
-    pub fn write_indexes(&self, written: Written) -> Result<(), SegmentError> {
+    pub fn write_indexes(&self, written: FilePosition) -> Result<(), SegmentError> {
         self.load(written)?;
         self.write_index(FileKind::OffsetIndex, written, |state| &mut state.offsets)?;
         self.write_index(FileKind::TimeIndex, written, |state| &mut state.times)
@@ -192,19 +192,19 @@ impl Segment {
     pub(super) fn write_index<E: IndexEntry>(
         &self,
         kind: FileKind,
-        written: Written,
+        written: FilePosition,
         index: impl Fn(&mut SegmentState) -> &mut SparseIndex<E>,
     ) -> Result<(), SegmentError> {
-        let (entries, count, file, cuts) = {
+        let (entries, count, file, truncations) = {
             let state = &mut *self.state.lock();
-            let cuts = state.cuts;
+            let truncations = state.truncations;
             let index = index(state);
             let Some(stored) = &index.stored else { return Ok(()) };
             let due = index.due(self.base_offset, &written);
             if due == 0 {
                 return Ok(());
             }
-            (index.pending[..due].to_vec(), stored.count, stored.file.clone(), cuts)
+            (index.pending[..due].to_vec(), stored.count, stored.file.clone(), truncations)
         };
         let file = match file {
             Some(file) => file,
@@ -213,8 +213,8 @@ impl Segment {
         index::write(&*file, self.base_offset, count, &entries).map_err(|error| self.error(kind, error))?;
         {
             let state = &mut *self.state.lock();
-            let same = |stored: &Stored<E>| stored.count == count;
-            if state.cuts == cuts && index(state).stored.as_ref().is_some_and(same) {
+            let same = |stored: &StoredEntries<E>| stored.count == count;
+            if state.truncations == truncations && index(state).stored.as_ref().is_some_and(same) {
                 index(state).moved_to_file(entries.len(), file);
             }
         }

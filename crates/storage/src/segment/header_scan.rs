@@ -6,10 +6,10 @@ use record::{BatchError, BatchHeader, HEADER_BYTES, LeaderEpoch, Offset};
 
 use super::damage_scan::Damage;
 use super::error::Fault;
-use super::{Access, BatchPlace, Segment, Written};
+use super::{Access, BatchPosition, FilePosition, Segment};
 
 /// A walk over the batches below a limit. Reads ahead by steps, so that small batches share a read.
-pub(super) struct Walk<'a> {
+pub(super) struct HeaderScan<'a> {
     segment: &'a Segment,
     file: &'a dyn File,
     access: Access,
@@ -29,8 +29,8 @@ pub(super) struct Walk<'a> {
 }
 
 /// What a walk meets next.
-pub(super) enum Step {
-    Batch(BatchPlace),
+pub(super) enum HeaderStep {
+    Batch(BatchPosition),
     Cold,
     End,
     /// There is no batch here that ends at the limit or before, and follows on the last one.
@@ -44,73 +44,86 @@ pub(super) const REBUILD_STEP_BYTES: usize = 256 << 10;
 
 impl Segment {
     /// A walk from the batch at `position` on.
-    pub(super) fn walk<'a>(
+    pub(super) fn scan_headers<'a>(
         &'a self,
         file: &'a dyn File,
         access: Access,
         position: u32,
         limit: u32,
         step_bytes: usize,
-    ) -> Walk<'a> {
+    ) -> HeaderScan<'a> {
         assert!(step_bytes >= HEADER_BYTES, "a header is read in one step");
         let damage = self.damage();
         let expected = self.base_offset;
         let (bytes, filled, start, epoch) = (Vec::new(), 0, 0, LeaderEpoch::NONE);
-        Walk { segment: self, file, access, position, expected, limit, damage, bytes, filled, start, step_bytes, epoch }
+        HeaderScan {
+            segment: self,
+            file,
+            access,
+            position,
+            expected,
+            limit,
+            damage,
+            bytes,
+            filled,
+            start,
+            step_bytes,
+            epoch,
+        }
     }
 
     /// Visits every batch below `written` and outside of `damage`, by the headers alone.
     pub(crate) fn each_batch(
         &self,
         file: &dyn File,
-        written: Written,
+        written: FilePosition,
         damage: &[Damage],
-        visit: &mut dyn FnMut(&BatchPlace, LeaderEpoch),
+        visit: &mut dyn FnMut(&BatchPosition, LeaderEpoch),
     ) {
-        let mut walk = self.walk(file, Access::Blocking, 0, written.position, REBUILD_STEP_BYTES);
-        walk.damage = damage.to_vec();
-        while let Step::Batch(place) = walk.next() {
-            visit(&place, walk.epoch);
+        let mut headers = self.scan_headers(file, Access::Blocking, 0, written.position, REBUILD_STEP_BYTES);
+        headers.damage = damage.to_vec();
+        while let HeaderStep::Batch(place) = headers.next() {
+            visit(&place, headers.epoch);
         }
     }
 }
 
-impl Walk<'_> {
+impl HeaderScan<'_> {
     /// The position that the walk has reached.
     pub fn position(&self) -> u32 {
         self.position
     }
 
-    pub fn next(&mut self) -> Step {
+    pub fn next(&mut self) -> HeaderStep {
         while let Some(damage) = self.damage.iter().find(|damage| damage.positions.contains(&self.position)) {
             self.position = damage.positions.end;
             self.expected = self.expected.max(damage.offsets.end);
         }
         if self.position >= self.limit {
-            return Step::End;
+            return HeaderStep::End;
         }
         match self.fill() {
             Ok(true) => {}
-            Ok(false) => return Step::Cold,
-            Err(error) => return Step::Fault(error.into()),
+            Ok(false) => return HeaderStep::Cold,
+            Err(error) => return HeaderStep::Fault(error.into()),
         }
         let at = (self.position - self.start) as usize;
         let header = match BatchHeader::parse(&self.bytes[at..self.filled]) {
             Ok(header) => header,
-            Err(error) => return Step::Fault(error.into()),
+            Err(error) => return HeaderStep::Fault(error.into()),
         };
         let left = (self.limit - self.position) as usize;
         if header.size_bytes() > left {
-            return Step::Fault(BatchError::Truncated { have: left, needed: header.size_bytes() }.into());
+            return HeaderStep::Fault(BatchError::Truncated { have: left, needed: header.size_bytes() }.into());
         }
-        let place = BatchPlace::of_header(&header, self.position);
+        let place = BatchPosition::of_header(&header, self.position);
         if place.base_offset < self.expected || place.last_offset < place.base_offset {
             let (base, last) = (place.base_offset, place.last_offset);
-            return Step::Fault(Fault::Offsets { expected_min: self.expected, base, last });
+            return HeaderStep::Fault(Fault::Offsets { expected_min: self.expected, base, last });
         }
         self.epoch = header.partition_leader_epoch();
         (self.position, self.expected) = (place.end().position, place.end().offset);
-        Step::Batch(place)
+        HeaderStep::Batch(place)
     }
 
     /// Brings the header at `position` into `bytes`, as far as the file has it. False if it is cold.
@@ -126,7 +139,7 @@ impl Walk<'_> {
         let bytes = &mut self.bytes[..wanted];
         let mut read = self.file.read_cached_at(bytes, at)?;
         if read.is_none() && self.access == Access::Blocking {
-            self.segment.proven.forget(self.position..self.position.saturating_add(wanted as u32));
+            self.segment.verified.forget(self.position..self.position.saturating_add(wanted as u32));
             read = self.access.read_at(self.file, bytes, at)?;
         }
         self.filled = read.unwrap_or(0);

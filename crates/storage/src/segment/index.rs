@@ -9,19 +9,19 @@ use record::Offset;
 
 use super::Access;
 use super::index_entry::IndexEntry;
-use super::summary::Written;
+use super::summary::FilePosition;
 
 #[derive(Clone)]
 pub(super) struct SparseIndex<E> {
     // Each entry follows on the one before it, and the first on `stored.last`.
     pub pending: Vec<E>,
     /// `None` until the file was read and checked.
-    pub stored: Option<Stored<E>>,
+    pub stored: Option<StoredEntries<E>>,
 }
 
 /// The entries in the file.
 #[derive(Clone)]
-pub(super) struct Stored<E> {
+pub(super) struct StoredEntries<E> {
     /// `None` as long as there are no entries.
     pub file: Option<Arc<dyn File>>,
     pub count: u32,
@@ -31,7 +31,7 @@ pub(super) struct Stored<E> {
 }
 
 /// Where the last entry is that is not beyond what is looked for.
-pub(super) enum EntryPlace<E> {
+pub(super) enum EntryLookup<E> {
     Here(E),
     Nowhere,
     Page(Page),
@@ -46,10 +46,10 @@ pub(super) struct Page {
 }
 
 /// A file's entries, checked.
-pub(super) struct Checked<E> {
+pub(super) struct CheckedEntries<E> {
     pub entries: Vec<E>,
     /// The file holds something that cannot be an entry: none of it is believed.
-    pub doubtful: bool,
+    pub is_invalid: bool,
 }
 
 /// How much a lookup reads at once.
@@ -61,25 +61,25 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     pub fn without_file() -> SparseIndex<E> {
-        SparseIndex { pending: Vec::new(), stored: Some(Stored::default()) }
+        SparseIndex { pending: Vec::new(), stored: Some(StoredEntries::default()) }
     }
 
     /// `reached` is true for all entries up to the one that is looked for, and false for all after it.
-    pub fn find(&self, reached: impl Fn(&E) -> bool) -> EntryPlace<E> {
+    pub fn find(&self, reached: impl Fn(&E) -> bool) -> EntryLookup<E> {
         if let Some(entry) = last_reached(&self.pending, &reached) {
-            return EntryPlace::Here(entry);
+            return EntryLookup::Here(entry);
         }
-        let Some(stored) = &self.stored else { return EntryPlace::Unloaded };
+        let Some(stored) = &self.stored else { return EntryLookup::Unloaded };
         match stored.last {
-            Some(last) if reached(&last) => EntryPlace::Here(last),
+            Some(last) if reached(&last) => EntryLookup::Here(last),
             _ => {
-                stored.firsts.partition_point(reached).checked_sub(1).map_or(EntryPlace::Nowhere, |at| stored.page(at))
+                stored.firsts.partition_point(reached).checked_sub(1).map_or(EntryLookup::Nowhere, |at| stored.page(at))
             }
         }
     }
 
     /// How many of the pending entries lie below `limit`.
-    pub fn due(&self, base: Offset, limit: &Written) -> usize {
+    pub fn due(&self, base: Offset, limit: &FilePosition) -> usize {
         self.pending.partition_point(|entry| entry.is_within(base, limit))
     }
 
@@ -94,7 +94,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     /// Puts the entries that were found before the pending ones.
-    pub fn precede(&mut self, stored: Stored<E>, mut found: Vec<E>) {
+    pub fn precede(&mut self, stored: StoredEntries<E>, mut found: Vec<E>) {
         let mut last = found.last().copied().or(stored.last);
         for entry in std::mem::take(&mut self.pending) {
             if last.is_none_or(|last| entry.follows(&last)) {
@@ -122,7 +122,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     /// Forgets everything at or beyond `limit`.
-    pub fn cut(&mut self, base: Offset, limit: &Written) {
+    pub fn truncate(&mut self, base: Offset, limit: &FilePosition) {
         self.pending.truncate(self.due(base, limit));
         // Which of the file's entries are left is known once it is read again.
         self.stored = None;
@@ -133,17 +133,17 @@ fn last_reached<E: Copy>(entries: &[E], reached: impl Fn(&E) -> bool) -> Option<
     entries.partition_point(reached).checked_sub(1).map(|at| entries[at])
 }
 
-impl<E> Default for Stored<E> {
-    fn default() -> Stored<E> {
-        Stored { file: None, count: 0, firsts: Vec::new(), last: None }
+impl<E> Default for StoredEntries<E> {
+    fn default() -> StoredEntries<E> {
+        StoredEntries { file: None, count: 0, firsts: Vec::new(), last: None }
     }
 }
 
-impl<E: IndexEntry> Stored<E> {
+impl<E: IndexEntry> StoredEntries<E> {
     const PER_PAGE: usize = PAGE_BYTES / E::BYTES;
 
-    pub fn new(file: Arc<dyn File>, entries: &[E]) -> Stored<E> {
-        let mut stored = Stored { file: Some(file), ..Stored::default() };
+    pub fn new(file: Arc<dyn File>, entries: &[E]) -> StoredEntries<E> {
+        let mut stored = StoredEntries { file: Some(file), ..StoredEntries::default() };
         entries.iter().for_each(|entry| stored.add(*entry));
         stored
     }
@@ -156,11 +156,11 @@ impl<E: IndexEntry> Stored<E> {
         self.last = Some(entry);
     }
 
-    fn page(&self, at: usize) -> EntryPlace<E> {
-        let Some(file) = self.file.clone() else { return EntryPlace::Unloaded };
+    fn page(&self, at: usize) -> EntryLookup<E> {
+        let Some(file) = self.file.clone() else { return EntryLookup::Unloaded };
         let first = at * Self::PER_PAGE;
         let count = Self::PER_PAGE.min(self.count as usize - first);
-        EntryPlace::Page(Page { file, position: (first * E::BYTES) as u64, size_bytes: count * E::BYTES })
+        EntryLookup::Page(Page { file, position: (first * E::BYTES) as u64, size_bytes: count * E::BYTES })
     }
 }
 
@@ -181,12 +181,12 @@ impl Page {
 }
 
 /// The entries of a whole file, as far as they are of batches below `limit`.
-pub(super) fn check<E: IndexEntry>(bytes: &[u8], base: Offset, limit: &Written) -> Checked<E> {
+pub(super) fn check<E: IndexEntry>(bytes: &[u8], base: Offset, limit: &FilePosition) -> CheckedEntries<E> {
     let mut entries: Vec<E> = Vec::with_capacity(bytes.len() / E::BYTES);
     for bytes in bytes.chunks_exact(E::BYTES) {
         let entry = E::take(base, bytes);
         if entries.last().is_some_and(|last| !entry.follows(last)) {
-            return Checked { entries: Vec::new(), doubtful: true };
+            return CheckedEntries { entries: Vec::new(), is_invalid: true };
         }
         if !entry.is_within(base, limit) {
             // This entry is of a batch that was cut off or written only in part. What may follow is not looked at.
@@ -194,7 +194,7 @@ pub(super) fn check<E: IndexEntry>(bytes: &[u8], base: Offset, limit: &Written) 
         }
         entries.push(entry);
     }
-    Checked { entries, doubtful: false }
+    CheckedEntries { entries, is_invalid: false }
 }
 
 /// Writes entries behind the `count` that the file holds already, and cuts off whatever else follows these.

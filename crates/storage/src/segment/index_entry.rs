@@ -3,7 +3,7 @@
 
 use record::{Offset, Timestamp};
 
-use super::summary::{BatchPlace, Written};
+use super::summary::{BatchPosition, FilePosition};
 
 /// What both indexes have in common.
 pub(super) trait IndexEntry: Copy {
@@ -14,7 +14,7 @@ pub(super) trait IndexEntry: Copy {
     fn take(base: Offset, bytes: &[u8]) -> Self;
     fn follows(&self, before: &Self) -> bool;
     /// Whether the entry is of a batch at or above `base` and below `limit`.
-    fn is_within(&self, base: Offset, limit: &Written) -> bool;
+    fn is_within(&self, base: Offset, limit: &FilePosition) -> bool;
 }
 
 /// The batch that begins at `position` ends with `offset`.
@@ -61,7 +61,7 @@ impl IndexEntry for OffsetEntry {
         self.offset > before.offset && self.position > before.position
     }
 
-    fn is_within(&self, base: Offset, limit: &Written) -> bool {
+    fn is_within(&self, base: Offset, limit: &FilePosition) -> bool {
         (base..limit.offset).contains(&self.offset) && self.position < limit.position
     }
 }
@@ -86,7 +86,7 @@ impl IndexEntry for TimeEntry {
         self.timestamp > before.timestamp && self.offset > before.offset
     }
 
-    fn is_within(&self, base: Offset, limit: &Written) -> bool {
+    fn is_within(&self, base: Offset, limit: &FilePosition) -> bool {
         (base..limit.offset).contains(&self.offset) && !self.timestamp.is_none()
     }
 }
@@ -125,7 +125,7 @@ impl Indexer {
     }
 
     /// Takes note of the next batch.
-    pub fn add(&mut self, place: &BatchPlace) -> (Option<OffsetEntry>, Option<TimeEntry>) {
+    pub fn add(&mut self, place: &BatchPosition) -> (Option<OffsetEntry>, Option<TimeEntry>) {
         if place.max_timestamp > self.max_timestamp {
             (self.max_timestamp, self.max_timestamp_offset) = (place.max_timestamp, place.last_offset);
         }

@@ -9,49 +9,50 @@ use std::sync::Arc;
 
 use env::{File, OpenOptions};
 
-use super::header_scan::{REBUILD_STEP_BYTES, Step};
-use super::index::{self, Checked, SparseIndex, Stored};
+use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
+use super::index::{self, CheckedEntries, SparseIndex, StoredEntries};
 use super::index_entry::{IndexEntry, Indexer, OffsetEntry, TimeEntry};
-use super::{Access, FileKind, Segment, SegmentError, Written};
+use super::{Access, FileKind, FilePosition, Segment, SegmentError};
 
 /// An index file as it was found.
-struct Found<E> {
+struct IndexFile<E> {
     file: Option<Arc<dyn File>>,
-    checked: Checked<E>,
+    checked: CheckedEntries<E>,
 }
 
 /// Entries for a part of the log that the index files do not cover.
 #[derive(Default)]
-struct Rebuilt {
+struct RebuiltEntries {
     offsets: Vec<OffsetEntry>,
     times: Vec<TimeEntry>,
 }
 
 impl Segment {
     /// Sees to it that both indexes are known for everything below `written`.
-    pub(super) fn load(&self, written: Written) -> Result<(), SegmentError> {
+    pub(super) fn load(&self, written: FilePosition) -> Result<(), SegmentError> {
         loop {
-            let (limit, cuts, interval_bytes) = {
+            let (limit, truncations, interval_bytes) = {
                 let state = self.state.lock();
                 if state.offsets.stored.is_some() && state.times.stored.is_some() {
                     return Ok(());
                 }
                 // The pending entries continue those in the files.
                 let first = state.offsets.pending.first();
-                let first = first.map_or(written, |entry| Written { position: entry.position, offset: entry.offset });
+                let first =
+                    first.map_or(written, |entry| FilePosition { position: entry.position, offset: entry.offset });
                 let limit = if first.position < written.position { first } else { written };
-                (limit, state.cuts, state.indexer.interval_bytes)
+                (limit, state.truncations, state.indexer.interval_bytes)
             };
             let log = if limit.position == 0 { None } else { Some(self.file()?) };
             let mut offsets = self.find::<OffsetEntry>(FileKind::OffsetIndex, &limit)?;
             let mut times = self.find::<TimeEntry>(FileKind::TimeIndex, &limit)?;
             let rebuilt = match log {
-                None => Rebuilt::default(),
-                Some(log) if self.is_believable(&*log, &offsets, &times, limit) => {
+                None => RebuiltEntries::default(),
+                Some(log) if self.is_plausible(&*log, &offsets, &times, limit) => {
                     let from = offsets.checked.entries.last().copied();
                     let gap = self.rebuild(&*log, from, limit, interval_bytes);
                     // The greatest timestamp before the gap is not known, so no time entry is made.
-                    Rebuilt { offsets: gap.offsets, times: Vec::new() }
+                    RebuiltEntries { offsets: gap.offsets, times: Vec::new() }
                 }
                 Some(log) => {
                     (offsets.checked.entries, times.checked.entries) = (Vec::new(), Vec::new());
@@ -62,7 +63,7 @@ impl Segment {
             let is_rebuilt = !rebuilt.offsets.is_empty() || !rebuilt.times.is_empty();
             {
                 let state = &mut *self.state.lock();
-                if state.cuts != cuts {
+                if state.truncations != truncations {
                     continue;
                 }
                 install(&mut state.offsets, offsets, rebuilt.offsets);
@@ -79,23 +80,23 @@ impl Segment {
     }
 
     /// An index has turned out false: removes both files, and the next `load` makes them anew.
-    pub(super) fn doubt(&self, written: Written) -> Result<(), SegmentError> {
+    pub(super) fn invalidate_indexes(&self, written: FilePosition) -> Result<(), SegmentError> {
         self.remove_file(FileKind::OffsetIndex)?;
         self.remove_file(FileKind::TimeIndex)?;
         let state = &mut *self.state.lock();
-        state.cuts += 1;
+        state.truncations += 1;
         state.offsets.pending.retain(|entry| entry.position >= written.position);
         state.times.pending.retain(|entry| entry.offset >= written.offset);
         (state.offsets.stored, state.times.stored) = (None, None);
         Ok(())
     }
 
-    fn find<E: IndexEntry>(&self, kind: FileKind, limit: &Written) -> Result<Found<E>, SegmentError> {
+    fn find<E: IndexEntry>(&self, kind: FileKind, limit: &FilePosition) -> Result<IndexFile<E>, SegmentError> {
         let file = match self.open_file(kind, OpenOptions::WRITE) {
             Ok(file) => file,
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => {
-                let checked = Checked { entries: Vec::new(), doubtful: limit.position > 0 };
-                return Ok(Found { file: None, checked });
+                let checked = CheckedEntries { entries: Vec::new(), is_invalid: limit.position > 0 };
+                return Ok(IndexFile { file: None, checked });
             }
             Err(error) => return Err(error),
         };
@@ -107,33 +108,39 @@ impl Segment {
             Ok(index::check(&bytes[..read], self.base_offset, limit))
         };
         let checked = read().map_err(|error: std::io::Error| self.error(kind, error))?;
-        Ok(Found { file: Some(file), checked })
+        Ok(IndexFile { file: Some(file), checked })
     }
 
     /// Whether both files look like indexes, and the last entry is true.
-    fn is_believable(
+    fn is_plausible(
         &self,
         log: &dyn File,
-        offsets: &Found<OffsetEntry>,
-        times: &Found<TimeEntry>,
-        limit: Written,
+        offsets: &IndexFile<OffsetEntry>,
+        times: &IndexFile<TimeEntry>,
+        limit: FilePosition,
     ) -> bool {
-        if offsets.checked.doubtful || times.checked.doubtful {
+        if offsets.checked.is_invalid || times.checked.is_invalid {
             return false;
         }
         let Some(last) = offsets.checked.entries.last() else { return true };
-        let mut walk = self.walk(log, Access::Blocking, last.position, limit.position, record::HEADER_BYTES);
-        matches!(walk.next(), Step::Batch(place) if place.last_offset == last.offset)
+        let mut headers = self.scan_headers(log, Access::Blocking, last.position, limit.position, record::HEADER_BYTES);
+        matches!(headers.next(), HeaderStep::Batch(place) if place.last_offset == last.offset)
     }
 
     /// Entries for the batches between `from` and `limit`. Ends early where the log cannot be read: whoever reads
     /// there will say so.
-    fn rebuild(&self, log: &dyn File, from: Option<OffsetEntry>, limit: Written, interval_bytes: u32) -> Rebuilt {
+    fn rebuild(
+        &self,
+        log: &dyn File,
+        from: Option<OffsetEntry>,
+        limit: FilePosition,
+        interval_bytes: u32,
+    ) -> RebuiltEntries {
         let start = from.map_or(0, |entry| entry.position);
-        let mut walk = self.walk(log, Access::Blocking, start, limit.position, REBUILD_STEP_BYTES);
+        let mut headers = self.scan_headers(log, Access::Blocking, start, limit.position, REBUILD_STEP_BYTES);
         let mut indexer = Indexer::new(interval_bytes, record::Timestamp::NONE, record::Offset::NONE);
-        let mut rebuilt = Rebuilt::default();
-        while let Step::Batch(place) = walk.next() {
+        let mut rebuilt = RebuiltEntries::default();
+        while let HeaderStep::Batch(place) = headers.next() {
             let (offset_entry, time_entry) = indexer.add(&place);
             rebuilt.offsets.extend(offset_entry);
             rebuilt.times.extend(time_entry);
@@ -145,13 +152,13 @@ impl Segment {
     }
 }
 
-fn install<E: IndexEntry>(index: &mut SparseIndex<E>, found: Found<E>, rebuilt: Vec<E>) {
+fn install<E: IndexEntry>(index: &mut SparseIndex<E>, found: IndexFile<E>, rebuilt: Vec<E>) {
     if index.stored.is_some() {
         return; // Another thread was faster.
     }
     let stored = match found.file {
-        Some(file) => Stored::new(file, &found.checked.entries),
-        None => Stored::default(),
+        Some(file) => StoredEntries::new(file, &found.checked.entries),
+        None => StoredEntries::default(),
     };
     index.precede(stored, rebuilt);
 }

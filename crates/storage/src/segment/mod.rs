@@ -35,13 +35,13 @@ use index_entry::{Indexer, OffsetEntry, TimeEntry};
 pub(crate) use index_entry::{entries_of_offsets, entries_of_times};
 pub use open_files::OpenFiles;
 use parking_lot::Mutex;
-pub use read::{FileRange, Located, ReadRequest};
+pub use read::{FileRange, ReadRequest, ReadResult};
 use record::{Offset, Timestamp};
 pub(crate) use scan::check_next;
-pub use scan::{Scanned, Stop};
-pub use summary::{BatchPlace, Summary, Written};
+pub use scan::{ScanResult, ScanStop};
+pub use summary::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;
-pub use verified_ranges::Proven;
+pub use verified_ranges::VerifiedRanges;
 
 use crate::roll::RollState;
 
@@ -51,13 +51,13 @@ pub struct Segment {
     files: Arc<OpenFiles>,
     directory: Arc<Path>,
     base_offset: Offset,
-    proven: Proven,
+    verified: VerifiedRanges,
     generation: u32,
     state: Mutex<SegmentState>,
 }
 
 struct SegmentState {
-    summary: Summary,
+    summary: SegmentSummary,
     indexer: Indexer,
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
@@ -69,7 +69,7 @@ struct SegmentState {
     // synced <= writes
     synced: u64,
     // Rises with every cut, so that what was read from a file before is not taken for true after.
-    cuts: u64,
+    truncations: u64,
     // Known damage, which walks step over.
     damage: Vec<Damage>,
 }
@@ -98,7 +98,7 @@ impl Segment {
     pub fn new(
         files: &Arc<OpenFiles>,
         directory: Arc<Path>,
-        summary: Summary,
+        summary: SegmentSummary,
         settings: IndexSettings,
     ) -> Arc<Segment> {
         let indexer = Indexer::new(settings.interval_bytes, summary.max_timestamp, summary.max_timestamp_offset);
@@ -114,18 +114,18 @@ impl Segment {
             is_open: false,
             writes: 0,
             synced: 0,
-            cuts: 0,
+            truncations: 0,
             damage: Vec::new(),
         };
-        let Summary { base_offset, generation, .. } = summary;
-        let proven = Proven::default();
+        let SegmentSummary { base_offset, generation, .. } = summary;
+        let verified = VerifiedRanges::default();
         Arc::new_cyclic(|me| Segment {
             me: me.clone(),
             files: files.clone(),
             directory,
             base_offset,
             generation,
-            proven,
+            verified,
             state: Mutex::new(state),
         })
     }
@@ -135,8 +135,8 @@ impl Segment {
     }
 
     /// Which parts of the file may be sent without a check.
-    pub fn proven(&self) -> &Proven {
-        &self.proven
+    pub fn verified(&self) -> &VerifiedRanges {
+        &self.verified
     }
 
     pub fn generation(&self) -> u32 {
@@ -151,7 +151,7 @@ impl Segment {
         self.directory.join(file_name(self.base_offset, self.generation, kind))
     }
 
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> SegmentSummary {
         self.state.lock().summary
     }
 
@@ -160,7 +160,7 @@ impl Segment {
     }
 
     /// Takes note of the batch that is appended next. Its bytes may come to the file whenever they like.
-    pub fn note(&self, place: &BatchPlace) {
+    pub fn note(&self, place: &BatchPosition) {
         let state = &mut *self.state.lock();
         state.summary.add(place);
         let (offset_entry, time_entry) = state.indexer.add(place);
@@ -169,7 +169,7 @@ impl Segment {
     }
 
     /// The file is damaged up to `end`, and goes on there.
-    pub fn skip_to(&self, end: Written) {
+    pub fn skip_to(&self, end: FilePosition) {
         let state = &mut *self.state.lock();
         let start = state.summary.end();
         if end.position > start.position {
@@ -194,8 +194,8 @@ impl Segment {
         }
     }
 
-    fn empty_summary(&self, created: Timestamp) -> Summary {
-        Summary { generation: self.generation, ..Summary::empty(self.base_offset, created) }
+    fn empty_summary(&self, created: Timestamp) -> SegmentSummary {
+        SegmentSummary { generation: self.generation, ..SegmentSummary::empty(self.base_offset, created) }
     }
 
     fn error(&self, kind: FileKind, fault: impl Into<Fault>) -> SegmentError {

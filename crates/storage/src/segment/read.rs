@@ -6,10 +6,10 @@ use std::sync::Arc;
 use env::File;
 use record::Offset;
 
-use super::header_scan::{LOOKUP_STEP_BYTES, REBUILD_STEP_BYTES, Step};
-use super::index::EntryPlace;
+use super::header_scan::{HeaderStep, LOOKUP_STEP_BYTES, REBUILD_STEP_BYTES};
+use super::index::EntryLookup;
 use super::index_entry::OffsetEntry;
-use super::{Access, BatchPlace, Segment, SegmentError, Written};
+use super::{Access, BatchPosition, FilePosition, Segment, SegmentError};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ReadRequest {
@@ -21,18 +21,18 @@ pub struct ReadRequest {
     pub bytes_max: u32,
     /// The read has the first batch in any case, however large it is.
     pub at_least_one: bool,
-    pub written: Written,
+    pub written: FilePosition,
 }
 
 /// What a read has found in the file.
-pub enum Located {
+pub enum ReadResult {
     At(FileRange),
     /// The disk must be asked: try again with `Access::Blocking` on a thread that may wait.
     Cold,
     /// No batch of the file is at or above `from` and below `up_to`.
     End,
     /// The first batch alone is more than `bytes_max`.
-    NoRoom,
+    TooLarge,
 }
 
 /// Whole batches in a file.
@@ -63,36 +63,36 @@ impl Boundary {
 /// The outcome of a walk that may have to wait, or find that the index was wrong.
 pub(super) enum Search<T> {
     Cold,
-    Doubt,
+    IndexMismatch,
     Done(T),
 }
 
 impl Segment {
-    pub fn read(&self, request: &ReadRequest, access: Access) -> Result<Located, SegmentError> {
+    pub fn read(&self, request: &ReadRequest, access: Access) -> Result<ReadResult, SegmentError> {
         if request.written.position == 0 || request.from >= request.written.offset || request.from >= request.up_to {
-            return Ok(Located::End);
+            return Ok(ReadResult::End);
         }
         match (self.try_read(request, access)?, access) {
             (Search::Done(located), _) => return Ok(located),
-            (Search::Cold, _) | (Search::Doubt, Access::Cached) => return Ok(Located::Cold),
-            (Search::Doubt, Access::Blocking) => {}
+            (Search::Cold, _) | (Search::IndexMismatch, Access::Cached) => return Ok(ReadResult::Cold),
+            (Search::IndexMismatch, Access::Blocking) => {}
         }
-        self.doubt(request.written)?;
+        self.invalidate_indexes(request.written)?;
         match self.try_read(request, access)? {
             Search::Done(located) => Ok(located),
             // Another thread has doubted the index again in between, or the file is changing.
-            Search::Cold | Search::Doubt => Ok(Located::Cold),
+            Search::Cold | Search::IndexMismatch => Ok(ReadResult::Cold),
         }
     }
 
-    fn try_read(&self, request: &ReadRequest, access: Access) -> Result<Search<Located>, SegmentError> {
+    fn try_read(&self, request: &ReadRequest, access: Access) -> Result<Search<ReadResult>, SegmentError> {
         let written = request.written;
         let Some(file) = self.file_for(access)? else { return Ok(Search::Cold) };
         let first = match self.first_reaching(&*file, request.from, written, access)? {
             Search::Done(Some(first)) => first,
-            Search::Done(None) => return Ok(Search::Done(Located::End)),
+            Search::Done(None) => return Ok(Search::Done(ReadResult::End)),
             Search::Cold => return Ok(Search::Cold),
-            Search::Doubt => return Ok(Search::Doubt),
+            Search::IndexMismatch => return Ok(Search::IndexMismatch),
         };
         let limit = if request.up_to >= written.offset {
             written.position
@@ -100,28 +100,28 @@ impl Segment {
             match self.first_reaching(&*file, request.up_to, written, access)? {
                 Search::Done(batch) => batch.map_or(written.position, |batch| batch.position),
                 Search::Cold => return Ok(Search::Cold),
-                Search::Doubt => return Ok(Search::Doubt),
+                Search::IndexMismatch => return Ok(Search::IndexMismatch),
             }
         };
         // The range ends at damage. Whoever reads on behind it steps over the damage.
         let damage = self.damage().into_iter().map(|damage| damage.positions.start);
         let limit = damage.filter(|start| *start > first.position).fold(limit, u32::min);
         if first.position >= limit {
-            return Ok(Search::Done(Located::End));
+            return Ok(Search::Done(ReadResult::End));
         }
         let end = match self.last_boundary(&*file, &first, request.bytes_max, limit, written, access)? {
             Search::Done(end) => end,
             Search::Cold => return Ok(Search::Cold),
-            Search::Doubt => return Ok(Search::Doubt),
+            Search::IndexMismatch => return Ok(Search::IndexMismatch),
         };
         let boundary = match end.position.checked_sub(first.position) {
-            Some(0) | None if !request.at_least_one => return Ok(Search::Done(Located::NoRoom)),
+            Some(0) | None if !request.at_least_one => return Ok(Search::Done(ReadResult::TooLarge)),
             Some(0) | None => Boundary { position: first.end().position, next: Some(first.last_offset.next()) },
             Some(_) => end,
         };
         let (position, size_bytes) = (first.position, boundary.position - first.position);
         let end = boundary.next.unwrap_or(request.up_to.min(written.offset));
-        Ok(Search::Done(Located::At(FileRange { file, position, size_bytes, base_offset: first.base_offset, end })))
+        Ok(Search::Done(ReadResult::At(FileRange { file, position, size_bytes, base_offset: first.base_offset, end })))
     }
 
     /// The log file; `None` if it would have to be opened, and the call may not wait.
@@ -137,50 +137,50 @@ impl Segment {
         &self,
         file: &dyn File,
         offset: Offset,
-        written: Written,
+        written: FilePosition,
         access: Access,
-    ) -> Result<Search<Option<BatchPlace>>, SegmentError> {
+    ) -> Result<Search<Option<BatchPosition>>, SegmentError> {
         let entry = match self.find_offset_entry(written, access, |entry| entry.offset <= offset)? {
             Search::Done(entry) => entry,
             Search::Cold => return Ok(Search::Cold),
-            Search::Doubt => return Ok(Search::Doubt),
+            Search::IndexMismatch => return Ok(Search::IndexMismatch),
         };
         let start = entry.map_or(0, |entry| entry.position);
-        let mut walk = self.walk(file, access, start, written.position, LOOKUP_STEP_BYTES);
+        let mut headers = self.scan_headers(file, access, start, written.position, LOOKUP_STEP_BYTES);
         let mut unverified = entry;
         loop {
-            let position = walk.position();
-            let step = walk.next();
+            let position = headers.position();
+            let step = headers.next();
             if let Some(entry) = unverified.take()
                 && !is_true(&entry, &step)
             {
-                return Ok(Search::Doubt);
+                return Ok(Search::IndexMismatch);
             }
             match step {
-                Step::Batch(place) if place.last_offset >= offset => return Ok(Search::Done(Some(place))),
-                Step::Batch(_) => {}
-                Step::Cold => return Ok(Search::Cold),
-                Step::End => return Ok(Search::Done(None)),
-                Step::Fault(fault) => return Err(self.error_at(position, fault)),
+                HeaderStep::Batch(place) if place.last_offset >= offset => return Ok(Search::Done(Some(place))),
+                HeaderStep::Batch(_) => {}
+                HeaderStep::Cold => return Ok(Search::Cold),
+                HeaderStep::End => return Ok(Search::Done(None)),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
             }
         }
     }
 
     /// As `first_reaching`, but asks no index.
-    pub(super) fn walk_to(
+    pub(super) fn scan_to(
         &self,
         file: &dyn File,
         offset: Offset,
-        written: Written,
-    ) -> Result<Option<BatchPlace>, SegmentError> {
-        let mut walk = self.walk(file, Access::Blocking, 0, written.position, REBUILD_STEP_BYTES);
+        written: FilePosition,
+    ) -> Result<Option<BatchPosition>, SegmentError> {
+        let mut headers = self.scan_headers(file, Access::Blocking, 0, written.position, REBUILD_STEP_BYTES);
         loop {
-            let position = walk.position();
-            match walk.next() {
-                Step::Batch(place) if place.last_offset >= offset => return Ok(Some(place)),
-                Step::Batch(_) => {}
-                Step::Cold | Step::End => return Ok(None),
-                Step::Fault(fault) => return Err(self.error_at(position, fault)),
+            let position = headers.position();
+            match headers.next() {
+                HeaderStep::Batch(place) if place.last_offset >= offset => return Ok(Some(place)),
+                HeaderStep::Batch(_) => {}
+                HeaderStep::Cold | HeaderStep::End => return Ok(None),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
             }
         }
     }
@@ -190,10 +190,10 @@ impl Segment {
     fn last_boundary(
         &self,
         file: &dyn File,
-        first: &BatchPlace,
+        first: &BatchPosition,
         bytes_max: u32,
         limit: u32,
-        written: Written,
+        written: FilePosition,
         access: Access,
     ) -> Result<Search<Boundary>, SegmentError> {
         let wanted = u64::from(first.position) + u64::from(bytes_max);
@@ -207,30 +207,30 @@ impl Segment {
         let entry = match self.find_offset_entry(written, access, |entry| entry.position <= wanted)? {
             Search::Done(entry) => entry.filter(|entry| entry.position > first.position),
             Search::Cold => return Ok(Search::Cold),
-            Search::Doubt => return Ok(Search::Doubt),
+            Search::IndexMismatch => return Ok(Search::IndexMismatch),
         };
         let start = entry.map_or(first.end().position, |entry| entry.position);
-        let mut walk = self.walk(file, access, start, limit, LOOKUP_STEP_BYTES);
+        let mut headers = self.scan_headers(file, access, start, limit, LOOKUP_STEP_BYTES);
         let mut unverified = entry;
         loop {
-            let position = walk.position();
+            let position = headers.position();
             if position == wanted {
                 return Ok(Boundary::at(position));
             }
-            let step = walk.next();
+            let step = headers.next();
             if let Some(entry) = unverified.take()
                 && !is_true(&entry, &step)
             {
-                return Ok(Search::Doubt);
+                return Ok(Search::IndexMismatch);
             }
             match step {
-                Step::Batch(place) if walk.position() > wanted => {
+                HeaderStep::Batch(place) if headers.position() > wanted => {
                     return Ok(Search::Done(Boundary { position, next: Some(place.base_offset) }));
                 }
-                Step::Batch(_) => {}
-                Step::Cold => return Ok(Search::Cold),
-                Step::End => return Ok(Boundary::at(position)),
-                Step::Fault(fault) => return Err(self.error_at(position, fault)),
+                HeaderStep::Batch(_) => {}
+                HeaderStep::Cold => return Ok(Search::Cold),
+                HeaderStep::End => return Ok(Boundary::at(position)),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
             }
         }
     }
@@ -239,12 +239,12 @@ impl Segment {
     /// tail only. Loads the index if the call may wait.
     pub(super) fn find_offset_entry(
         &self,
-        written: Written,
+        written: FilePosition,
         access: Access,
         reached: impl Fn(&OffsetEntry) -> bool,
     ) -> Result<Search<Option<OffsetEntry>>, SegmentError> {
         let mut place = self.state.lock().offsets.find(&reached);
-        if matches!(place, EntryPlace::Unloaded) {
+        if matches!(place, EntryLookup::Unloaded) {
             if access == Access::Cached {
                 return Ok(Search::Cold);
             }
@@ -252,11 +252,11 @@ impl Segment {
             place = self.state.lock().offsets.find(&reached);
         }
         match place {
-            EntryPlace::Here(entry) => Ok(Search::Done(Some(entry))),
-            EntryPlace::Nowhere => Ok(Search::Done(None)),
+            EntryLookup::Here(entry) => Ok(Search::Done(Some(entry))),
+            EntryLookup::Nowhere => Ok(Search::Done(None)),
             // A cut has unloaded the index again.
-            EntryPlace::Unloaded => Ok(Search::Cold),
-            EntryPlace::Page(page) => {
+            EntryLookup::Unloaded => Ok(Search::Cold),
+            EntryLookup::Page(page) => {
                 let found = page
                     .search(self.base_offset, access, reached)
                     .map_err(|error| self.error(super::FileKind::OffsetIndex, error))?;
@@ -264,7 +264,7 @@ impl Segment {
                     None => Ok(Search::Cold),
                     Some(Some(entry)) => Ok(Search::Done(Some(entry))),
                     // The page's first entry was reached when the index was loaded.
-                    Some(None) => Ok(Search::Doubt),
+                    Some(None) => Ok(Search::IndexMismatch),
                 }
             }
         }
@@ -272,10 +272,10 @@ impl Segment {
 }
 
 /// Whether the batch at the entry's position confirms the entry. A cold page says nothing against it.
-fn is_true(entry: &OffsetEntry, step: &Step) -> bool {
+fn is_true(entry: &OffsetEntry, step: &HeaderStep) -> bool {
     match step {
-        Step::Batch(place) => place.last_offset == entry.offset,
-        Step::Cold => true,
-        Step::End | Step::Fault(_) => false,
+        HeaderStep::Batch(place) => place.last_offset == entry.offset,
+        HeaderStep::Cold => true,
+        HeaderStep::End | HeaderStep::Fault(_) => false,
     }
 }

@@ -7,21 +7,21 @@ use env::File;
 use record::{BatchHeader, BatchView, HEADER_BYTES, Offset, Timestamp};
 
 use super::error::Fault;
-use super::header_scan::{REBUILD_STEP_BYTES, Step};
-use super::{Access, BatchPlace, Segment, SegmentError, Summary, Written};
+use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
+use super::{Access, BatchPosition, FilePosition, Segment, SegmentError, SegmentSummary};
 
 /// What a scan has come to.
 #[derive(Debug)]
-pub struct Scanned {
+pub struct ScanResult {
     /// The end of the last batch that was visited.
-    pub end: Written,
+    pub end: FilePosition,
     /// `None` if the scan came to its limit, or the visitor ended it.
-    pub stop: Option<Stop>,
+    pub stop: Option<ScanStop>,
 }
 
 /// Why the next batch is not sound.
 #[derive(Debug)]
-pub struct Stop {
+pub struct ScanStop {
     pub fault: Fault,
 }
 
@@ -29,7 +29,7 @@ pub struct Stop {
 const STEP_BYTES: usize = 1 << 20;
 
 /// The part of the file that is in memory.
-pub(super) struct Buffer<'a> {
+pub(super) struct ScanBuffer<'a> {
     file: &'a dyn File,
     limit: u32,
     bytes: Vec<u8>,
@@ -41,12 +41,12 @@ impl Segment {
     /// offsets behind those of the one before.
     pub fn scan(
         &self,
-        from: Written,
+        from: FilePosition,
         up_to: u32,
-        visit: &mut dyn FnMut(&BatchView<'_>, BatchPlace) -> ControlFlow<()>,
-    ) -> Result<Scanned, SegmentError> {
+        visit: &mut dyn FnMut(&BatchView<'_>, BatchPosition) -> ControlFlow<()>,
+    ) -> Result<ScanResult, SegmentError> {
         if from.position >= up_to {
-            return Ok(Scanned { end: from, stop: None });
+            return Ok(ScanResult { end: from, stop: None });
         }
         self.scan_file(&*self.file()?, from, up_to, visit)
     }
@@ -55,28 +55,28 @@ impl Segment {
     pub(crate) fn scan_file(
         &self,
         file: &dyn File,
-        from: Written,
+        from: FilePosition,
         up_to: u32,
-        visit: &mut dyn FnMut(&BatchView<'_>, BatchPlace) -> ControlFlow<()>,
-    ) -> Result<Scanned, SegmentError> {
+        visit: &mut dyn FnMut(&BatchView<'_>, BatchPosition) -> ControlFlow<()>,
+    ) -> Result<ScanResult, SegmentError> {
         let mut end = from;
-        let mut buffer = Buffer::new(file, up_to);
+        let mut buffer = ScanBuffer::new(file, up_to);
         while end.position < up_to {
             let batch = match buffer.batch_at(end.position) {
                 Ok(batch) => batch,
                 Err(Fault::Io(error)) => return Err(self.error_at(end.position, error)),
-                Err(fault) => return Ok(Scanned { end, stop: Some(Stop { fault }) }),
+                Err(fault) => return Ok(ScanResult { end, stop: Some(ScanStop { fault }) }),
             };
             if let Err(fault) = check_next(&batch, end.offset) {
-                return Ok(Scanned { end, stop: Some(Stop { fault }) });
+                return Ok(ScanResult { end, stop: Some(ScanStop { fault }) });
             }
-            let place = BatchPlace::of(&batch, end.position);
+            let place = BatchPosition::of(&batch, end.position);
             end = place.end();
             if visit(&batch, place).is_break() {
                 break;
             }
         }
-        Ok(Scanned { end, stop: None })
+        Ok(ScanResult { end, stop: None })
     }
 
     /// What the first `size_bytes` of the file hold, from the headers alone.
@@ -85,21 +85,26 @@ impl Segment {
         file: &dyn File,
         size_bytes: u32,
         created: Timestamp,
-    ) -> Result<Summary, SegmentError> {
+    ) -> Result<SegmentSummary, SegmentError> {
         let mut summary = self.empty_summary(created);
         self.add_to(&mut summary, file, size_bytes)?;
         Ok(summary)
     }
 
     /// Adds what the file holds from the end of the summary up to `position`, from the headers alone.
-    pub(super) fn add_to(&self, summary: &mut Summary, file: &dyn File, position: u32) -> Result<(), SegmentError> {
-        let mut walk = self.walk(file, Access::Blocking, summary.size_bytes, position, REBUILD_STEP_BYTES);
+    pub(super) fn add_to(
+        &self,
+        summary: &mut SegmentSummary,
+        file: &dyn File,
+        position: u32,
+    ) -> Result<(), SegmentError> {
+        let mut headers = self.scan_headers(file, Access::Blocking, summary.size_bytes, position, REBUILD_STEP_BYTES);
         loop {
-            let position = walk.position();
-            match walk.next() {
-                Step::Batch(place) => summary.add(&place),
-                Step::End | Step::Cold => return Ok(()),
-                Step::Fault(fault) => return Err(self.error_at(position, fault)),
+            let position = headers.position();
+            match headers.next() {
+                HeaderStep::Batch(place) => summary.add(&place),
+                HeaderStep::End | HeaderStep::Cold => return Ok(()),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
             }
         }
     }
@@ -119,9 +124,9 @@ pub(crate) fn check_next(batch: &BatchView<'_>, expected_min: Offset) -> Result<
     Ok(())
 }
 
-impl<'a> Buffer<'a> {
-    pub fn new(file: &'a dyn File, limit: u32) -> Buffer<'a> {
-        Buffer { file, limit, bytes: Vec::new(), start: 0 }
+impl<'a> ScanBuffer<'a> {
+    pub fn new(file: &'a dyn File, limit: u32) -> ScanBuffer<'a> {
+        ScanBuffer { file, limit, bytes: Vec::new(), start: 0 }
     }
 
     pub fn batch_at(&mut self, position: u32) -> Result<BatchView<'_>, Fault> {

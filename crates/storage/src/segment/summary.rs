@@ -4,7 +4,7 @@ use record::{BatchHeader, BatchView, Offset, Timestamp};
 
 /// Where a batch lies, and what indexes and retention need of it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct BatchPlace {
+pub struct BatchPosition {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub max_timestamp: Timestamp,
@@ -14,7 +14,7 @@ pub struct BatchPlace {
 
 /// All that must be known of a segment without opening its files.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Summary {
+pub struct SegmentSummary {
     pub base_offset: Offset,
     /// How often compaction has written the segment anew: part of its files' names.
     pub generation: u32,
@@ -33,18 +33,18 @@ pub struct Summary {
 /// How far the file reaches without a hole: a boundary of batches. What lies beyond is in the tail, or was written
 /// while something before it was not.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Written {
+pub struct FilePosition {
     pub position: u32,
     pub offset: Offset,
 }
 
-impl BatchPlace {
-    pub fn of(batch: &BatchView<'_>, position: u32) -> BatchPlace {
-        BatchPlace::of_header(&BatchHeader::of(batch), position)
+impl BatchPosition {
+    pub fn of(batch: &BatchView<'_>, position: u32) -> BatchPosition {
+        BatchPosition::of_header(&BatchHeader::of(batch), position)
     }
 
-    pub fn of_header(header: &BatchHeader, position: u32) -> BatchPlace {
-        BatchPlace {
+    pub fn of_header(header: &BatchHeader, position: u32) -> BatchPosition {
+        BatchPosition {
             base_offset: header.base_offset(),
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp(),
@@ -54,14 +54,14 @@ impl BatchPlace {
         }
     }
 
-    pub fn end(&self) -> Written {
-        Written { position: self.position + self.size_bytes, offset: self.last_offset.next() }
+    pub fn end(&self) -> FilePosition {
+        FilePosition { position: self.position + self.size_bytes, offset: self.last_offset.next() }
     }
 }
 
-impl Summary {
-    pub fn empty(base_offset: Offset, created: Timestamp) -> Summary {
-        Summary {
+impl SegmentSummary {
+    pub fn empty(base_offset: Offset, created: Timestamp) -> SegmentSummary {
+        SegmentSummary {
             base_offset,
             generation: 0,
             end_offset: base_offset,
@@ -74,7 +74,7 @@ impl Summary {
     }
 
     /// Takes note of the batch that follows.
-    pub fn add(&mut self, place: &BatchPlace) {
+    pub fn add(&mut self, place: &BatchPosition) {
         assert_eq!(place.position, self.size_bytes, "a batch goes where the one before it ended");
         if self.size_bytes == 0 {
             self.first_timestamp = place.max_timestamp;
@@ -87,8 +87,8 @@ impl Summary {
     }
 
     /// The end of the whole segment.
-    pub fn end(&self) -> Written {
-        Written { position: self.size_bytes, offset: self.end_offset }
+    pub fn end(&self) -> FilePosition {
+        FilePosition { position: self.size_bytes, offset: self.end_offset }
     }
 
     /// Retention goes by this. Where no record has a timestamp, Kafka takes the time of the file's last change, and

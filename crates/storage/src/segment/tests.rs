@@ -59,7 +59,7 @@ fn sealing_adds_the_greatest_timestamp_once() {
 #[test]
 fn a_summary_tells_what_rolling_and_retention_need() {
     let mut model = Model::new(2);
-    assert_eq!(model.segment.summary(), Summary::empty(Model::BASE, Model::CREATED));
+    assert_eq!(model.segment.summary(), SegmentSummary::empty(Model::BASE, Model::CREATED));
     assert_eq!(model.segment.summary().largest_timestamp(), Model::CREATED);
     model.append_sized(2, Timestamp(50), 200);
     model.append_sized(2, Timestamp(90), 200);
@@ -76,19 +76,19 @@ fn a_summary_tells_what_rolling_and_retention_need() {
 }
 
 #[test]
-fn pieces_may_come_in_any_order_and_only_what_is_written_is_read() {
+fn writes_may_come_in_any_order_and_only_what_is_written_is_read() {
     let mut model = Model::new(3);
     for _ in 0..30 {
         model.append_sized(1, Timestamp(1), 1000);
     }
     // A direct piece over a hole.
     model.write(20..30);
-    assert!(matches!(model.read_at(25, 0), Located::End));
+    assert!(matches!(model.read_at(25, 0), ReadResult::End));
     model.write(0..10);
-    assert!(matches!(model.read_at(25, 10), Located::End));
-    assert!(matches!(model.read_at(9, 10), Located::At(range) if range.position == 9000));
+    assert!(matches!(model.read_at(25, 10), ReadResult::End));
+    assert!(matches!(model.read_at(9, 10), ReadResult::At(range) if range.position == 9000));
     model.write(10..20);
-    assert!(matches!(model.read_at(25, 30), Located::At(range) if range.position == 25_000));
+    assert!(matches!(model.read_at(25, 30), ReadResult::At(range) if range.position == 25_000));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
     env::Disk::create_dir(&disk, Path::new(Model::DIRECTORY)).unwrap();
     let files = OpenFiles::new(Arc::new(disk.clone()), 10);
     let segment = |base| {
-        let summary = Summary::empty(Offset(base), Timestamp(0));
+        let summary = SegmentSummary::empty(Offset(base), Timestamp(0));
         Segment::new(&files, Path::new(Model::DIRECTORY).into(), summary, IndexSettings::default())
     };
     let segments: Vec<Arc<Segment>> = (0..100).map(segment).collect();
@@ -128,7 +128,7 @@ fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
     for segment in &segments[..40] {
         let offset = segment.base_offset();
         let (base_offset, last_offset, max_timestamp) = (offset, offset, Timestamp(0));
-        segment.note(&BatchPlace { base_offset, last_offset, max_timestamp, position: 0, size_bytes: 10 });
+        segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, position: 0, size_bytes: 10 });
         segment.write_at(&[IoSlice::new(b"not synced")], 0).unwrap();
     }
     assert_eq!(open(), 40, "who is not synced stays open");
@@ -158,13 +158,13 @@ fn a_failed_sync_leaves_it_dirty_and_says_which_file() {
 }
 
 #[test]
-fn a_scan_visits_sound_batches_and_says_what_stopped_it() {
+fn a_scan_visits_valid_batches_and_says_what_stopped_it() {
     let mut model = Model::new(6);
     for _ in 0..5 {
         model.append_sized(2, Timestamp(1), 500);
     }
     model.write_all();
-    let start = Written { position: 0, offset: Model::BASE };
+    let start = FilePosition { position: 0, offset: Model::BASE };
     let scan = |model: &Model, up_to: u32| {
         let mut places = Vec::new();
         let scanned = model.segment.scan(start, up_to, &mut |_, place| {
@@ -175,7 +175,7 @@ fn a_scan_visits_sound_batches_and_says_what_stopped_it() {
     };
     let (places, scanned) = scan(&model, 2500);
     assert_eq!(places, model.places);
-    assert_eq!(scanned.end, Written { position: 2500, offset: Model::BASE + 10 });
+    assert_eq!(scanned.end, FilePosition { position: 2500, offset: Model::BASE + 10 });
     assert!(scanned.stop.is_none());
 
     // The file ends, or is to be read only, in the middle of a batch.
@@ -191,7 +191,7 @@ fn a_scan_visits_sound_batches_and_says_what_stopped_it() {
     assert_eq!(places.len(), 2);
     assert!(matches!(scanned.stop.unwrap().fault, Fault::Crc { .. }));
     assert_eq!(scanned.end.position, 1000);
-    let from = Written { position: 500, offset: Model::BASE + 3 };
+    let from = FilePosition { position: 500, offset: Model::BASE + 3 };
     let stop = model.segment.scan(from, 2500, &mut |_, _| ControlFlow::Continue(())).unwrap().stop.unwrap();
     assert!(matches!(stop.fault, Fault::Offsets { base, .. } if base == Model::BASE + 2));
 }
@@ -207,7 +207,7 @@ fn a_lying_length_allocates_nothing_and_is_an_error_with_its_place() {
     assert_eq!(error.position, Some(0));
     assert!(matches!(error.fault, Fault::Batch(BatchError::Truncated { have: 100, .. })), "{error}");
     let scanned =
-        model.segment.scan(Written { position: 0, offset: Offset(0) }, 100, &mut |_, _| ControlFlow::Continue(()));
+        model.segment.scan(FilePosition { position: 0, offset: Offset(0) }, 100, &mut |_, _| ControlFlow::Continue(()));
     assert!(matches!(scanned.unwrap().stop.unwrap().fault, Fault::Batch(BatchError::Truncated { .. })));
 }
 

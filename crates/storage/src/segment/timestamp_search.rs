@@ -3,15 +3,16 @@
 
 use env::File;
 use record::{
-    BatchView, BodyReader, Decompressor, LeaderEpoch, Offset, OutlineWalk, Outlined, RecordOutline, Timestamp,
+    BatchView, BodyReader, Decompressor, LeaderEpoch, Offset, PartialRead, PartialRecord, PartialRecordReader,
+    Timestamp,
 };
 
 use super::error::Fault;
-use super::header_scan::{REBUILD_STEP_BYTES, Step};
-use super::index::EntryPlace;
+use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
+use super::index::EntryLookup;
 use super::index_entry::TimeEntry;
 use super::read::Search;
-use super::{Access, BatchPlace, FileKind, Segment, SegmentError, Written};
+use super::{Access, BatchPosition, FileKind, FilePosition, Segment, SegmentError};
 
 /// A record that was looked for by its time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,26 +35,28 @@ impl TimestampOffset {
             return Ok(None);
         }
         let mut body = BodyReader::new(decompressor, batch, usize::MAX, false)?;
-        let mut records = OutlineWalk::new(batch, usize::MAX)?;
+        let mut records = PartialRecordReader::new(batch, usize::MAX)?;
         loop {
             let window = body.window();
             let mut rest = window;
-            let outlined = records.next(&mut rest, body.is_all_there())?;
+            let outlined = records.next(&mut rest, body.is_complete())?;
             let taken_bytes = window.len() - rest.len();
             body.take(taken_bytes);
             match outlined {
-                Outlined::Record(RecordOutline { offset, timestamp, .. }) if timestamp >= target && offset >= from => {
+                PartialRead::Record(PartialRecord { offset, timestamp, .. })
+                    if timestamp >= target && offset >= from =>
+                {
                     return Ok(Some(TimestampOffset {
                         timestamp,
                         offset,
                         leader_epoch: batch.partition_leader_epoch(),
                     }));
                 }
-                Outlined::Record(_) => {}
-                Outlined::NeedsMore => {
+                PartialRead::Record(_) => {}
+                PartialRead::NeedsMore => {
                     body.more()?;
                 }
-                Outlined::End => return Ok(None),
+                PartialRead::End => return Ok(None),
             }
         }
     }
@@ -65,7 +68,7 @@ impl Segment {
         &self,
         target: Timestamp,
         from: Offset,
-        written: Written,
+        written: FilePosition,
         decompressor: &mut Decompressor,
     ) -> Result<Option<TimestampOffset>, SegmentError> {
         if self.summary().max_timestamp < target || from >= written.offset {
@@ -75,25 +78,25 @@ impl Segment {
         let start = match self.start_of_search(&*file, target, from, written)? {
             Some(start) => start,
             None => {
-                self.doubt(written)?;
+                self.invalidate_indexes(written)?;
                 // If the new index is false too, the search begins at the start of the file, which only costs time.
                 self.start_of_search(&*file, target, from, written)?.unwrap_or(0)
             }
         };
-        let mut walk = self.walk(&*file, Access::Blocking, start, written.position, REBUILD_STEP_BYTES);
+        let mut headers = self.scan_headers(&*file, Access::Blocking, start, written.position, REBUILD_STEP_BYTES);
         loop {
-            let position = walk.position();
-            match walk.next() {
-                Step::Batch(place) if place.max_timestamp >= target && place.last_offset >= from => {
+            let position = headers.position();
+            match headers.next() {
+                HeaderStep::Batch(place) if place.max_timestamp >= target && place.last_offset >= from => {
                     let found = self
                         .with_batch(&*file, &place, |batch| TimestampOffset::find(batch, target, from, decompressor))?;
                     if found.is_some() {
                         return Ok(found);
                     }
                 }
-                Step::Batch(_) => {}
-                Step::End | Step::Cold => return Ok(None),
-                Step::Fault(fault) => return Err(self.error_at(position, fault)),
+                HeaderStep::Batch(_) => {}
+                HeaderStep::End | HeaderStep::Cold => return Ok(None),
+                HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
             }
         }
     }
@@ -102,7 +105,7 @@ impl Segment {
     /// the file yet (`Summary::max_timestamp_offset` tells).
     pub fn offset_of_max_timestamp(
         &self,
-        written: Written,
+        written: FilePosition,
         decompressor: &mut Decompressor,
     ) -> Result<Option<TimestampOffset>, SegmentError> {
         let summary = self.summary();
@@ -114,11 +117,11 @@ impl Segment {
         let place = match self.first_reaching(&*file, summary.max_timestamp_offset, written, Access::Blocking)? {
             Search::Done(place) => place,
             Search::Cold => None,
-            Search::Doubt => {
-                self.doubt(written)?;
+            Search::IndexMismatch => {
+                self.invalidate_indexes(written)?;
                 match self.first_reaching(&*file, summary.max_timestamp_offset, written, Access::Blocking)? {
                     Search::Done(place) => place,
-                    Search::Cold | Search::Doubt => None,
+                    Search::Cold | Search::IndexMismatch => None,
                 }
             }
         };
@@ -134,14 +137,14 @@ impl Segment {
         file: &dyn File,
         target: Timestamp,
         from: Offset,
-        written: Written,
+        written: FilePosition,
     ) -> Result<Option<u32>, SegmentError> {
         let reached = |entry: &TimeEntry| entry.offset < written.offset && entry.timestamp <= target;
         let Some(entry) = self.find_time_entry(written, reached)? else { return Ok(None) };
         let Some(entry) = entry else {
             return Ok(match self.first_reaching(file, from, written, Access::Blocking)? {
                 Search::Done(place) => Some(place.map_or(written.position, |place| place.position)),
-                Search::Cold | Search::Doubt => None,
+                Search::Cold | Search::IndexMismatch => None,
             });
         };
         let Search::Done(Some(newest)) = self.first_reaching(file, entry.offset, written, Access::Blocking)? else {
@@ -155,7 +158,7 @@ impl Segment {
         }
         Ok(match self.first_reaching(file, from, written, Access::Blocking)? {
             Search::Done(place) => Some(place.map_or(written.position, |place| place.position)),
-            Search::Cold | Search::Doubt => None,
+            Search::Cold | Search::IndexMismatch => None,
         })
     }
 
@@ -163,9 +166,9 @@ impl Segment {
     pub(super) fn greatest_below(
         &self,
         file: &dyn File,
-        written: Written,
-        kept: Written,
-    ) -> Result<Option<BatchPlace>, SegmentError> {
+        written: FilePosition,
+        kept: FilePosition,
+    ) -> Result<Option<BatchPosition>, SegmentError> {
         let Some(Some(entry)) = self.find_time_entry(written, |entry| entry.offset < kept.offset)? else {
             return Ok(None);
         };
@@ -182,16 +185,16 @@ impl Segment {
     /// The last entry for which `reached` is true. The outer `None` means that the index is in doubt.
     fn find_time_entry(
         &self,
-        written: Written,
+        written: FilePosition,
         reached: impl Fn(&TimeEntry) -> bool + Copy,
     ) -> Result<Option<Option<TimeEntry>>, SegmentError> {
         self.load(written)?;
         let place = self.state.lock().times.find(reached);
         match place {
-            EntryPlace::Here(entry) => Ok(Some(Some(entry))),
-            EntryPlace::Nowhere => Ok(Some(None)),
-            EntryPlace::Unloaded => Ok(None),
-            EntryPlace::Page(page) => Ok(page
+            EntryLookup::Here(entry) => Ok(Some(Some(entry))),
+            EntryLookup::Nowhere => Ok(Some(None)),
+            EntryLookup::Unloaded => Ok(None),
+            EntryLookup::Page(page) => Ok(page
                 .search(self.base_offset, Access::Blocking, reached)
                 .map_err(|error| self.error(FileKind::TimeIndex, error))?
                 .flatten()
@@ -203,7 +206,7 @@ impl Segment {
     fn with_batch<T>(
         &self,
         file: &dyn File,
-        place: &BatchPlace,
+        place: &BatchPosition,
         look: impl FnOnce(&BatchView<'_>) -> Result<T, Fault>,
     ) -> Result<T, SegmentError> {
         let error = |fault: Fault| self.error_at(place.position, fault);

@@ -7,17 +7,17 @@ use record::Offset;
 use super::index::SparseIndex;
 use super::index_entry::Indexer;
 use super::read::Search;
-use super::{Access, BatchPlace, FileKind, Segment, SegmentError, Summary, Written};
+use super::{Access, BatchPosition, FileKind, FilePosition, Segment, SegmentError, SegmentSummary};
 
 impl Segment {
     /// Plans a cut: the summary of what is left below `to`. `tail` are the batches behind `written`, in order. Waits
     /// for the disk.
-    pub fn plan_cut(
+    pub fn plan_truncation(
         &self,
         to: Offset,
-        written: Written,
-        tail: &mut dyn Iterator<Item = BatchPlace>,
-    ) -> Result<Summary, SegmentError> {
+        written: FilePosition,
+        tail: &mut dyn Iterator<Item = BatchPosition>,
+    ) -> Result<SegmentSummary, SegmentError> {
         let before = self.summary();
         if to >= before.end_offset {
             return Ok(before);
@@ -27,7 +27,8 @@ impl Segment {
         } else {
             let first_gone = self.place_reaching(to, written)?;
             // No checksum covers the base offset of a batch, so a damaged one may claim to lie beyond the cut.
-            first_gone.map_or(written, |place| Written { position: place.position, offset: place.base_offset.min(to) })
+            first_gone
+                .map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset.min(to) })
         };
         let mut left = self.keep(&before, written, kept)?;
         if to >= written.offset {
@@ -37,12 +38,17 @@ impl Segment {
     }
 
     /// The summary of what lies below `kept`.
-    fn keep(&self, before: &Summary, written: Written, kept: Written) -> Result<Summary, SegmentError> {
+    fn keep(
+        &self,
+        before: &SegmentSummary,
+        written: FilePosition,
+        kept: FilePosition,
+    ) -> Result<SegmentSummary, SegmentError> {
         if kept.position == 0 {
             return Ok(self.empty_summary(before.created));
         }
         if before.max_timestamp_offset < kept.offset {
-            return Ok(Summary { end_offset: kept.offset, size_bytes: kept.position, ..*before });
+            return Ok(SegmentSummary { end_offset: kept.offset, size_bytes: kept.position, ..*before });
         }
         // The batch with the greatest timestamp goes. The time index knows the greatest one before it, and only the
         // headers behind that are read.
@@ -50,7 +56,7 @@ impl Segment {
         let Some(greatest) = self.greatest_below(&*file, written, kept)? else {
             return self.summary_of(&*file, kept.position, before.created);
         };
-        let mut left = Summary {
+        let mut left = SegmentSummary {
             end_offset: greatest.end().offset,
             size_bytes: greatest.end().position,
             max_timestamp: greatest.max_timestamp,
@@ -62,12 +68,12 @@ impl Segment {
     }
 
     /// Forgets what is not in `left`. Touches no file: until `cut_files` the files hold more than the segment does.
-    pub fn cut(&self, left: Summary) {
+    pub fn truncate(&self, left: SegmentSummary) {
         let state = &mut *self.state.lock();
         assert!(left.size_bytes <= state.summary.size_bytes, "a cut adds nothing");
         state.summary = left;
-        state.cuts += 1;
-        self.proven.forget(left.size_bytes..u32::MAX);
+        state.truncations += 1;
+        self.verified.forget(left.size_bytes..u32::MAX);
         state.damage.retain_mut(|damage| {
             damage.positions.end = damage.positions.end.min(left.size_bytes);
             damage.offsets.end = damage.offsets.end.min(left.end_offset);
@@ -75,13 +81,13 @@ impl Segment {
         });
         let interval_bytes = state.indexer.interval_bytes;
         state.indexer = Indexer::new(interval_bytes, left.max_timestamp, left.max_timestamp_offset);
-        state.offsets.cut(self.base_offset, &left.end());
-        state.times.cut(self.base_offset, &left.end());
+        state.offsets.truncate(self.base_offset, &left.end());
+        state.times.truncate(self.base_offset, &left.end());
     }
 
     /// Cuts the files to what is left of the segment, as far as they are longer. Waits for the disk; durable with the
     /// next `sync`.
-    pub fn cut_files(&self) -> Result<(), SegmentError> {
+    pub fn truncate_files(&self) -> Result<(), SegmentError> {
         let size_bytes = self.summary().size_bytes;
         let file = self.file()?;
         let error = |error| self.error_at(size_bytes, error);
@@ -97,12 +103,12 @@ impl Segment {
             }
             return Ok(());
         }
-        self.cut_index_files()
+        self.truncate_index_files()
     }
 
     /// Cuts the index files. Entries beyond the end would be taken for those of later batches at the same place, and
     /// found false one by one.
-    fn cut_index_files(&self) -> Result<(), SegmentError> {
+    fn truncate_index_files(&self) -> Result<(), SegmentError> {
         self.load(self.summary().end())?;
         let (offsets, times) = {
             let state = self.state.lock();
@@ -118,15 +124,15 @@ impl Segment {
     }
 
     /// The first batch of the file that ends at `offset` or beyond. Waits for the disk.
-    pub fn place_reaching(&self, offset: Offset, written: Written) -> Result<Option<BatchPlace>, SegmentError> {
+    pub fn place_reaching(&self, offset: Offset, written: FilePosition) -> Result<Option<BatchPosition>, SegmentError> {
         let file = self.file()?;
         for _ in 0..2 {
             match self.first_reaching(&*file, offset, written, Access::Blocking)? {
                 Search::Done(place) => return Ok(place),
-                Search::Cold | Search::Doubt => self.doubt(written)?,
+                Search::Cold | Search::IndexMismatch => self.invalidate_indexes(written)?,
             }
         }
         // The indexes were wrong twice: walks the file without them.
-        self.walk_to(&*file, offset, written)
+        self.scan_to(&*file, offset, written)
     }
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use crate::ranges::unite;
 
 #[derive(Default)]
-pub struct Proven {
+pub struct VerifiedRanges {
     /// The ranges are apart from one another and in order.
     ranges: Mutex<Vec<Range<u32>>>,
 }
@@ -18,7 +18,7 @@ const RANGES_MAX: usize = 64;
 /// back from the disk changed.
 const READ_AHEAD_BYTES: u32 = 16 << 20;
 
-impl Proven {
+impl VerifiedRanges {
     pub fn add(&self, range: Range<u32>) {
         if range.is_empty() {
             return;
@@ -67,29 +67,29 @@ mod tests {
 
     #[test]
     fn ranges_meet_and_are_forgotten_with_what_is_read_ahead() {
-        let proven = Proven::default();
-        proven.add(0..100);
-        proven.add(100..200);
-        proven.add(300..400);
-        assert!(proven.covers(&(50..200)) && !proven.covers(&(150..301)) && !proven.covers(&(200..201)));
-        proven.add(200..300);
-        assert!(proven.covers(&(0..400)));
-        proven.forget(10..20);
-        assert!(proven.covers(&(0..10)) && !proven.covers(&(0..11)) && !proven.covers(&(390..400)));
-        proven.add(5..(64 << 20));
-        proven.forget(1000..1000);
+        let verified = VerifiedRanges::default();
+        verified.add(0..100);
+        verified.add(100..200);
+        verified.add(300..400);
+        assert!(verified.covers(&(50..200)) && !verified.covers(&(150..301)) && !verified.covers(&(200..201)));
+        verified.add(200..300);
+        assert!(verified.covers(&(0..400)));
+        verified.forget(10..20);
+        assert!(verified.covers(&(0..10)) && !verified.covers(&(0..11)) && !verified.covers(&(390..400)));
+        verified.add(5..(64 << 20));
+        verified.forget(1000..1000);
         let behind = 1000 + READ_AHEAD_BYTES;
-        assert!(proven.covers(&(0..1000)) && proven.covers(&(behind..64 << 20)) && !proven.covers(&(999..1001)));
-        proven.forget(0..u32::MAX);
-        assert!(!proven.covers(&(0..1)));
+        assert!(verified.covers(&(0..1000)) && verified.covers(&(behind..64 << 20)) && !verified.covers(&(999..1001)));
+        verified.forget(0..u32::MAX);
+        assert!(!verified.covers(&(0..1)));
     }
 
     #[test]
-    fn no_more_ranges_are_kept_than_there_is_room_for() {
-        let proven = Proven::default();
+    fn the_number_of_ranges_is_bounded() {
+        let verified = VerifiedRanges::default();
         for index in 0..1000 {
-            proven.add(index * 10..index * 10 + 5);
+            verified.add(index * 10..index * 10 + 5);
         }
-        assert_eq!(proven.ranges.lock().len(), RANGES_MAX);
+        assert_eq!(verified.ranges.lock().len(), RANGES_MAX);
     }
 }

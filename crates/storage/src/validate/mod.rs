@@ -18,7 +18,7 @@ use record::{
 
 pub use validation::{Step, Validation};
 
-use crate::log::Guard;
+use crate::log::VerificationGuard;
 use crate::producer_state::{ProducerBatch, TransactionVersion};
 
 /// What the configuration of a topic, and of the broker behind it, demands of its batches.
@@ -77,7 +77,7 @@ pub enum Origin {
     /// This broker ends a transaction by the rules of its version.
     Marker(TransactionVersion),
     /// A transaction's data, whose coordinator was asked: of a Produce request of this version, or of this broker itself.
-    Verified { produce_version: Option<i16>, guard: Guard },
+    Verified { produce_version: Option<i16>, guard: VerificationGuard },
 }
 
 impl Origin {

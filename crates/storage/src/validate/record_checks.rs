@@ -1,13 +1,13 @@
 //! What is asked of each record of a batch (`LogValidator.validateRecord`), also of one that is stored as it came: a
 //! batch that cannot be read must not get into the log.
 
-use record::{BatchView, Compression, RecordOutline, Timestamp, TimestampType};
+use record::{BatchView, Compression, PartialRecord, Timestamp, TimestampType};
 
 use super::Rules;
 use super::error::{RecordFault, RecordFaults};
 
 /// What the records told so far.
-pub(super) struct Walk {
+pub(super) struct RecordChecks {
     /// NONE if no record has a timestamp.
     pub max_timestamp: Timestamp,
     /// Offset deltas run 0, 1, 2 and so on.
@@ -17,9 +17,9 @@ pub(super) struct Walk {
     skips_bytes: bool,
 }
 
-impl Walk {
-    pub fn new(source: Compression, target: Compression) -> Walk {
-        Walk {
+impl RecordChecks {
+    pub fn new(source: Compression, target: Compression) -> RecordChecks {
+        RecordChecks {
             max_timestamp: Timestamp::NONE,
             offsets_in_sequence: true,
             faults: RecordFaults::default(),
@@ -29,7 +29,7 @@ impl Walk {
         }
     }
 
-    pub fn take_note(&mut self, batch: &BatchView<'_>, record: &RecordOutline, rules: &Rules, now: Timestamp) {
+    pub fn check_record(&mut self, batch: &BatchView<'_>, record: &PartialRecord, rules: &Rules, now: Timestamp) {
         if let Some(fault) = fault(batch, record, rules, now, self.skips_bytes) {
             self.faults.push(self.count, fault);
         }
@@ -41,7 +41,7 @@ impl Walk {
 
 fn fault(
     batch: &BatchView<'_>,
-    record: &RecordOutline,
+    record: &PartialRecord,
     rules: &Rules,
     now: Timestamp,
     skips_bytes: bool,

@@ -182,7 +182,7 @@ fn a_batch_that_inflates_is_taken_in_short_steps_and_little_memory() {
 }
 
 #[test]
-fn records_to_be_written_anew_are_held_and_so_bounded() {
+fn records_to_be_recompressed_are_buffered_up_to_a_limit() {
     let bytes = inflated(Compression::Zstd, REWRITTEN);
     const REWRITTEN: usize = 65 << 20;
     let rules =
@@ -293,7 +293,7 @@ fn timestamps_must_lie_near_the_broker_s() {
 }
 
 #[test]
-fn the_greatest_timestamp_is_counted_not_believed() {
+fn the_max_timestamp_is_computed_and_not_trusted() {
     let lying = edited(batch(), 35, i64::MAX.to_be_bytes());
     let validated = check(&lying, &Rules::default()).unwrap();
     assert_eq!(validated.max_timestamp, Timestamp(NOW));

@@ -3,12 +3,12 @@
 
 use record::control::EndTxnMarker;
 use record::{
-    BatchHeader, BatchView, BodyReader, Compression, CompressionError, Decompressor, OutlineWalk, Outlined,
+    BatchHeader, BatchView, BodyReader, Compression, CompressionError, Decompressor, PartialRead, PartialRecordReader,
     RecordError, Records, Timestamp, TimestampType,
 };
 
 use super::error::ValidateError;
-use super::record_checks::Walk;
+use super::record_checks::RecordChecks;
 use super::{CompressionPolicy, Origin, Rules, Validated, check_as_a_whole, check_header, only_batch, recompression};
 use crate::producer_state::ProducerBatch;
 
@@ -21,8 +21,8 @@ pub struct Validation<'a> {
     source: Compression,
     target: Compression,
     body: BodyReader<'a>,
-    records: OutlineWalk,
-    walk: Walk,
+    records: PartialRecordReader,
+    checks: RecordChecks,
 }
 
 pub enum Step {
@@ -34,7 +34,7 @@ pub enum Step {
 /// A step's work, read or decompressed: a millisecond or two.
 const STEP_BYTES: usize = 1 << 20;
 /// A smaller piece counts as this much, so that a body of empty pieces has steps too.
-const PIECE_BYTES_MIN: usize = 4 << 10;
+const CHUNK_BYTES_MIN: usize = 4 << 10;
 /// Records that another codec is to write anew are held whole: up to this much, or `REWRITTEN_TO_STORED_MAX` times
 /// `max.message.bytes` if that is more.
 const REWRITTEN_BYTES_MAX: usize = 64 << 20;
@@ -72,8 +72,8 @@ impl<'a> Validation<'a> {
             source,
             target,
             body: BodyReader::new(decompressor, &batch, size_bytes_max, is_held)?,
-            records: OutlineWalk::new(&batch, record_bytes_max)?,
-            walk: Walk::new(source, target),
+            records: PartialRecordReader::new(&batch, record_bytes_max)?,
+            checks: RecordChecks::new(source, target),
         })
     }
 
@@ -87,10 +87,12 @@ impl<'a> Validation<'a> {
                 if work + window.len() - rest.len() >= STEP_BYTES {
                     break None;
                 }
-                match self.records.next(&mut rest, self.body.is_all_there()) {
-                    Ok(Outlined::Record(record)) => self.walk.take_note(&self.batch, &record, &self.rules, self.now),
-                    Ok(Outlined::NeedsMore) => break Some(false),
-                    Ok(Outlined::End) => break Some(true),
+                match self.records.next(&mut rest, self.body.is_complete()) {
+                    Ok(PartialRead::Record(record)) => {
+                        self.checks.check_record(&self.batch, &record, &self.rules, self.now)
+                    }
+                    Ok(PartialRead::NeedsMore) => break Some(false),
+                    Ok(PartialRead::End) => break Some(true),
                     Err(error) => return Err(self.read_on_behind(error)),
                 }
             };
@@ -100,8 +102,8 @@ impl<'a> Validation<'a> {
                 None => return Ok(Step::More),
                 Some(true) => return self.finish().map(Step::Done),
                 Some(false) => {
-                    let piece_bytes = self.body.more().map_err(|error| self.uncompressed_refusal(error))?;
-                    work += piece_bytes.max(PIECE_BYTES_MIN);
+                    let chunk_bytes = self.body.more().map_err(|error| self.uncompressed_refusal(error))?;
+                    work += chunk_bytes.max(CHUNK_BYTES_MIN);
                 }
             }
         }
@@ -118,7 +120,7 @@ impl<'a> Validation<'a> {
     fn read_on_behind(&mut self, error: RecordError) -> ValidateError {
         let claims_more = matches!(error, RecordError::BadHeaders { .. } | RecordError::BadStructure { .. });
         if claims_more
-            && !self.body.is_all_there()
+            && !self.body.is_complete()
             && let Err(unreadable) = self.body.more()
         {
             return self.uncompressed_refusal(unreadable);
@@ -152,16 +154,16 @@ impl<'a> Validation<'a> {
     }
 
     fn finish(&mut self) -> Result<Validated, ValidateError> {
-        let Validation { batch, ref rules, origin, now, source, target, ref body, ref mut walk, .. } = *self;
-        if !walk.faults.is_empty() {
-            return Err(ValidateError::Records(std::mem::take(&mut walk.faults)));
+        let Validation { batch, ref rules, origin, now, source, target, ref body, ref mut checks, .. } = *self;
+        if !checks.faults.is_empty() {
+            return Err(ValidateError::Records(std::mem::take(&mut checks.faults)));
         }
-        if source == target && source != Compression::None && !walk.offsets_in_sequence && origin.is_client() {
+        if source == target && source != Compression::None && !checks.offsets_in_sequence && origin.is_client() {
             // Kafka means to rewrite the batch, but has skipped the keys and values that it would need.
             return Err(ValidateError::NotRebuildable { reason: "Offsets of compressed records are not in sequence" });
         }
         // Kafka keeps an uncompressed batch whose offsets are not 0, 1, 2: two records could then have one offset.
-        let keeps_bytes = source == target && (walk.offsets_in_sequence || !origin.is_client());
+        let keeps_bytes = source == target && (checks.offsets_in_sequence || !origin.is_client());
         let rebuilt =
             if keeps_bytes { None } else { Some(recompression::rebuild(&batch, body.kept(), rules, target, now)?) };
         let stored = match &rebuilt {
@@ -178,7 +180,7 @@ impl<'a> Validation<'a> {
         }
 
         let log_append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(now);
-        let max_timestamp = log_append_time.unwrap_or(walk.max_timestamp);
+        let max_timestamp = log_append_time.unwrap_or(checks.max_timestamp);
         let mut header = BatchHeader::of(&stored);
         // A producer's own maximum is not believed, and its bit for LogAppendTime not kept.
         header.set_max_timestamp(stored.body(), rules.timestamp_type, max_timestamp);

@@ -12,22 +12,22 @@ use record::{Batches, Offset, TopicPartition};
 use storage::inspect::{self, Finding, Remedy, Report};
 use storage::{Durability, Log, LogConfig, MetaProperties, OpenError, ReadError, Settings, Slice};
 
-use crate::harness::{self, ROOT, Rig, append, batch};
+use crate::harness::{self, Harness, ROOT, append, batch};
 
 /// Every batch of each log, by its base offset.
-type Held = BTreeMap<String, BTreeMap<Offset, Vec<u8>>>;
+type ExpectedLogs = BTreeMap<String, BTreeMap<Offset, Vec<u8>>>;
 
 pub struct Image {
     pub name: &'static str,
     disk: Disk,
-    held: Held,
-    facts: MetaProperties,
+    held: ExpectedLogs,
+    properties: MetaProperties,
 }
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Outcome {
     /// Everything is there.
-    Sound,
+    Intact,
     /// A range is marked as damaged, and everything else is there.
     Marked,
     /// The directory is not opened, and the error names it.
@@ -36,15 +36,15 @@ pub enum Outcome {
 
 /// How often each kind of file has led to each outcome.
 #[derive(Default)]
-pub struct Tried(BTreeMap<(String, Outcome), u64>);
+pub struct OutcomeCounts(BTreeMap<(String, Outcome), u64>);
 
 pub fn settings() -> Settings {
     Settings {
-        lane_file_bytes: 32 << 10,
-        lane_bytes_max: 512 << 10,
+        journal_file_bytes: 32 << 10,
+        journal_bytes_max: 512 << 10,
         checkpoint_bytes: u64::MAX / 2,
-        group_bytes_max: 16 << 10,
-        piece_bytes: 4 << 10,
+        commit_bytes_max: 16 << 10,
+        segment_write_bytes: 4 << 10,
         direct_bytes: 9 << 10,
         direct_batch_bytes: 0,
         memory_bytes_max: 1 << 20,
@@ -57,34 +57,34 @@ const TOPICS: [&str; 4] = ["a", "b", "c", "r"];
 impl Image {
     /// A directory after a clean stop.
     pub fn stopped() -> Image {
-        let rig = lived();
-        let (held, facts) = (held(&rig), rig.dir.facts().clone());
-        rig.close();
-        Image { name: "stopped", disk: rig.disk.kill().durable_image(), held, facts }
+        let test = populated();
+        let (held, properties) = (held(&test), test.dir.properties().clone());
+        test.close();
+        Image { name: "stopped", disk: test.disk.kill().durable_image(), held, properties }
     }
 
     /// A directory after a kill, with much in the journal. The last group is sealed.
     pub fn killed() -> Image {
-        let rig = lived();
+        let test = populated();
         for tag in 0..6 {
-            append(&rig.log("a"), &batch(100 + tag, 1, 700)).unwrap();
-            append(&rig.log("b"), &batch(200 + tag, 2, 150)).unwrap();
-            rig.run();
+            append(&test.log("a"), &batch(100 + tag, 1, 700)).unwrap();
+            append(&test.log("b"), &batch(200 + tag, 2, 150)).unwrap();
+            test.run();
         }
-        append(&rig.log("a"), &batch(110, 1, 10_000)).unwrap();
-        rig.run();
-        rig.create("late");
-        append(&rig.log("late"), &batch(300, 1, 100)).unwrap();
-        append(&rig.log("r"), &batch(301, 1, 100)).unwrap();
-        rig.run_for(Duration::from_millis(1500));
+        append(&test.log("a"), &batch(110, 1, 10_000)).unwrap();
+        test.run();
+        test.create("late");
+        append(&test.log("late"), &batch(300, 1, 100)).unwrap();
+        append(&test.log("r"), &batch(301, 1, 100)).unwrap();
+        test.run_for(Duration::from_millis(1500));
         for tag in 0..4 {
-            append(&rig.log("late"), &batch(310 + tag, 1, 300)).unwrap();
-            append(&rig.log("a"), &batch(320 + tag, 1, 300)).unwrap();
-            rig.run();
+            append(&test.log("late"), &batch(310 + tag, 1, 300)).unwrap();
+            append(&test.log("a"), &batch(320 + tag, 1, 300)).unwrap();
+            test.run();
         }
-        rig.run_for(Duration::from_millis(20));
-        let (held, facts) = (held(&rig), rig.dir.facts().clone());
-        Image { name: "killed", disk: rig.disk.kill().durable_image(), held, facts }
+        test.run_for(Duration::from_millis(20));
+        let (held, properties) = (held(&test), test.dir.properties().clone());
+        Image { name: "killed", disk: test.disk.kill().durable_image(), held, properties }
     }
 
     /// Expects one more batch than there is: the judge must miss it.
@@ -117,7 +117,12 @@ impl Image {
 
     /// Whether `disk` has the same files with the same content.
     pub fn is_as_it_was(&self, disk: &Disk) -> bool {
-        let other = Image { name: self.name, disk: disk.clone(), held: Held::new(), facts: self.facts.clone() };
+        let other = Image {
+            name: self.name,
+            disk: disk.clone(),
+            held: ExpectedLogs::new(),
+            properties: self.properties.clone(),
+        };
         self.files() == other.files()
     }
 
@@ -135,48 +140,48 @@ impl Image {
     }
 
     /// Damages a copy, starts on it, and checks everything. Then starts again on what the first start has left.
-    pub fn judge(&self, damage: impl FnOnce(&Disk)) -> Outcome {
+    pub fn check_recovery(&self, damage: impl FnOnce(&Disk)) -> Outcome {
         let disk = self.copy();
         damage(&disk);
         let report = verify(&disk);
-        let rig = match open(disk) {
-            Ok(rig) => rig,
+        let test = match open(disk) {
+            Ok(test) => test,
             Err(error) => {
                 assert!(matches!(error, OpenError::Meta(_)), "not opened: {error}");
                 assert!(report.findings.iter().any(|finding| finding.remedy == Remedy::Refused), "{report:?}");
                 return Outcome::Refused;
             }
         };
-        let MetaProperties { cluster_id, directory_id, .. } = rig.dir.facts();
-        assert_eq!((cluster_id, directory_id), (&self.facts.cluster_id, &self.facts.directory_id));
-        let marked = self.look(&rig);
-        rig.dir.checkpoint();
-        rig.run_for(Duration::from_millis(20));
+        let MetaProperties { cluster_id, directory_id, .. } = test.dir.properties();
+        assert_eq!((cluster_id, directory_id), (&self.properties.cluster_id, &self.properties.directory_id));
+        let marked = self.check_logs(&test);
+        test.dir.checkpoint();
+        test.run_for(Duration::from_millis(20));
         // A world and its workers hold each other in memory.
-        rig.world.end();
-        let rig = open(rig.disk.kill()).unwrap_or_else(|error| panic!("not opened again: {error}"));
-        let again = self.look(&rig);
-        rig.world.end();
+        test.process.end();
+        let test = open(test.disk.kill()).unwrap_or_else(|error| panic!("not opened again: {error}"));
+        let again = self.check_logs(&test);
+        test.process.end();
         assert!(marked.is_empty() || report.findings.iter().any(Finding::is_damage), "{marked:?} and no word of it");
         assert!(marked.is_empty() || !again.is_empty(), "the mark is forgotten: {marked:?}");
-        if marked.is_empty() { Outcome::Sound } else { Outcome::Marked }
+        if marked.is_empty() { Outcome::Intact } else { Outcome::Marked }
     }
 
     /// Checks all logs. Returns the ranges that are marked as damaged, by log.
-    fn look(&self, rig: &Rig) -> BTreeMap<String, Vec<std::ops::Range<Offset>>> {
+    fn check_logs(&self, test: &Harness) -> BTreeMap<String, Vec<std::ops::Range<Offset>>> {
         let mut marked = BTreeMap::new();
         for (topic, expected) in &self.held {
-            let Some(log) = rig.dir.log(harness::topic_id(topic), 0) else {
+            let Some(log) = test.dir.log(harness::topic_id(topic), 0) else {
                 // The log should be here, so it is made again as one that is lost.
-                assert!(topic == "late" && rig.dir.may_lack_logs(), "{topic} is gone");
+                assert!(topic == "late" && test.dir.may_lack_logs(), "{topic} is gone");
                 let name = TopicPartition::new(topic.as_str(), 0);
                 let config = LogConfig::default();
-                let log = rig.dir.create_lost_log(name, harness::topic_id(topic), config, None).unwrap();
-                rig.run();
+                let log = test.dir.create_lost_log(name, harness::topic_id(topic), config, None).unwrap();
+                test.run();
                 marked.insert(topic.clone(), log.faulty_ranges());
                 continue;
             };
-            let faulty = look_at(rig, topic, &log, expected);
+            let faulty = check_log(test, topic, &log, expected);
             if !faulty.is_empty() {
                 marked.insert(topic.clone(), faulty);
             }
@@ -185,8 +190,8 @@ impl Image {
     }
 }
 
-fn look_at(
-    rig: &Rig,
+fn check_log(
+    test: &Harness,
     topic: &str,
     log: &std::sync::Arc<Log>,
     expected: &BTreeMap<Offset, Vec<u8>>,
@@ -196,8 +201,8 @@ fn look_at(
     let mut steps = 0;
     loop {
         let end = log.ends().log_end;
-        let found = match read(rig, log, from, end) {
-            Err(ReadError::Cold) => read(rig, log, from, end),
+        let found = match read(test, log, from, end) {
+            Err(ReadError::Cold) => read(test, log, from, end),
             found => found,
         };
         let found = match found {
@@ -235,9 +240,9 @@ fn look_at(
 }
 
 /// Reads as a fetch does.
-fn read(rig: &Rig, log: &std::sync::Arc<Log>, from: Offset, end: Offset) -> Result<Vec<u8>, ReadError> {
+fn read(test: &Harness, log: &std::sync::Arc<Log>, from: Offset, end: Offset) -> Result<Vec<u8>, ReadError> {
     let read = match log.read(from, 3000, end, true) {
-        Err(ReadError::Cold) => rig.wait(rig.dir.read_cold(log, from, 3000, end, true))?,
+        Err(ReadError::Cold) => test.wait(test.dir.read_cold(log, from, 3000, end, true))?,
         read => read?,
     };
     let mut all = Vec::new();
@@ -246,7 +251,7 @@ fn read(rig: &Rig, log: &std::sync::Arc<Log>, from: Offset, end: Offset) -> Resu
             Slice::Memory(bytes) => all.extend_from_slice(&bytes),
             Slice::File(slice) => match slice.read_cached().unwrap() {
                 Some(bytes) => all.extend_from_slice(&bytes),
-                None => all.extend_from_slice(&rig.wait(rig.dir.read_slice_cold(slice))?),
+                None => all.extend_from_slice(&test.wait(test.dir.read_slice_cold(slice))?),
             },
         }
     }
@@ -254,36 +259,36 @@ fn read(rig: &Rig, log: &std::sync::Arc<Log>, from: Offset, end: Offset) -> Resu
 }
 
 /// A directory with a past: segments, dropped ones, a deleted log, a relaxed one, checkpoints.
-fn lived() -> Rig {
-    let rig = Rig::on(Disk::new(1), settings()).unwrap();
+fn populated() -> Harness {
+    let test = Harness::on(Disk::new(1), settings()).unwrap();
     for topic in ["a", "b", "gone"] {
-        rig.create(topic);
+        test.create(topic);
     }
-    rig.create_with("c", LogConfig { segment_bytes: 3000, ..LogConfig::default() });
-    rig.create_with("r", LogConfig { durability: Durability::Relaxed, ..LogConfig::default() });
-    rig.run();
+    test.create_with("c", LogConfig { segment_bytes: 3000, ..LogConfig::default() });
+    test.create_with("r", LogConfig { durability: Durability::Relaxed, ..LogConfig::default() });
+    test.run();
     for tag in 0..8 {
         for topic in TOPICS.iter().chain(&["gone"]) {
-            append(&rig.log(topic), &batch(tag, 1, 500 + 40 * tag as usize)).unwrap();
+            append(&test.log(topic), &batch(tag, 1, 500 + 40 * tag as usize)).unwrap();
         }
-        rig.run();
+        test.run();
     }
-    rig.run_for(Duration::from_secs(2));
-    rig.dir.checkpoint();
-    rig.run_for(Duration::from_millis(20));
-    assert_eq!(rig.wait(rig.log("c").advance_log_start(Offset(5))), Ok(Offset(5)));
-    assert_eq!(rig.wait(rig.dir.delete_log(&rig.log("gone"))), Ok(()));
-    append(&rig.log("b"), &batch(50, 3, 100)).unwrap();
-    append(&rig.log("c"), &batch(51, 1, 2000)).unwrap();
-    rig.run_for(Duration::from_secs(2));
-    rig.dir.checkpoint();
-    rig.run_for(Duration::from_millis(20));
-    rig
+    test.run_for(Duration::from_secs(2));
+    test.dir.checkpoint();
+    test.run_for(Duration::from_millis(20));
+    assert_eq!(test.wait(test.log("c").advance_log_start(Offset(5))), Ok(Offset(5)));
+    assert_eq!(test.wait(test.dir.delete_log(&test.log("gone"))), Ok(()));
+    append(&test.log("b"), &batch(50, 3, 100)).unwrap();
+    append(&test.log("c"), &batch(51, 1, 2000)).unwrap();
+    test.run_for(Duration::from_secs(2));
+    test.dir.checkpoint();
+    test.run_for(Duration::from_millis(20));
+    test
 }
 
-fn held(rig: &Rig) -> Held {
-    let mut held = Held::new();
-    for log in rig.dir.logs() {
+fn held(test: &Harness) -> ExpectedLogs {
+    let mut held = ExpectedLogs::new();
+    for log in test.dir.logs() {
         let bytes = harness::contents(&log);
         let batches = Batches::new(&bytes).map(|batch| batch.unwrap());
         let batches = batches.map(|batch| (batch.base_offset(), batch.bytes().to_vec())).collect();
@@ -292,13 +297,13 @@ fn held(rig: &Rig) -> Held {
     held
 }
 
-pub fn open(disk: Disk) -> Result<Rig, OpenError> {
-    Rig::on(disk, settings())
+pub fn open(disk: Disk) -> Result<Harness, OpenError> {
+    Harness::on(disk, settings())
 }
 
 /// What `ottla log verify` finds.
 pub fn verify(disk: &Disk) -> Report {
-    let held = inspect::hold(disk, Path::new(ROOT)).unwrap();
+    let held = inspect::lock(disk, Path::new(ROOT)).unwrap();
     let disk: Arc<dyn env::Disk> = Arc::new(disk.clone());
     inspect::verify(&disk, Path::new(ROOT), &held).unwrap()
 }
@@ -325,21 +330,21 @@ pub fn remove(disk: &Disk, path: &str) {
 }
 
 /// A foreign file or directory among those of the engine.
-pub struct Plant {
+pub struct ForeignFile {
     pub path: &'static str,
     /// `None` for a directory.
     content: Option<&'static [u8]>,
 }
 
-const fn file(path: &'static str, content: &'static [u8]) -> Plant {
-    Plant { path, content: Some(content) }
+const fn file(path: &'static str, content: &'static [u8]) -> ForeignFile {
+    ForeignFile { path, content: Some(content) }
 }
 
-const fn directory(path: &'static str) -> Plant {
-    Plant { path, content: None }
+const fn directory(path: &'static str) -> ForeignFile {
+    ForeignFile { path, content: None }
 }
 
-pub const PLANTS: &[Plant] = &[
+pub const FOREIGN_FILES: &[ForeignFile] = &[
     file("lost+found", b""),
     directory("lost+found"),
     file("a-0", b"Kafka's name of a log"),
@@ -373,7 +378,7 @@ pub const PLANTS: &[Plant] = &[
     directory("c-0.4/00000000000000000000.timeindex.deleted"),
 ];
 
-pub fn plant(disk: &Disk, plant: &Plant) {
+pub fn plant(disk: &Disk, plant: &ForeignFile) {
     let path = format!("{ROOT}/{}", plant.path);
     let path = Path::new(&path);
     match plant.content {
@@ -387,7 +392,7 @@ pub fn plant(disk: &Disk, plant: &Plant) {
     disk.sync_dir(path.parent().unwrap()).unwrap();
 }
 
-impl Tried {
+impl OutcomeCounts {
     pub fn count(&mut self, path: &str, outcome: Outcome) {
         let name = path.rsplit('/').next().unwrap_or(path);
         let kind = match name.rsplit_once('.') {
@@ -410,7 +415,7 @@ impl Tried {
     }
 }
 
-impl fmt::Display for Tried {
+impl fmt::Display for OutcomeCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all: Vec<String> =
             self.0.iter().map(|((kind, outcome), count)| format!("{kind} {outcome:?} {count}")).collect();

@@ -11,12 +11,12 @@ use env::sim::disk::Tearing;
 use env::sim::{Chance, Disk};
 use storage::Settings;
 
-use crate::harness::{self, Rig};
+use crate::harness::{self, Harness};
 pub use model::{Model, Op};
 
 pub struct Bounds {
     /// Sets of unsynced effects looked at for each place of a crash.
-    pub fates_max: usize,
+    pub outcomes_max: usize,
     /// Crashes inside the recovery of each first crash.
     pub second_crashes: usize,
     pub seed: u64,
@@ -43,11 +43,11 @@ impl fmt::Display for Report {
 pub fn settings() -> Settings {
     Settings {
         // A journal file has four blocks for groups, and the one that is kept.
-        lane_file_bytes: 20 << 10,
-        lane_bytes_max: 120 << 10,
+        journal_file_bytes: 20 << 10,
+        journal_bytes_max: 120 << 10,
         checkpoint_bytes: u64::MAX / 2,
-        group_bytes_max: 16 << 10,
-        piece_bytes: 4 << 10,
+        commit_bytes_max: 16 << 10,
+        segment_write_bytes: 4 << 10,
         direct_bytes: 9 << 10,
         direct_batch_bytes: 0,
         syncers: 1,
@@ -122,15 +122,15 @@ impl Pace {
 fn base() -> (Disk, Model) {
     static BASE: OnceLock<(parking_lot::Mutex<Disk>, Model)> = OnceLock::new();
     let (disk, model) = BASE.get_or_init(|| {
-        let rig = Rig::on(Disk::new(1), settings()).unwrap();
+        let test = Harness::on(Disk::new(1), settings()).unwrap();
         let mut model = Model::default();
         for op in [Op::Create, Op::Append, Op::AppendLarge, Op::Append] {
-            model.apply(op, &rig);
-            rig.run_for(Duration::from_secs(2));
-            model.observe(&rig);
+            model.apply(op, &test);
+            test.run_for(Duration::from_secs(2));
+            model.observe(&test);
         }
-        rig.close();
-        (parking_lot::Mutex::new(rig.disk.kill().durable_image()), model)
+        test.close();
+        (parking_lot::Mutex::new(test.disk.kill().durable_image()), model)
     });
     (disk.lock().fork(), model.clone())
 }
@@ -144,31 +144,31 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     report.sequences += 1;
     let (disk, mut model) = base();
     let label = format!("{sequence:?} {pace:?}");
-    let _told = Told(&label);
-    let rig = Rig::with_seed(disk, settings(), 5).unwrap();
-    model.reopened(&rig);
+    let _told = PrintOnPanic(&label);
+    let test = Harness::with_seed(disk, settings(), 5).unwrap();
+    model.reopened(&test);
     let mut chance = Chance::new(bounds.seed);
     let mut order = Chance::new(if let Pace::Random(seed) = pace { seed } else { 0 });
     let mut seen = None;
-    let mut crash = |rig: &Rig, model: &Model| {
+    let mut crash = |test: &Harness, model: &Model| {
         // If neither the disk nor the promises have changed, a crash leaves nothing new.
-        let now = Some((rig.disk.operations(), model.promises()));
+        let now = Some((test.disk.operations(), model.promises()));
         if seen != now {
             seen = now;
-            recovery_checks::crash(rig, model, &label, bounds, &mut chance, report);
+            recovery_checks::crash(test, model, &label, bounds, &mut chance, report);
         }
     };
     for op in sequence {
-        model.apply(*op, &rig);
-        crash(&rig, &model);
+        model.apply(*op, &test);
+        crash(&test, &model);
         match pace {
-            Pace::Settled => step_until_quiet(&rig, &mut model, &mut crash),
+            Pace::Settled => step_until_quiet(&test, &mut model, &mut crash),
             Pace::AtOnce => {}
             Pace::Random(_) => {
                 for _ in 0..order.index(12) {
-                    step(&rig, &mut order);
-                    model.observe(&rig);
-                    crash(&rig, &model);
+                    step(&test, &mut order);
+                    model.observe(&test);
+                    crash(&test, &model);
                 }
             }
         }
@@ -176,22 +176,22 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     if let Pace::Random(_) = pace {
         // Work that comes late, such as a compaction, meets other work in any order too.
         for _ in 0..order.index(80) {
-            step(&rig, &mut order);
-            model.observe(&rig);
-            crash(&rig, &model);
+            step(&test, &mut order);
+            model.observe(&test);
+            crash(&test, &model);
         }
     }
-    step_until_quiet(&rig, &mut model, &mut crash);
-    rig.run_for(Duration::from_secs(2));
-    model.observe(&rig);
-    crash(&rig, &model);
-    rig.world.end();
+    step_until_quiet(&test, &mut model, &mut crash);
+    test.run_for(Duration::from_secs(2));
+    model.observe(&test);
+    crash(&test, &model);
+    test.process.end();
 }
 
 /// Prints the sequence when a test panics.
-struct Told<'a>(&'a str);
+struct PrintOnPanic<'a>(&'a str);
 
-impl Drop for Told<'_> {
+impl Drop for PrintOnPanic<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("in the sequence {}", self.0);
@@ -199,30 +199,30 @@ impl Drop for Told<'_> {
     }
 }
 
-fn step(rig: &Rig, order: &mut Chance) {
-    let runnable = rig.world.runnable();
+fn step(test: &Harness, order: &mut Chance) {
+    let runnable = test.process.runnable();
     if runnable.is_empty() {
-        if let Some(at) = rig.world.next_timer() {
-            rig.world.set_now(at);
+        if let Some(at) = test.process.next_timer() {
+            test.process.set_now(at);
         }
         return;
     }
-    rig.world.step_at(*order.pick(&runnable));
+    test.process.step_at(*order.pick(&runnable));
 }
 
 /// Steps the workers until they rest. Power may fail before and after each step.
-fn step_until_quiet(rig: &Rig, model: &mut Model, crash: &mut impl FnMut(&Rig, &Model)) {
-    let deadline = env::Clock::now(&*rig.world) + Duration::from_millis(20);
+fn step_until_quiet(test: &Harness, model: &mut Model, crash: &mut impl FnMut(&Harness, &Model)) {
+    let deadline = env::Clock::now(&*test.process) + Duration::from_millis(20);
     for _ in 0..3000 {
-        if !rig.world.step_any() {
-            match rig.world.next_timer() {
-                Some(at) if at <= deadline => rig.world.set_now(at),
+        if !test.process.step_any() {
+            match test.process.next_timer() {
+                Some(at) if at <= deadline => test.process.set_now(at),
                 _ => return,
             }
             continue;
         }
-        model.observe(rig);
-        crash(rig, model);
+        model.observe(test);
+        crash(test, model);
     }
     panic!("the workers do not come to rest");
 }
@@ -230,15 +230,15 @@ fn step_until_quiet(rig: &Rig, model: &mut Model, crash: &mut impl FnMut(&Rig, &
 pub const TEARING: Tearing = Tearing::At512;
 
 /// Starts on this disk. With little memory a recovery writes what it would otherwise keep.
-pub fn open(disk: Disk, has_memory: bool) -> Result<Rig, storage::OpenError> {
+pub fn open(disk: Disk, has_memory: bool) -> Result<Harness, storage::OpenError> {
     let memory_bytes_max = if has_memory { 1 << 20 } else { 0 };
-    Rig::with_seed(disk, Settings { memory_bytes_max, ..settings() }, 9)
+    Harness::with_seed(disk, Settings { memory_bytes_max, ..settings() }, 9)
 }
 
 pub use harness::contents;
 
 /// Prints the group headers of all journal files, for whoever looks into a failure.
-pub fn show_lane(disk: &Disk) {
+pub fn show_journal(disk: &Disk) {
     for slot in 0..10 {
         let Some(bytes) = disk.visible(format!("{}/lane/lane-{slot:05}", harness::ROOT)) else { continue };
         eprintln!("journal file {slot}, {} bytes", bytes.len());

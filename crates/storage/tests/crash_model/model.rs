@@ -7,7 +7,7 @@ use env::sim::disk::{Call, Fault};
 use record::{BatchMut, LeaderEpoch, Offset};
 use storage::{AppendedBatch, Durability, Log, LogConfig, Ticket};
 
-use crate::harness::{self, Rig, append};
+use crate::harness::{self, Harness, append};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Op {
@@ -94,30 +94,30 @@ pub struct LogModel {
     pub compactable: usize,
     /// Acknowledgements that are waited for: an end, and how many batches lie below it.
     waits: Vec<(Offset, usize)>,
-    pub truncation: Option<Asked<Offset, Result<Offset, storage::TruncateError>>>,
-    pub reset: Option<Asked<Offset, Result<Offset, storage::TruncateError>>>,
+    pub truncation: Option<PendingRequest<Offset, Result<Offset, storage::TruncateError>>>,
+    pub reset: Option<PendingRequest<Offset, Result<Offset, storage::TruncateError>>>,
     /// Batches that must be set aside: those that a truncation or a reset took although some were committed.
     pub set_aside: Vec<Bytes>,
     /// The truncation or the reset that is on its way sets aside what it takes.
-    pub keeps: bool,
-    pub log_start_move: Option<Asked<Offset, Result<Offset, storage::LogStartError>>>,
-    pub deletion: Option<Asked<(), Result<(), storage::Offline>>>,
+    pub sets_aside: bool,
+    pub log_start_move: Option<PendingRequest<Offset, Result<Offset, storage::LogStartError>>>,
+    pub deletion: Option<PendingRequest<(), Result<(), storage::Offline>>>,
     pub is_deleted: bool,
 }
 
 /// A request whose answer has not come. Clones of the model do not wait for it.
-pub struct Asked<T, A> {
+pub struct PendingRequest<T, A> {
     pub what: T,
     ticket: Option<Ticket<A>>,
 }
 
-impl<T: Copy, A> Clone for Asked<T, A> {
+impl<T: Copy, A> Clone for PendingRequest<T, A> {
     fn clone(&self) -> Self {
         Self { what: self.what, ticket: None }
     }
 }
 
-impl<T, A> Asked<T, A> {
+impl<T, A> PendingRequest<T, A> {
     fn new(what: T, ticket: Ticket<A>) -> Option<Self> {
         Some(Self { what, ticket: Some(ticket) })
     }
@@ -128,99 +128,100 @@ impl<T, A> Asked<T, A> {
 }
 
 impl Model {
-    pub fn reopened(&mut self, rig: &Rig) {
+    pub fn reopened(&mut self, test: &Harness) {
         for (topic, model) in &self.logs {
-            assert_eq!(harness::contents(&rig.log(topic)), model.all(), "the base is not what it was");
+            assert_eq!(harness::contents(&test.log(topic)), model.all(), "the base is not what it was");
         }
     }
 
-    pub fn apply(&mut self, op: Op, rig: &Rig) {
+    pub fn apply(&mut self, op: Op, test: &Harness) {
         self.tag += 1;
         match op {
-            Op::Append => self.append(rig, 40),
-            Op::AppendLarge => self.append(rig, 5000),
-            Op::AppendDirect => self.append(rig, 10_000),
-            Op::AppendOther => self.append_other(rig),
-            Op::Checkpoint => rig.dir.checkpoint(),
-            Op::Compact => self.compact(rig),
-            Op::Create => self.create(rig),
-            Op::CutCommitted => self.cut_committed(rig),
-            Op::Delete => self.delete(rig),
+            Op::Append => self.append(test, 40),
+            Op::AppendLarge => self.append(test, 5000),
+            Op::AppendDirect => self.append(test, 10_000),
+            Op::AppendOther => self.append_other(test),
+            Op::Checkpoint => test.dir.checkpoint(),
+            Op::Compact => self.compact(test),
+            Op::Create => self.create(test),
+            Op::CutCommitted => self.truncate_committed(test),
+            Op::Delete => self.delete(test),
             Op::Full => {
                 self.is_full ^= true;
-                rig.disk.set_free_bytes(if self.is_full { 0 } else { 1 << 30 });
+                test.disk.set_free_bytes(if self.is_full { 0 } else { 1 << 30 });
             }
-            Op::FailSync => rig.disk.inject(Fault::input_output(Call::SyncData)),
-            Op::Duplicate => self.duplicate(rig),
-            Op::LogStart => self.move_log_start(rig),
+            Op::FailSync => test.disk.inject(Fault::input_output(Call::SyncData)),
+            Op::Duplicate => self.duplicate(test),
+            Op::LogStart => self.move_log_start(test),
             Op::Recreate => {
-                self.delete(rig);
-                self.create(rig);
-                self.append(rig, 40);
+                self.delete(test);
+                self.create(test);
+                self.append(test, 40);
             }
             Op::RecreateRelaxed => {
-                self.delete(rig);
-                self.create_with(rig, Durability::Relaxed);
+                self.delete(test);
+                self.create_with(test, Durability::Relaxed);
                 for _ in 0..3 {
-                    self.append(rig, 40);
+                    self.append(test, 40);
                 }
             }
-            Op::Reset => self.reset(rig),
-            Op::Roll => self.roll(rig),
-            Op::Switch => self.switch(rig),
-            Op::Wait => rig.world.set_now(env::Clock::now(&*rig.world) + std::time::Duration::from_secs(1)),
-            Op::Truncate => self.truncate(rig),
+            Op::Reset => self.reset(test),
+            Op::Roll => self.roll(test),
+            Op::Switch => self.switch(test),
+            Op::Wait => test.process.set_now(env::Clock::now(&*test.process) + std::time::Duration::from_secs(1)),
+            Op::Truncate => self.truncate(test),
         }
-        self.observe(rig);
+        self.observe(test);
     }
 
-    fn create(&mut self, rig: &Rig) {
-        self.create_with(rig, Durability::Flush);
+    fn create(&mut self, test: &Harness) {
+        self.create_with(test, Durability::Flush);
     }
 
-    fn create_with(&mut self, rig: &Rig, durability: Durability) {
-        if rig.dir.is_offline() {
+    fn create_with(&mut self, test: &Harness, durability: Durability) {
+        if test.dir.is_offline() {
             return;
         }
         self.generation += 1;
         self.main = format!("a{}", self.generation);
-        rig.create_with(&self.main, LogConfig { durability, ..LogConfig::default() });
+        test.create_with(&self.main, LogConfig { durability, ..LogConfig::default() });
         let is_relaxed = durability == Durability::Relaxed;
         let model = LogModel { is_relaxed, ..LogModel::default() };
         self.logs.insert(self.main.clone(), model);
     }
 
-    fn with_main(&mut self, rig: &Rig, act: impl FnOnce(&mut LogModel, &Arc<Log>)) {
-        if let (Some(model), Some(log)) = (self.logs.get_mut(&self.main), rig.dir.log(harness::topic_id(&self.main), 0))
+    fn with_main(&mut self, test: &Harness, act: impl FnOnce(&mut LogModel, &Arc<Log>)) {
+        if let (Some(model), Some(log)) =
+            (self.logs.get_mut(&self.main), test.dir.log(harness::topic_id(&self.main), 0))
         {
             act(model, &log);
         }
     }
 
-    fn append(&mut self, rig: &Rig, value_bytes: usize) {
+    fn append(&mut self, test: &Harness, value_bytes: usize) {
         let tag = self.tag;
-        self.with_main(rig, |model, log| model.append(log, tag, value_bytes));
+        self.with_main(test, |model, log| model.append(log, tag, value_bytes));
     }
 
-    fn append_other(&mut self, rig: &Rig) {
+    fn append_other(&mut self, test: &Harness) {
         let name = "other";
         if !self.logs.contains_key(name) {
-            if rig.dir.is_offline() {
+            if test.dir.is_offline() {
                 return;
             }
-            rig.create_with(name, LogConfig::default());
+            test.create_with(name, LogConfig::default());
             self.logs.insert(name.to_owned(), LogModel::default());
         }
         let model = self.logs.get_mut(name).unwrap();
-        model.append(&rig.log(name), self.tag, 600);
+        model.append(&test.log(name), self.tag, 600);
     }
 
-    fn delete(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| model.deletion = Asked::new((), rig.dir.delete_log(log)));
+    fn delete(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| model.deletion = PendingRequest::new((), test.dir.delete_log(log)));
     }
 
-    fn duplicate(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| {
+    fn duplicate(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| {
             let Some(last) = model.batches.last().cloned() else { return };
             let count = model.batches.len();
             let bytes = as_sent(&last);
@@ -231,63 +232,63 @@ impl Model {
         });
     }
 
-    fn move_log_start(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| {
+    fn move_log_start(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| {
             let to = model.ends.iter().rev().nth(1).copied().unwrap_or(model.log_start);
             if to > model.log_start && model.log_start_move.is_none() && !model.is_changing() {
-                model.log_start_move = Asked::new(to, log.advance_log_start(to));
+                model.log_start_move = PendingRequest::new(to, log.advance_log_start(to));
             }
         });
     }
 
-    fn truncate(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| {
+    fn truncate(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| {
             let to = model.ends.iter().rev().nth(2).copied().unwrap_or(model.log_start);
             // Nobody truncates while a later log start is on its way.
             if !model.is_changing() && model.log_start_move.is_none() && to >= model.log_start {
-                model.truncation = Asked::new(to, log.truncate_to(to));
+                model.truncation = PendingRequest::new(to, log.truncate_to(to));
             }
         });
     }
 
-    fn cut_committed(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| {
+    fn truncate_committed(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| {
             let to = model.ends.iter().rev().nth(1).copied().unwrap_or(model.log_start);
             if !model.is_changing() && model.log_start_move.is_none() && to >= model.log_start {
                 log.learn_high_watermark(log.ends().durable_end);
-                model.keeps = to < log.high_watermark_learned();
-                model.truncation = Asked::new(to, log.truncate_committed_to(to));
+                model.sets_aside = to < log.high_watermark_learned();
+                model.truncation = PendingRequest::new(to, log.truncate_committed_to(to));
             }
         });
     }
 
     /// Resets the log to an offset behind its end or within it. Within it, committed batches are set aside.
-    fn reset(&mut self, rig: &Rig) {
+    fn reset(&mut self, test: &Harness) {
         let tag = self.tag as i64;
-        self.with_main(rig, |model, log| {
+        self.with_main(test, |model, log| {
             if !model.is_changing() && model.log_start_move.is_none() {
                 log.learn_high_watermark(log.ends().durable_end);
                 let end = log.ends().log_end;
                 let start = if tag % 2 == 0 { end + 3 } else { Offset(end.0 / 2) };
-                model.keeps = start < log.high_watermark_learned();
-                model.reset = Asked::new(start, log.reset_to(start));
+                model.sets_aside = start < log.high_watermark_learned();
+                model.reset = PendingRequest::new(start, log.reset_to(start));
             }
         });
     }
 
     /// Has the next batch begin a new segment, and appends it.
-    fn roll(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| {
+    fn roll(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| {
             let durability = if model.is_relaxed { Durability::Relaxed } else { Durability::Flush };
             log.configure(LogConfig { segment_bytes: 1, durability, ..LogConfig::default() });
         });
-        self.append(rig, 60);
+        self.append(test, 60);
     }
 
     /// Closes the segments below the high watermark, and sets a policy that leaves one of their records.
-    fn compact(&mut self, rig: &Rig) {
-        self.roll(rig);
-        self.with_main(rig, |model, log| {
+    fn compact(&mut self, test: &Harness) {
+        self.roll(test);
+        self.with_main(test, |model, log| {
             let durability = if model.is_relaxed { Durability::Relaxed } else { Durability::Flush };
             log.configure(LogConfig {
                 compacts: true,
@@ -304,11 +305,11 @@ impl Model {
                 model.compactable = durable;
             }
         });
-        rig.dir.compact();
+        test.dir.compact();
     }
 
-    fn switch(&mut self, rig: &Rig) {
-        self.with_main(rig, |model, log| {
+    fn switch(&mut self, test: &Harness) {
+        self.with_main(test, |model, log| {
             model.is_relaxed = !model.is_relaxed;
             let durability = if model.is_relaxed { Durability::Relaxed } else { Durability::Flush };
             log.configure(LogConfig { durability, ..LogConfig::default() });
@@ -330,9 +331,9 @@ impl Model {
     }
 
     /// Takes note of what the engine has answered since.
-    pub fn observe(&mut self, rig: &Rig) {
+    pub fn observe(&mut self, test: &Harness) {
         for (topic, model) in &mut self.logs {
-            model.observe(rig.dir.log(harness::topic_id(topic), 0).as_deref());
+            model.observe(test.dir.log(harness::topic_id(topic), 0).as_deref());
         }
     }
 }
@@ -350,7 +351,7 @@ impl LogModel {
 
     /// Applies a reset that is done.
     fn restart(&mut self, start: Offset) {
-        if self.keeps {
+        if self.sets_aside {
             // Batches that compaction may have taken before cannot be set aside.
             self.set_aside.extend(self.batches.drain(self.compactable.saturating_sub(1)..));
         }
@@ -405,15 +406,15 @@ impl LogModel {
         if self.deletion.as_mut().is_some_and(|asked| asked.answer().is_some()) {
             self.is_deleted = true;
         }
-        if let Some(Ok(to)) = self.log_start_move.as_mut().and_then(Asked::answer) {
+        if let Some(Ok(to)) = self.log_start_move.as_mut().and_then(PendingRequest::answer) {
             self.log_start = to;
             self.log_start_move = None;
         }
-        if let Some(answer) = self.truncation.as_mut().and_then(Asked::answer) {
+        if let Some(answer) = self.truncation.as_mut().and_then(PendingRequest::answer) {
             self.truncation = None;
             if let Ok(end) = answer {
                 let count = self.count_at(end);
-                if self.keeps {
+                if self.sets_aside {
                     self.set_aside.extend_from_slice(&self.batches[count..]);
                 }
                 self.compactable = self.compactable.min(count);
@@ -425,8 +426,8 @@ impl LogModel {
                 self.waits.retain(|(_, waiting)| *waiting <= count);
             }
         }
-        self.keeps &= self.truncation.is_some() || self.reset.is_some();
-        if let Some(Ok(start)) = self.reset.as_mut().and_then(Asked::answer) {
+        self.sets_aside &= self.truncation.is_some() || self.reset.is_some();
+        if let Some(Ok(start)) = self.reset.as_mut().and_then(PendingRequest::answer) {
             self.restart(start);
         }
         let Some(log) = log else { return };
@@ -441,8 +442,8 @@ impl LogModel {
     }
 
     /// How many batches must be there after a crash.
-    pub fn owed(&self, kernel_lives: bool) -> usize {
-        if kernel_lives { self.acknowledged.max(self.durable) } else { self.durable }
+    pub fn required(&self, keeps_page_cache: bool) -> usize {
+        if keeps_page_cache { self.acknowledged.max(self.durable) } else { self.durable }
     }
 }
 

@@ -22,36 +22,36 @@ use storage::{AppendError, AppendedBatch, Identity, Log, LogDir, OpenError, Sett
 pub const ROOT: &str = "/data";
 pub const NOW: Timestamp = Timestamp(1_000_000);
 
-pub struct Rig {
+pub struct Harness {
     pub disk: Disk,
-    pub world: Arc<World>,
+    pub process: Arc<SimProcess>,
     pub dir: LogDir,
 }
 
 /// Clock, chance and workers of one process.
-pub struct World {
+pub struct SimProcess {
     now: AtomicU64,
     wall_ms: AtomicI64,
     chance: Mutex<Chance>,
-    workers: Mutex<Vec<Slot>>,
+    workers: Mutex<Vec<WorkerSlot>>,
 }
 
-struct Slot {
+struct WorkerSlot {
     name: &'static str,
     worker: Option<Box<dyn Worker>>,
-    rung: Arc<AtomicBool>,
+    is_woken: Arc<AtomicBool>,
     next: Next,
 }
 
 /// Small sizes, so that a few appends make everything happen.
 pub fn settings() -> Settings {
     Settings {
-        lane_file_bytes: 64 << 10,
-        lane_bytes_max: 512 << 10,
+        journal_file_bytes: 64 << 10,
+        journal_bytes_max: 512 << 10,
         checkpoint_bytes: u64::MAX / 2,
-        group_bytes_max: 32 << 10,
+        commit_bytes_max: 32 << 10,
         memory_bytes_max: 1 << 20,
-        piece_bytes: 8 << 10,
+        segment_write_bytes: 8 << 10,
         ..Settings::default()
     }
 }
@@ -60,50 +60,50 @@ pub fn identity() -> Identity {
     Identity { cluster_id: None, node_id: 1 }
 }
 
-pub fn env_on(disk: &Disk, world: &Arc<World>) -> Env {
+pub fn env_on(disk: &Disk, process: &Arc<SimProcess>) -> Env {
     Env {
-        clock: world.clone(),
+        clock: process.clone(),
         disk: Arc::new(disk.clone()),
         net: Arc::new(NoNet),
-        rng: world.clone(),
-        spawn: world.clone(),
+        rng: process.clone(),
+        spawn: process.clone(),
         tls: None,
     }
 }
 
-impl Rig {
-    pub fn new(settings: Settings) -> Rig {
-        Rig::on(Disk::new(1), settings).unwrap()
+impl Harness {
+    pub fn new(settings: Settings) -> Harness {
+        Harness::on(Disk::new(1), settings).unwrap()
     }
 
     /// Starts the next process on what a disk holds.
-    pub fn on(disk: Disk, settings: Settings) -> Result<Rig, OpenError> {
-        Rig::with_seed(disk, settings, 1)
+    pub fn on(disk: Disk, settings: Settings) -> Result<Harness, OpenError> {
+        Harness::with_seed(disk, settings, 1)
     }
 
-    pub fn with_seed(disk: Disk, settings: Settings, seed: u64) -> Result<Rig, OpenError> {
-        let world = World::new(seed);
-        let env = env_on(&disk, &world);
+    pub fn with_seed(disk: Disk, settings: Settings, seed: u64) -> Result<Harness, OpenError> {
+        let process = SimProcess::new(seed);
+        let env = env_on(&disk, &process);
         let dir = LogDir::open(&env, Path::new(ROOT), &identity(), settings)?;
-        Ok(Rig { disk, world, dir })
+        Ok(Harness { disk, process, dir })
     }
 
     /// Runs everybody until nothing is left to be done at once.
     pub fn run(&self) {
-        while self.world.step_any() {}
+        while self.process.step_any() {}
     }
 
     /// Runs everybody over this span of time.
     pub fn run_for(&self, span: Duration) {
-        let end = self.world.now() + span;
+        let end = self.process.now() + span;
         loop {
             self.run();
-            match self.world.next_timer() {
-                Some(at) if at <= end => self.world.set_now(at),
+            match self.process.next_timer() {
+                Some(at) if at <= end => self.process.set_now(at),
                 _ => break,
             }
         }
-        self.world.set_now(end);
+        self.process.set_now(end);
         self.run();
     }
 
@@ -237,9 +237,9 @@ pub fn contents_from(log: &Log, from: Offset) -> Vec<u8> {
     all
 }
 
-impl World {
-    pub fn new(seed: u64) -> Arc<World> {
-        Arc::new(World {
+impl SimProcess {
+    pub fn new(seed: u64) -> Arc<SimProcess> {
+        Arc::new(SimProcess {
             now: AtomicU64::new(1),
             wall_ms: AtomicI64::new(NOW.0),
             chance: Mutex::new(Chance::new(seed)),
@@ -280,7 +280,7 @@ impl World {
             if !slot.is_runnable(now) {
                 return false;
             }
-            slot.rung.store(false, Ordering::Relaxed);
+            slot.is_woken.store(false, Ordering::Relaxed);
             slot.worker.take().expect("runnable")
         };
         let next = worker.step();
@@ -294,7 +294,7 @@ impl World {
 
     pub fn next_timer(&self) -> Option<Instant> {
         let workers = self.workers.lock();
-        let at = |slot: &Slot| match (slot.next, &slot.worker) {
+        let at = |slot: &WorkerSlot| match (slot.next, &slot.worker) {
             (Next::At(at), Some(_)) => Some(at),
             _ => None,
         };
@@ -307,39 +307,39 @@ impl World {
     }
 }
 
-impl Slot {
+impl WorkerSlot {
     fn is_runnable(&self, now: Instant) -> bool {
         let is_due = match self.next {
             Next::Again => true,
             Next::At(at) => at <= now,
             Next::Idle | Next::Stop => false,
         };
-        self.worker.is_some() && (is_due || self.rung.load(Ordering::Relaxed))
+        self.worker.is_some() && (is_due || self.is_woken.load(Ordering::Relaxed))
     }
 }
 
-struct Bell(Arc<AtomicBool>);
+struct WakeFlag(Arc<AtomicBool>);
 
-impl Wake for Bell {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl Spawn for World {
+impl Spawn for SimProcess {
     fn task(&self, _name: &'static str, _future: BoxFuture<()>) {
         panic!("the engine has no tasks");
     }
 
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle {
-        let rung = Arc::new(AtomicBool::new(false));
-        let (handle, _stopped) = WorkerHandle::new(Arc::new(Bell(rung.clone())).into());
-        self.workers.lock().push(Slot { name, worker: Some(worker), rung, next: Next::Again });
+        let is_woken = Arc::new(AtomicBool::new(false));
+        let (handle, _stopped) = WorkerHandle::new(Arc::new(WakeFlag(is_woken.clone())).into());
+        self.workers.lock().push(WorkerSlot { name, worker: Some(worker), is_woken, next: Next::Again });
         handle
     }
 }
 
-impl Clock for World {
+impl Clock for SimProcess {
     fn now(&self) -> Instant {
         Instant(self.now.load(Ordering::Relaxed))
     }
@@ -353,7 +353,7 @@ impl Clock for World {
     }
 }
 
-impl Rng for World {
+impl Rng for SimProcess {
     fn fill(&self, bytes: &mut [u8]) {
         self.chance.lock().fill(bytes);
     }

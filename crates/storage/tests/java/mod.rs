@@ -51,8 +51,8 @@ impl Oracle {
         Oracle { process, to, from }
     }
 
-    pub fn ask(&mut self, question: &[u8]) -> Vec<u8> {
-        self.to.write_all(question).unwrap();
+    pub fn request(&mut self, request: &[u8]) -> Vec<u8> {
+        self.to.write_all(request).unwrap();
         self.to.flush().unwrap();
         let mut length = [0; 4];
         self.from.read_exact(&mut length).expect("an answer from Java");
@@ -61,8 +61,8 @@ impl Oracle {
         answer
     }
 
-    pub fn ask_text(&mut self, question: &[u8]) -> String {
-        String::from_utf8(self.ask(question)).unwrap()
+    pub fn request_text(&mut self, request: &[u8]) -> String {
+        String::from_utf8(self.request(request)).unwrap()
     }
 }
 

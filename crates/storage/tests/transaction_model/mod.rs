@@ -12,7 +12,7 @@ use storage::validate::Origin;
 use storage::{Log, LogConfig, Settings};
 
 use super::consumer::{CLIENT, Delivered, append, end, fetch, plain, transactional};
-use super::harness::{NOW, Rig, contents, contents_from, topic_id};
+use super::harness::{Harness, NOW, contents, contents_from, topic_id};
 
 pub const DELETE_RETENTION_MS: i64 = 1000;
 const KEYS: u64 = 12;
@@ -35,18 +35,18 @@ struct Producer {
 
 /// What was decided up to some end of the log.
 #[derive(Clone, Default)]
-struct Decided {
+struct ExpectedState {
     producers: BTreeMap<i64, Producer>,
     committed: BTreeMap<Offset, Written>,
 }
 
 pub struct Model {
-    pub rig: Rig,
+    pub test: Harness,
     settings: Settings,
     config: LogConfig,
     version: TransactionVersion,
     /// After each batch: where the log ended, and what was decided then.
-    history: Vec<(Offset, Decided)>,
+    history: Vec<(Offset, ExpectedState)>,
     /// The newest epoch that each producer's coordinator has given out.
     epochs: BTreeMap<i64, i16>,
     /// What all replicas have: nothing below it is ever cut.
@@ -56,12 +56,12 @@ pub struct Model {
     copy: Option<(Arc<Log>, i64)>,
     /// Markers, and whether they have aborted records.
     markers: BTreeMap<Offset, bool>,
-    found: Found,
+    found: Coverage,
 }
 
 /// How much of what the test is about has happened.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct Coverage {
     /// Aborted transactions that had records above the log start, and how many of their markers are gone.
     pub aborted: usize,
     pub aborted_gone: usize,
@@ -69,19 +69,19 @@ pub struct Found {
     pub markers_gone: usize,
     pub compactions: u64,
     pub crashes: usize,
-    pub cuts: usize,
+    pub truncations: usize,
     pub copies: usize,
 }
 
-impl std::ops::AddAssign for Found {
-    fn add_assign(&mut self, other: Found) {
+impl std::ops::AddAssign for Coverage {
+    fn add_assign(&mut self, other: Coverage) {
         self.aborted += other.aborted;
         self.aborted_gone += other.aborted_gone;
         self.markers += other.markers;
         self.markers_gone += other.markers_gone;
         self.compactions += other.compactions;
         self.crashes += other.crashes;
-        self.cuts += other.cuts;
+        self.truncations += other.truncations;
         self.copies += other.copies;
     }
 }
@@ -100,34 +100,34 @@ pub fn config() -> LogConfig {
 
 impl Model {
     pub fn new(settings: Settings, version: TransactionVersion) -> Model {
-        let rig = Rig::new(settings.clone());
+        let test = Harness::new(settings.clone());
         // If transactions have no epochs of their own, a producer that comes back goes on with a sequence that must
         // still be known.
         let expires = version == TransactionVersion::V2;
         let producer_expiration_ms = if expires { config().producer_expiration_ms } else { i64::MAX };
         let config = LogConfig { producer_expiration_ms, ..config() };
-        rig.create_with("t", config.clone());
+        test.create_with("t", config.clone());
         Model {
-            rig,
+            test,
             settings,
             config,
             version,
-            history: vec![(Offset::ZERO, Decided::default())],
+            history: vec![(Offset::ZERO, ExpectedState::default())],
             epochs: BTreeMap::new(),
             high_watermark: Offset::ZERO,
             wall_ms: NOW.0,
             copy: None,
             markers: BTreeMap::new(),
-            found: Found::default(),
+            found: Coverage::default(),
         }
     }
 
     pub fn log(&self) -> Arc<Log> {
-        self.rig.log("t")
+        self.test.log("t")
     }
 
     /// Appends a batch, and notes what is decided then.
-    fn append(&mut self, bytes: Vec<u8>, origin: Origin, decide: impl FnOnce(&mut Decided, Offset)) {
+    fn append(&mut self, bytes: Vec<u8>, origin: Origin, decide: impl FnOnce(&mut ExpectedState, Offset)) {
         let log = self.log();
         let appended = append(&log, bytes, origin).unwrap();
         let mut decided = self.decided().clone();
@@ -135,7 +135,7 @@ impl Model {
         self.history.push((appended.end, decided));
     }
 
-    fn decided(&self) -> &Decided {
+    fn decided(&self) -> &ExpectedState {
         &self.history.last().expect("it begins with the empty log").1
     }
 
@@ -196,46 +196,46 @@ impl Model {
         }
     }
 
-    pub fn crash(&mut self, cut: Option<Offset>, chance: &mut Chance) {
-        if cut.is_none() && chance.happens(0.5) {
-            self.rig.run_for(Duration::from_secs(2));
+    pub fn crash(&mut self, truncate: Option<Offset>, chance: &mut Chance) {
+        if truncate.is_none() && chance.happens(0.5) {
+            self.test.run_for(Duration::from_secs(2));
         }
         // The crash comes mostly in the middle of some work.
-        self.rig.dir.compact();
+        self.test.dir.compact();
         for _ in 0..chance.index(120) {
-            let runnable = self.rig.world.runnable();
+            let runnable = self.test.process.runnable();
             if !runnable.is_empty() {
-                self.rig.world.step_at(*chance.pick(&runnable));
+                self.test.process.step_at(*chance.pick(&runnable));
             }
         }
         // A truncation may be on its way.
-        let least_end = self.log().ends().durable_end.min(cut.unwrap_or(Offset(i64::MAX)));
-        self.found.compactions += self.rig.dir.counters().compactions;
-        let disk = if chance.happens(0.5) { self.rig.disk.kill() } else { self.rig.disk.power_loss(chance) };
-        self.rig.world.end();
+        let least_end = self.log().ends().durable_end.min(truncate.unwrap_or(Offset(i64::MAX)));
+        self.found.compactions += self.test.dir.counters().compactions;
+        let disk = if chance.happens(0.5) { self.test.disk.kill() } else { self.test.disk.power_loss(chance) };
+        self.test.process.end();
         let had_copy = self.copy.take().is_some();
-        self.rig = Rig::on(disk, self.settings.clone()).unwrap();
-        self.rig.world.set_wall_ms(self.wall_ms);
+        self.test = Harness::on(disk, self.settings.clone()).unwrap();
+        self.test.process.set_wall_ms(self.wall_ms);
         let log = self.log();
         log.configure(self.config.clone());
         assert!(log.ends().log_end >= least_end);
         self.go_back(log.ends().log_end);
-        if had_copy && let Some(copy) = self.rig.dir.log(topic_id("copy"), 0) {
-            self.rig.wait(self.rig.dir.delete_log(&copy)).unwrap();
+        if had_copy && let Some(copy) = self.test.dir.log(topic_id("copy"), 0) {
+            self.test.wait(self.test.dir.delete_log(&copy)).unwrap();
         }
         self.found.crashes += 1;
     }
 
-    pub fn cut(&mut self, chance: &mut Chance) {
+    pub fn truncate(&mut self, chance: &mut Chance) {
         let back = chance.index(self.history.len().min(40));
         let (to, _) = self.history[self.history.len() - 1 - back];
         if to >= self.high_watermark && to >= self.log().ends().log_start {
-            self.found.cuts += 1;
+            self.found.truncations += 1;
             let ticket = self.log().truncate_to(to);
             if chance.happens(0.3) {
                 self.crash(Some(to), chance);
             } else {
-                assert_eq!(self.rig.wait(ticket), Ok(to));
+                assert_eq!(self.test.wait(ticket), Ok(to));
                 self.go_back(to);
             }
         }
@@ -243,13 +243,13 @@ impl Model {
 
     /// Other replicas have some more, some time passes, and there may be something to compact.
     pub fn pass(&mut self, chance: &mut Chance) {
-        self.rig.run();
+        self.test.run();
         let Range { start, end } = self.high_watermark.0..self.log().ends().durable_end.0;
         let to = if chance.happens(0.6) { end } else { start + chance.in_range(0..(end - start + 1) as u64) as i64 };
         self.learn_high_watermark(Offset(to));
         self.wall_ms += chance.in_range(0..DELETE_RETENTION_MS as u64) as i64;
-        self.rig.world.set_wall_ms(self.wall_ms);
-        self.rig.run_for(Duration::from_millis(chance.in_range(0..400)));
+        self.test.process.set_wall_ms(self.wall_ms);
+        self.test.run_for(Duration::from_millis(chance.in_range(0..400)));
     }
 
     fn learn_high_watermark(&mut self, to: Offset) {
@@ -282,7 +282,7 @@ impl Model {
             at = next;
         }
         seen.retain(|record| record.offset >= from);
-        judge(&seen, &self.decided().committed, from..stable, self.wall_ms);
+        check_delivered(&seen, &self.decided().committed, from..stable, self.wall_ms);
     }
 
     /// A follower copies the log in two parts. The second part is compacted meanwhile, and the follower knows of
@@ -295,9 +295,9 @@ impl Model {
                 self.check_log(&copy, chance);
                 self.found.copies += 1;
             }
-            self.rig.wait(self.rig.dir.delete_log(&copy)).unwrap();
+            self.test.wait(self.test.dir.delete_log(&copy)).unwrap();
         } else {
-            let copy = self.rig.create("copy");
+            let copy = self.test.create("copy");
             self.copy_up_to(&copy, self.high_watermark);
             self.copy = Some((copy, self.wall_ms));
         }
@@ -306,12 +306,12 @@ impl Model {
     pub fn advance_log_start(&mut self, chance: &mut Chance) {
         let to = self.log().ends().log_start + chance.in_range(0..20) as i64;
         if to <= self.high_watermark {
-            self.rig.wait(self.log().advance_log_start(to)).unwrap();
+            self.test.wait(self.log().advance_log_start(to)).unwrap();
         }
     }
 
     /// Ends the model, and counts what is left of the markers.
-    pub fn finish(mut self) -> Found {
+    pub fn finish(mut self) -> Coverage {
         let log = self.log();
         let bytes = contents(&log);
         let left = Batches::new(&bytes).map(Result::unwrap).filter(|batch| batch.is_control());
@@ -323,8 +323,8 @@ impl Model {
             self.found.aborted += usize::from(has_aborted);
             self.found.aborted_gone += usize::from(has_aborted) * is_gone;
         }
-        self.found.compactions += self.rig.dir.counters().compactions;
-        self.rig.world.end();
+        self.found.compactions += self.test.dir.counters().compactions;
+        self.test.process.end();
         self.found
     }
 
@@ -344,7 +344,7 @@ impl Model {
 
 /// Checks that only committed records were read, in order, and the newest of each key among them. A tombstone may be
 /// gone when its time is over, with everything that it has deleted.
-fn judge(seen: &[Delivered], committed: &BTreeMap<Offset, Written>, range: Range<Offset>, now_ms: i64) {
+fn check_delivered(seen: &[Delivered], committed: &BTreeMap<Offset, Written>, range: Range<Offset>, now_ms: i64) {
     assert!(seen.is_sorted_by(|one, next| one.offset < next.offset), "out of order: {seen:?}");
     let mut last_seen = BTreeMap::new();
     for record in seen {

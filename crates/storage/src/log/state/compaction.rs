@@ -1,25 +1,25 @@
 //! What a log remembers of its compaction, and of the checkpoints that must cover a segment before it may be replaced.
 use record::Offset;
 
-use super::Reach;
+use super::LogPosition;
 
 #[derive(Debug)]
-pub(crate) struct Compaction {
+pub(crate) struct CompactionState {
     compacted_end: Offset,
     is_replacing: bool,
     rewrites: u64,
     is_being_copied: bool,
-    pub checkpointed: Checkpointed,
+    pub checkpointed: CheckpointCoverage,
 }
 
-impl Compaction {
+impl CompactionState {
     pub(super) fn at(compacted_end: Offset) -> Self {
         Self {
             compacted_end,
             is_replacing: false,
             rewrites: 0,
             is_being_copied: false,
-            checkpointed: Checkpointed::default(),
+            checkpointed: CheckpointCoverage::default(),
         }
     }
 
@@ -45,18 +45,18 @@ impl Compaction {
     }
 
     /// The log was cut at `end`: the segments from `base` on are not what they were.
-    pub(super) fn cut(&mut self, end: Offset, base: Offset) {
+    pub(super) fn truncate(&mut self, end: Offset, base: Offset) {
         self.rewrites += 1;
         self.compacted_end = self.compacted_end.min(end);
-        self.checkpointed.cut(base);
+        self.checkpointed.truncate(base);
     }
 
     /// The log is empty and begins at `start`.
     pub(super) fn restart(&mut self, start: Offset) {
         self.rewrites += 1;
         self.compacted_end = start;
-        self.checkpointed = Checkpointed::default();
-        self.checkpointed.cut(start);
+        self.checkpointed = CheckpointCoverage::default();
+        self.checkpointed.truncate(start);
     }
 
     pub(super) fn compacted_to(&mut self, end: Offset) {
@@ -82,7 +82,7 @@ impl Compaction {
 /// the log's producers. A replay writes nothing into segments that lie before S in both checkpoints, so these may be
 /// replaced.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Checkpointed {
+pub(crate) struct CheckpointCoverage {
     captured: Offset,
     durable: [Offset; 2],
     /// How many checkpoints still lack this log's producers, which neither the journal nor the segments would bring
@@ -92,9 +92,9 @@ pub(crate) struct Checkpointed {
     captured_producers: bool,
 }
 
-impl Checkpointed {
+impl CheckpointCoverage {
     /// The checkpoint that is being written takes its entry of the log now.
-    pub fn capture(&mut self, synced: &Reach) {
+    pub fn capture(&mut self, synced: &LogPosition) {
         self.captured = synced.place.segment;
         self.captured_producers = true;
     }
@@ -118,7 +118,7 @@ impl Checkpointed {
     }
 
     /// The log was cut: segments from `base` on are not what they were.
-    pub(super) fn cut(&mut self, base: Offset) {
+    pub(super) fn truncate(&mut self, base: Offset) {
         self.captured = self.captured.min(base);
         self.durable = self.durable.map(|durable| durable.min(base));
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use record::Offset;
 
 use super::LogEnds;
-use crate::journal::record::SegmentPlace;
-use crate::segment::{Segment, Summary, Written};
+use crate::journal::record::SegmentPosition;
+use crate::segment::{FilePosition, Segment, SegmentSummary};
 
-pub(crate) struct Files {
+pub(crate) struct LogFiles {
     /// Oldest first, never empty; the last one is the active one, which appends go to.
     pub segments: VecDeque<Arc<Segment>>,
     /// Segments below the log start, which are out of use. Their files stay until both checkpoints know the producers
@@ -20,9 +20,9 @@ pub(crate) struct Files {
     /// A recovery may have made files whose names were never synced.
     pub has_unsynced_names: bool,
     /// The newest segment whose name, and whose directory's name, are synced: only it takes direct pieces.
-    pub named: Option<Offset>,
+    pub durable_segment: Option<Offset>,
     /// The flusher has been asked to name the active segment.
-    pub is_naming: bool,
+    pub is_creating_file: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -31,7 +31,7 @@ pub(crate) struct DirectoryState {
     pub is_synced: bool,
 }
 
-impl Files {
+impl LogFiles {
     pub(super) fn with(segments: VecDeque<Arc<Segment>>, sealed_below: Offset) -> Self {
         Self {
             segments,
@@ -39,8 +39,8 @@ impl Files {
             sealed_below,
             directory: DirectoryState::default(),
             has_unsynced_names: false,
-            named: None,
-            is_naming: false,
+            durable_segment: None,
+            is_creating_file: false,
         }
     }
 
@@ -65,25 +65,25 @@ impl Files {
     }
 
     /// Where the next batch begins in the active segment.
-    pub fn next_place(&self) -> SegmentPlace {
+    pub fn next_place(&self) -> SegmentPosition {
         let summary = self.active().summary();
-        SegmentPlace { segment: summary.base_offset, position: summary.size_bytes }
+        SegmentPosition { segment: summary.base_offset, position: summary.size_bytes }
     }
 
     /// How far the file of this segment reaches.
-    pub fn written_of(&self, segment: &Segment, ends: &LogEnds) -> Written {
+    pub fn written_of(&self, segment: &Segment, ends: &LogEnds) -> FilePosition {
         let base = segment.base_offset();
         let place = ends.written.place;
         if base == place.segment {
-            Written { position: place.position, offset: ends.written.offset }
+            FilePosition { position: place.position, offset: ends.written.offset }
         } else if base < place.segment {
             whole(&segment.summary())
         } else {
-            Written { position: 0, offset: base }
+            FilePosition { position: 0, offset: base }
         }
     }
 }
 
-fn whole(summary: &Summary) -> Written {
-    Written { position: summary.size_bytes, offset: summary.end_offset }
+fn whole(summary: &SegmentSummary) -> FilePosition {
+    FilePosition { position: summary.size_bytes, offset: summary.end_offset }
 }

@@ -14,61 +14,61 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-pub(crate) use compaction::Compaction;
-pub(crate) use files::{DirectoryState, Files};
+pub(crate) use compaction::CompactionState;
+pub(crate) use files::{DirectoryState, LogFiles};
 pub(crate) use lock_guard::LockedLogState;
-pub(crate) use offsets::{LogEnds, Reach};
-pub(crate) use operation::{Control, Replacement};
-use producer_snapshots::Snapshots;
-pub(crate) use queues::Queues;
+pub(crate) use offsets::{LogEnds, LogPosition};
+pub(crate) use operation::{LogOperation, Replacement};
+use producer_snapshots::SnapshotSchedule;
+pub(crate) use queues::QueueMembership;
 use record::{Offset, Timestamp};
 
 use super::append::NewBatch;
-use super::{LogListener, LogStartError, Verifications, answer_now};
-use crate::context::TicketAnswer;
-use crate::journal::record::SegmentPlace;
+use super::{LogListener, LogStartError, Verifications, resolve};
+use crate::context::TicketSender;
+use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_tail::Tail;
-use crate::memory_budget::Budget;
+use crate::memory_budget::MemoryBudget;
 use crate::producer_state::ProducerState;
-use crate::roll::{Incoming, RollRules, should_roll};
-use crate::segment::{BatchPlace, IndexSettings, Segment, Summary, Written};
+use crate::roll::{IncomingBatch, RollRules, should_roll};
+use crate::segment::{BatchPosition, FilePosition, IndexSettings, Segment, SegmentSummary};
 use crate::settings::{Durability, LogConfig};
 
 pub(crate) struct LogState {
-    gate: Gate,
+    gate: AppendGate,
     stays_below: Offset,
     config: LogConfig,
     /// Retention removes nothing before the log is configured.
     pub is_configured: bool,
     pub listener: Option<Arc<dyn LogListener>>,
     ends: LogEnds,
-    files: Files,
+    files: LogFiles,
     tail: Tail,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
     pub verifications: Verifications,
-    snapshots: Snapshots,
+    snapshots: SnapshotSchedule,
     pub faulty: Vec<Range<Offset>>,
-    pub queues: Queues,
-    pub compaction: Compaction,
+    pub queues: QueueMembership,
+    pub compaction: CompactionState,
     /// The next group records these behind the log's data.
-    controls: Vec<Control>,
-    log_start_waiters: Vec<(Offset, TicketAnswer<Result<Offset, LogStartError>>)>,
+    operations: Vec<LogOperation>,
+    log_start_waiters: Vec<(Offset, TicketSender<Result<Offset, LogStartError>>)>,
     /// The newest group that has changed this state. A checkpoint's entry is exact up to this group.
     lsn: u64,
     /// The durability that the journal has on record. It is `Relaxed` only for a log of an earlier release, until the
     /// log's first group: such a log's files hold records that the journal never had.
     recorded_as: Durability,
     /// A truncation or a reset is durable, and not yet applied in memory.
-    is_cutting: bool,
+    is_truncating: bool,
     /// The record of the log's deletion is durable, not only asked for.
     is_gone: bool,
 }
 
 /// Whether the log takes appends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Gate {
+pub(crate) enum AppendGate {
     Open,
     /// Until a truncation or a reset is durable and done.
     Paused,
@@ -78,9 +78,9 @@ pub(crate) enum Gate {
 /// A log as a recovery has found it.
 pub(crate) struct RecoveredLog {
     pub log_start: Offset,
-    pub end: Reach,
-    pub written: Reach,
-    pub synced: Reach,
+    pub end: LogPosition,
+    pub written: LogPosition,
+    pub synced: LogPosition,
     pub tail: Tail,
     pub segments: VecDeque<Arc<Segment>>,
     pub dropped: Vec<Arc<Segment>>,
@@ -98,26 +98,26 @@ impl LogState {
     /// An empty log that begins at `start`.
     pub fn empty(start: Offset, segment: Arc<Segment>, config: LogConfig) -> Self {
         Self {
-            gate: Gate::Open,
+            gate: AppendGate::Open,
             stays_below: Offset(i64::MAX),
             config,
             is_configured: false,
             listener: None,
             ends: LogEnds::at(start),
-            files: Files::with(VecDeque::from([segment]), start),
+            files: LogFiles::with(VecDeque::from([segment]), start),
             tail: Tail::default(),
             epochs: LeaderEpochs::default(),
             producers: ProducerState::new(start),
             verifications: Verifications::default(),
-            snapshots: Snapshots::new(&ProducerState::new(start)),
+            snapshots: SnapshotSchedule::new(&ProducerState::new(start)),
             faulty: Vec::new(),
-            queues: Queues::default(),
-            compaction: Compaction::at(start),
-            controls: Vec::new(),
+            queues: QueueMembership::default(),
+            compaction: CompactionState::at(start),
+            operations: Vec::new(),
             log_start_waiters: Vec::new(),
             lsn: 0,
             recorded_as: Durability::Flush,
-            is_cutting: false,
+            is_truncating: false,
             is_gone: false,
         }
     }
@@ -125,30 +125,30 @@ impl LogState {
     pub fn recovered(log: RecoveredLog) -> Self {
         let RecoveredLog { end, synced, .. } = log;
         let ends = LogEnds { written: log.written, synced, ..LogEnds::at(end.offset) };
-        let mut files = Files::with(log.segments, synced.place.segment);
+        let mut files = LogFiles::with(log.segments, synced.place.segment);
         files.dropped = log.dropped;
         files.has_unsynced_names = log.has_unsynced_names;
         files.directory = DirectoryState { is_made: log.directory_is_made, is_synced: log.directory_is_made };
         let active = files.active().base_offset();
-        files.named = (synced.place.segment == active && synced.place.position > 0).then_some(active);
+        files.durable_segment = (synced.place.segment == active && synced.place.position > 0).then_some(active);
         let first = files.active().clone();
         let mut state = Self {
             ends: LogEnds { log_start: log.log_start, ..ends },
             files,
             tail: log.tail,
             epochs: log.epochs,
-            snapshots: Snapshots::new(&log.producers),
+            snapshots: SnapshotSchedule::new(&log.producers),
             producers: log.producers,
             faulty: log.faulty,
-            compaction: Compaction::at(log.compacted_end),
+            compaction: CompactionState::at(log.compacted_end),
             lsn: log.lsn,
             recorded_as: log.recorded_as,
             ..Self::empty(log.log_start, first, LogConfig::default())
         };
         state.unmark_below(log.log_start);
         if log.recorded_as == Durability::Relaxed {
-            state.gate = Gate::Paused;
-            state.controls.push(Control::Synced { end });
+            state.gate = AppendGate::Paused;
+            state.operations.push(LogOperation::Synced { end });
         }
         state
     }
@@ -156,9 +156,9 @@ impl LogState {
     /// Asserts what must hold whenever nobody has the lock, in release builds too: a state that contradicts itself must
     /// not reach the disk.
     fn check(&self) {
-        let holds = self.ends.are_in_order(self.is_cutting)
-            & (self.gate != Gate::Open || !self.is_cutting)
-            & (self.gate == Gate::Deleted || !self.is_gone);
+        let holds = self.ends.are_in_order(self.is_truncating)
+            & (self.gate != AppendGate::Open || !self.is_truncating)
+            & (self.gate == AppendGate::Deleted || !self.is_gone);
         if !holds {
             self.fail();
         }
@@ -167,11 +167,11 @@ impl LogState {
     #[cold]
     fn fail(&self) {
         if !env::process::is_unwinding() {
-            panic!("a log contradicts itself: {:?}, gate {:?}, cutting {}", self.ends, self.gate, self.is_cutting);
+            panic!("a log contradicts itself: {:?}, gate {:?}, cutting {}", self.ends, self.gate, self.is_truncating);
         }
     }
 
-    pub fn gate(&self) -> Gate {
+    pub fn gate(&self) -> AppendGate {
         self.gate
     }
 
@@ -183,7 +183,7 @@ impl LogState {
         &self.ends
     }
 
-    pub fn files(&self) -> &Files {
+    pub fn files(&self) -> &LogFiles {
         &self.files
     }
 
@@ -199,8 +199,8 @@ impl LogState {
         self.recorded_as
     }
 
-    pub fn is_cutting(&self) -> bool {
-        self.is_cutting
+    pub fn is_truncating(&self) -> bool {
+        self.is_truncating
     }
 
     pub fn is_gone(&self) -> bool {
@@ -218,7 +218,7 @@ impl LogState {
     }
 
     pub fn acknowledged_end(&self) -> Offset {
-        if self.is_relaxed() { self.ends.lane_end } else { self.ends.durable_end }
+        if self.is_relaxed() { self.ends.journal_end } else { self.ends.durable_end }
     }
 
     /// The end of the data that a group may take.
@@ -227,12 +227,12 @@ impl LogState {
     }
 
     /// How far the file of this segment reaches.
-    pub fn written_of(&self, segment: &Segment) -> Written {
+    pub fn written_of(&self, segment: &Segment) -> FilePosition {
         self.files.written_of(segment, &self.ends)
     }
 
     /// Whether a batch would go to a new segment.
-    pub fn rolls(&self, incoming: &Incoming, now: Timestamp) -> bool {
+    pub fn rolls(&self, incoming: &IncomingBatch, now: Timestamp) -> bool {
         let rules = RollRules {
             segment_bytes_max: self.config.segment_bytes,
             segment_ms: self.config.segment_ms,
@@ -265,34 +265,34 @@ impl LogState {
 /// Requests other than appends, and what becomes of them.
 impl LogState {
     /// Asks the committer to record this in the journal, behind everything that was appended before.
-    pub fn ask(&mut self, control: Control) {
-        self.controls.push(control);
+    pub fn request(&mut self, operation: LogOperation) {
+        self.operations.push(operation);
     }
 
-    pub fn is_asked_anything(&self) -> bool {
-        !self.controls.is_empty()
+    pub fn has_operations(&self) -> bool {
+        !self.operations.is_empty()
     }
 
-    pub fn take_controls(&mut self) -> Vec<Control> {
-        std::mem::take(&mut self.controls)
+    pub fn take_operations(&mut self) -> Vec<LogOperation> {
+        std::mem::take(&mut self.operations)
     }
 
     /// The group had no room for these controls: the next one takes them.
-    pub fn put_back(&mut self, controls: Vec<Control>) {
-        self.controls = controls;
+    pub fn put_back(&mut self, operations: Vec<LogOperation>) {
+        self.operations = operations;
     }
 
     /// Until `resume` no append comes in, and the log start does not rise above `stays_below`, since records there may
     /// go.
     pub fn pause(&mut self, stays_below: Offset) {
-        assert_eq!(self.gate, Gate::Open, "only an open log is paused");
-        self.gate = Gate::Paused;
+        assert_eq!(self.gate, AppendGate::Open, "only an open log is paused");
+        self.gate = AppendGate::Paused;
         self.stays_below = stays_below;
     }
 
     pub fn resume(&mut self) {
-        if self.gate == Gate::Paused {
-            self.gate = Gate::Open;
+        if self.gate == AppendGate::Paused {
+            self.gate = AppendGate::Open;
         }
         self.stays_below = Offset(i64::MAX);
     }
@@ -309,20 +309,20 @@ impl LogState {
 
     /// The log takes nothing more, and whoever waits for a log start gets an error.
     pub fn begin_deletion(&mut self) {
-        self.gate = Gate::Deleted;
+        self.gate = AppendGate::Deleted;
         for (_, waiter) in self.log_start_waiters.drain(..) {
-            answer_now(waiter, Err(LogStartError::Deleted));
+            resolve(waiter, Err(LogStartError::Deleted));
         }
     }
 
-    pub fn ask_log_start(&mut self, to: Offset, answer: TicketAnswer<Result<Offset, LogStartError>>) {
-        self.log_start_waiters.push((to, answer));
-        self.controls.push(Control::LogStart { to });
+    pub fn request_log_start(&mut self, to: Offset, sender: TicketSender<Result<Offset, LogStartError>>) {
+        self.log_start_waiters.push((to, sender));
+        self.operations.push(LogOperation::LogStart { to });
     }
 
     /// The directory is offline: whoever waits learns that from a closed channel.
     pub fn abandon(&mut self) -> Option<Arc<dyn LogListener>> {
-        self.controls.clear();
+        self.operations.clear();
         self.log_start_waiters.clear();
         self.listener.take()
     }
@@ -333,22 +333,22 @@ impl LogState {
     }
 
     pub fn deletion_is_durable(&mut self) {
-        assert_eq!(self.gate, Gate::Deleted, "a log is deleted because somebody has asked for it");
+        assert_eq!(self.gate, AppendGate::Deleted, "a log is deleted because somebody has asked for it");
         self.is_gone = true;
     }
 
     /// The record of a truncation is durable: everything from `to` on is to go.
     pub fn truncation_is_durable(&mut self, to: Offset) {
-        assert!(!self.is_cutting && to <= self.ends.log_end, "a truncation shortens the log, one after the other");
+        assert!(!self.is_truncating && to <= self.ends.log_end, "a truncation shortens the log, one after the other");
         self.ends.durable_end = self.ends.durable_end.min(to);
-        self.ends.lane_end = self.ends.lane_end.min(to);
-        self.is_cutting = true;
+        self.ends.journal_end = self.ends.journal_end.min(to);
+        self.is_truncating = true;
     }
 
     /// The record of a reset is durable: nothing that the log holds counts any more.
     pub fn reset_is_durable(&mut self) {
-        assert!(!self.is_cutting, "a truncation is applied before the next change is durable");
-        self.is_cutting = true;
+        assert!(!self.is_truncating, "a truncation is applied before the next change is durable");
+        self.is_truncating = true;
     }
 
     /// A later log start is durable.
@@ -363,7 +363,7 @@ impl LogState {
         let mut index = 0;
         while index < self.log_start_waiters.len() {
             if self.log_start_waiters[index].0 <= log_start {
-                answer_now(self.log_start_waiters.swap_remove(index).1, Ok(log_start));
+                resolve(self.log_start_waiters.swap_remove(index).1, Ok(log_start));
             } else {
                 index += 1;
             }
@@ -374,14 +374,14 @@ impl LogState {
 /// The way of a batch from its append to a synced file.
 impl LogState {
     /// Places a batch behind the last one.
-    pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &Budget) {
+    pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &MemoryBudget) {
         assert!(self.ends.log_end <= new.base && new.base <= new.last, "a batch goes behind the log's end");
         let size_bytes = new.size_bytes();
         let place = self.files.next_place();
         self.tail.push(new.base, new.last.next(), place, new.parts, budget);
         self.queues.add_pending(size_bytes);
         self.snapshots.appended(size_bytes);
-        self.files.active().note(&BatchPlace {
+        self.files.active().note(&BatchPosition {
             base_offset: new.base,
             last_offset: new.last,
             max_timestamp: new.max_timestamp,
@@ -397,7 +397,7 @@ impl LogState {
         assert!(active < segment.base_offset(), "no two segments of a log begin at the same offset");
         if self.tail.is_empty() {
             // Everything is written: the next piece begins the new file.
-            self.ends.written.place = SegmentPlace { segment: segment.base_offset(), position: 0 };
+            self.ends.written.place = SegmentPosition { segment: segment.base_offset(), position: 0 };
         }
         self.files.segments.push_back(segment);
     }
@@ -411,19 +411,19 @@ impl LogState {
 
     /// A group with everything below `end` is written. If the log was cut since the group took its data, only what is left
     /// counts: other batches will come to these offsets.
-    pub fn group_is_written(&mut self, end: Offset) {
-        self.ends.lane_end = self.ends.lane_end.max(end.min(self.ends.captured_end));
+    pub fn commit_is_written(&mut self, end: Offset) {
+        self.ends.journal_end = self.ends.journal_end.max(end.min(self.ends.captured_end));
     }
 
     /// Every sync of this group, which had everything below `end`, has returned.
-    pub fn group_is_durable(&mut self, number: u64, end: Offset) {
+    pub fn commit_is_durable(&mut self, number: u64, end: Offset) {
         self.lsn = number;
-        self.group_is_written(end);
+        self.commit_is_written(end);
         self.ends.durable_end = self.ends.durable_end.max(end.min(self.ends.captured_end));
     }
 
     /// A direct piece is synced. If the files have everything below it too, memory lets go of it.
-    pub fn direct_piece_is_durable(&mut self, from: Offset, to: Offset, budget: &Budget) {
+    pub fn direct_write_is_durable(&mut self, from: Offset, to: Offset, budget: &MemoryBudget) {
         self.tail.mark_in_file(from, to);
         let is_all_synced = self.ends.synced.offset == from && self.ends.written.offset == from;
         if is_all_synced && self.ends.durable_end >= to && self.step_over_direct(budget) {
@@ -432,14 +432,14 @@ impl LogState {
     }
 
     /// Moves the written end over batches that went straight to the segments. True if it moved.
-    pub fn step_over_direct(&mut self, budget: &Budget) -> bool {
+    pub fn step_over_direct(&mut self, budget: &MemoryBudget) -> bool {
         let mut reach = self.ends.written;
         for batch in self.tail.from(reach.offset) {
             let is_next = batch.place == reach.place || batch.place.position == 0;
             if !batch.in_file || !is_next || batch.next > self.ends.durable_end {
                 break;
             }
-            reach = Reach { offset: batch.next, place: batch.place.after(batch.bytes.len() as u32) };
+            reach = LogPosition { offset: batch.next, place: batch.place.after(batch.bytes.len() as u32) };
         }
         if reach == self.ends.written {
             return false;
@@ -450,7 +450,7 @@ impl LogState {
     }
 
     /// A piece of the tail is in its segment, whose file now reaches to `reach`.
-    pub fn piece_is_written(&mut self, reach: Reach, budget: &Budget) {
+    pub fn tail_is_written(&mut self, reach: LogPosition, budget: &MemoryBudget) {
         assert!(self.ends.written.offset < reach.offset, "a piece goes where the files end");
         self.ends.written = reach;
         self.tail.forget_below(reach.offset, budget);
@@ -464,7 +464,7 @@ impl LogState {
         let Some(next) = self.files.segments.get(index) else { return };
         let segment = self.files.segment(place.segment);
         if segment.is_none_or(|segment| segment.summary().size_bytes <= place.position) {
-            self.ends.written.place = SegmentPlace { segment: next.base_offset(), position: 0 };
+            self.ends.written.place = SegmentPosition { segment: next.base_offset(), position: 0 };
         }
     }
 
@@ -475,7 +475,7 @@ impl LogState {
     }
 
     /// A sync of the segment that begins at `segment` has returned. When it began, the files reached to `written`.
-    pub fn segment_is_synced(&mut self, segment: Offset, written: Reach) {
+    pub fn segment_is_synced(&mut self, segment: Offset, written: LogPosition) {
         let mut reach = written;
         if reach.place.segment < segment {
             return;
@@ -487,7 +487,7 @@ impl LogState {
             if index == 0 || segments[index - 1].base_offset() != segment {
                 return;
             }
-            reach = Reach::start_of(segments[index].base_offset());
+            reach = LogPosition::start_of(segments[index].base_offset());
         }
         let synced = self.ends.synced;
         if synced.offset < reach.offset || synced.place.segment < reach.place.segment {
@@ -509,14 +509,14 @@ impl LogState {
 
     /// True if the caller must ask the flusher to name the active segment.
     #[must_use]
-    pub fn begin_naming(&mut self) -> bool {
-        !std::mem::replace(&mut self.files.is_naming, true)
+    pub fn begin_file_creation(&mut self) -> bool {
+        !std::mem::replace(&mut self.files.is_creating_file, true)
     }
 
     /// The segment that begins at `named` has a durable name. `None` if there was no room for its file.
-    pub fn end_naming(&mut self, named: Option<Offset>) {
-        self.files.is_naming = false;
-        self.files.named = named.or(self.files.named);
+    pub fn end_file_creation(&mut self, durable_segment: Option<Offset>) {
+        self.files.is_creating_file = false;
+        self.files.durable_segment = durable_segment.or(self.files.durable_segment);
     }
 
     /// The log's directory has a durable name too.
@@ -526,20 +526,25 @@ impl LogState {
 
     /// Applies a durable truncation in memory: `left` is what stays of the log's last segment. Returns the segments
     /// whose files are to go.
-    pub fn cut(&mut self, left: Summary, producers: ProducerState, budget: &Budget) -> VecDeque<Arc<Segment>> {
+    pub fn truncate(
+        &mut self,
+        left: SegmentSummary,
+        producers: ProducerState,
+        budget: &MemoryBudget,
+    ) -> VecDeque<Arc<Segment>> {
         let to = left.end_offset;
-        assert!(self.is_cutting && to <= self.ends.log_end, "a truncation is durable before it is applied");
-        self.tail.cut(to, budget);
+        assert!(self.is_truncating && to <= self.ends.log_end, "a truncation is durable before it is applied");
+        self.tail.truncate(to, budget);
         self.unmark_from(to);
         let behind = self.files.segments.partition_point(|segment| segment.base_offset() <= left.base_offset).max(1);
         let removed = self.files.segments.split_off(behind);
-        self.files.active().cut(left);
-        let place = SegmentPlace { segment: left.base_offset, position: left.size_bytes };
-        let end = Reach { offset: to, place };
+        self.files.active().truncate(left);
+        let place = SegmentPosition { segment: left.base_offset, position: left.size_bytes };
+        let end = LogPosition { offset: to, place };
         let ends = &mut self.ends;
         ends.log_end = to;
         ends.captured_end = to;
-        ends.lane_end = ends.lane_end.min(to);
+        ends.journal_end = ends.journal_end.min(to);
         ends.durable_end = ends.durable_end.min(to);
         if ends.written.offset >= to {
             ends.written = end;
@@ -548,32 +553,38 @@ impl LogState {
             ends.synced = end;
         }
         self.files.sealed_below = self.files.sealed_below.min(left.base_offset);
-        self.files.named = self.files.named.filter(|named| *named <= left.base_offset);
+        self.files.durable_segment =
+            self.files.durable_segment.filter(|durable_segment| *durable_segment <= left.base_offset);
         self.epochs.truncate_from_end(to);
         self.producers = producers;
-        self.snapshots.cut(to);
-        self.compaction.cut(to, left.base_offset);
-        self.is_cutting = false;
+        self.snapshots.truncate(to);
+        self.compaction.truncate(to, left.base_offset);
+        self.is_truncating = false;
         removed
     }
 
     /// Applies a durable reset in memory: the log is empty, and begins with `segment`. Returns all old segments.
-    pub fn restart(&mut self, log_start: Offset, segment: Arc<Segment>, budget: &Budget) -> VecDeque<Arc<Segment>> {
-        assert!(self.is_cutting, "a reset is durable before it is applied");
+    pub fn restart(
+        &mut self,
+        log_start: Offset,
+        segment: Arc<Segment>,
+        budget: &MemoryBudget,
+    ) -> VecDeque<Arc<Segment>> {
+        assert!(self.is_truncating, "a reset is durable before it is applied");
         let base = segment.base_offset();
-        self.tail.cut(Offset(i64::MIN), budget);
+        self.tail.truncate(Offset(i64::MIN), budget);
         let mut removed: VecDeque<_> = std::mem::take(&mut self.files.dropped).into();
         removed.append(&mut self.files.segments);
         self.files.segments.push_back(segment);
         self.files.sealed_below = base;
-        self.files.named = None;
+        self.files.durable_segment = None;
         self.ends = LogEnds { log_start, ..LogEnds::at(base) };
         self.epochs = LeaderEpochs::default();
         self.producers = ProducerState::new(base);
-        self.snapshots.cut(Offset(i64::MIN));
+        self.snapshots.truncate(Offset(i64::MIN));
         self.faulty.clear();
         self.compaction.restart(base);
-        self.is_cutting = false;
+        self.is_truncating = false;
         removed
     }
 
@@ -589,7 +600,7 @@ impl LogState {
             dropped.extend(self.files.segments.pop_front());
             if self.ends.synced.place.segment < next {
                 has_unsynced = true;
-                self.ends.synced = Reach::start_of(next);
+                self.ends.synced = LogPosition::start_of(next);
             }
             self.files.sealed_below = self.files.sealed_below.max(next);
         }
@@ -623,8 +634,8 @@ impl LogState {
     }
 
     /// Frees the memory of a deleted log.
-    pub fn forget_tail(&mut self, budget: &Budget) {
-        self.tail.cut(Offset(i64::MIN), budget);
+    pub fn forget_tail(&mut self, budget: &MemoryBudget) {
+        self.tail.truncate(Offset(i64::MIN), budget);
     }
 }
 

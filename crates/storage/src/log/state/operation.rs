@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use record::Offset;
 
-use super::Reach;
-use crate::context::{Offline, TicketAnswer};
-use crate::segment::{Segment, Summary};
+use super::LogPosition;
+use crate::context::{Offline, TicketSender};
+use crate::segment::{Segment, SegmentSummary};
 
-pub(crate) enum Control {
+pub(crate) enum LogOperation {
     Create,
     /// `left` becomes the log's last segment, and the log ends with it. `set_aside` is the number of the directory with
     /// the committed records that are cut off, or 0.
-    Cut {
-        left: Summary,
+    Truncation {
+        left: SegmentSummary,
         set_aside: u32,
     },
     Delete {
-        answer: TicketAnswer<Result<(), Offline>>,
+        sender: TicketSender<Result<(), Offline>>,
     },
     Faulty {
         range: Range<Offset>,
@@ -33,7 +33,7 @@ pub(crate) enum Control {
     },
     /// Recovery has synced what an earlier release wrote past the journal: from here on the journal has everything.
     Synced {
-        end: Reach,
+        end: LogPosition,
     },
 }
 
@@ -43,5 +43,5 @@ pub(crate) struct Replacement {
     pub segment: Arc<Segment>,
     /// Everything below will have been compacted.
     pub compacted_end: Offset,
-    pub answer: TicketAnswer<()>,
+    pub sender: TicketSender<()>,
 }

@@ -8,19 +8,19 @@ use crate::producer_state::{ProducerState, SnapshotInfo};
 use super::LogState;
 
 #[derive(Debug)]
-pub(crate) struct Snapshots {
+pub(crate) struct SnapshotSchedule {
     /// How much was appended since this process opened the log.
     appended_bytes: u64,
     /// The next snapshot is due when more than this was appended.
     due_at_bytes: u64,
     /// A copy of the producers, to be written once everything that they have appended is durable.
-    taken: Option<Taken>,
+    taken: Option<PendingSnapshot>,
     /// The newest offset at which no producer was known. A search for producers need not go back further.
     empty_at: Option<Offset>,
 }
 
 #[derive(Debug)]
-struct Taken {
+struct PendingSnapshot {
     producers: ProducerState,
     last_leader_epoch: LeaderEpoch,
 }
@@ -29,7 +29,7 @@ struct Taken {
 /// twentieth of what is appended.
 const PRODUCERS_MANY: u64 = 8 << 10;
 
-impl Snapshots {
+impl SnapshotSchedule {
     pub(super) fn new(producers: &ProducerState) -> Self {
         let empty_at = producers.is_empty().then_some(producers.end());
         Self { appended_bytes: 0, due_at_bytes: 0, taken: None, empty_at }
@@ -40,7 +40,7 @@ impl Snapshots {
     }
 
     /// The log was cut at `end`.
-    pub(super) fn cut(&mut self, end: Offset) {
+    pub(super) fn truncate(&mut self, end: Offset) {
         self.taken.take_if(|taken| taken.producers.end() > end);
         self.empty_at = self.empty_at.map(|at| at.min(end));
     }
@@ -68,10 +68,10 @@ impl LogState {
             let pause_bytes = interval_bytes.saturating_mul(1 + producers.len() as u64 / PRODUCERS_MANY);
             self.snapshots.due_at_bytes = self.snapshots.appended_bytes.saturating_add(pause_bytes);
             let last_leader_epoch = last_epoch(&self.epochs, producers.end());
-            self.snapshots.taken = Some(Taken { producers, last_leader_epoch });
+            self.snapshots.taken = Some(PendingSnapshot { producers, last_leader_epoch });
         }
         let durable_end = self.ends.durable_end;
-        let Taken { producers, last_leader_epoch } =
+        let PendingSnapshot { producers, last_leader_epoch } =
             self.snapshots.taken.take_if(|taken| taken.producers.end() <= durable_end)?;
         Some((producers, SnapshotInfo { log_id, lsn: self.lsn, last_leader_epoch }))
     }

@@ -3,7 +3,7 @@
 use std::mem::{replace, take};
 
 #[derive(Debug, Default)]
-pub(crate) struct Queues {
+pub(crate) struct QueueMembership {
     is_with_committer: bool,
     is_large: bool,
     is_ready: bool,
@@ -11,7 +11,7 @@ pub(crate) struct Queues {
     pending_bytes: usize,
 }
 
-impl Queues {
+impl QueueMembership {
     /// The log is in the committer's queue, with something for the next group.
     pub fn is_with_committer(&self) -> bool {
         self.is_with_committer

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use env::OpenOptions;
 use record::{Offset, Timestamp};
 
-use super::{LogInRepair, OpenError, Repair};
-use crate::segment::{FileKind, Segment, Summary, parse_file_name};
+use super::{LogInRepair, LogRepair, OpenError};
+use crate::segment::{FileKind, Segment, SegmentSummary, parse_file_name};
 
-impl Repair {
+impl LogRepair {
     /// Cuts what is beyond the end, and syncs.
     pub(super) fn settle_files(&self, log: &LogInRepair) -> Result<(), OpenError> {
         for segment in &log.segments {
-            match segment.cut_files() {
+            match segment.truncate_files() {
                 Ok(()) => {}
                 // Nothing of the segment was written yet.
                 Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && segment.summary().size_bytes == 0 => {}
@@ -49,7 +49,7 @@ impl Repair {
         // A file that is aside already was copied there before the cut, and this one may have been cut since.
         let is_aside = |directory: &PathBuf| disk.open(&directory.join(name), OpenOptions::READ).is_ok();
         let keeps = |directory: &&PathBuf| kind == FileKind::Log && !is_aside(directory);
-        let Some(directory) = self.kept_in.as_ref().filter(keeps) else {
+        let Some(directory) = self.backup_dir.as_ref().filter(keeps) else {
             return disk.remove_file(&path).map_err(|error| self.io(error));
         };
         // The operator may have removed all of `set-aside` since the truncation.
@@ -81,7 +81,7 @@ impl Repair {
                     let file = self.env.disk.open(&path, OpenOptions::READ).map_err(|error| self.io(error))?;
                     bytes += file.len().map_err(|error| self.io(error))?;
                 }
-                let is_kept = base > last && self.open_cut == Some(log.noted);
+                let is_kept = base > last && self.unsynced_truncation == Some(log.noted);
                 if is_kept {
                     self.take_out(&entry.name, kind)?;
                 } else {
@@ -96,7 +96,7 @@ impl Repair {
         let first = log.segments[0].base_offset();
         let mut dropped: Vec<Arc<Segment>> = Vec::new();
         for (base, generation) in self.files()?.into_iter().filter(|(base, _)| *base < first) {
-            let summary = Summary { generation, ..Summary::empty(base, Timestamp::NONE) };
+            let summary = SegmentSummary { generation, ..SegmentSummary::empty(base, Timestamp::NONE) };
             let segment = self.segment(summary);
             let Some(other) = dropped.pop_if(|last| last.base_offset() == base) else {
                 dropped.push(segment);

@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use record::Offset;
 
-use super::{LogInRepair, Mode, OpenError, Repair};
+use super::{LogInRepair, LogRepair, OpenError, RepairMode};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::faulty_ranges::mark;
-use crate::log::state::Reach;
-use crate::recovery::plan::Piece;
-use crate::segment::{Segment, Written};
+use crate::log::state::LogPosition;
+use crate::recovery::plan::JournaledRange;
+use crate::segment::{FilePosition, Segment};
 
-impl Repair {
+impl LogRepair {
     /// The journal has lost this range. Takes what the segments have of it.
-    pub(super) fn restore_lost(&mut self, log: &mut LogInRepair, piece: &Piece) -> Result<(), OpenError> {
-        if self.mode != Mode::Tail && self.directory_is_made {
-            self.take_following(log, piece.to)?;
+    pub(super) fn restore_lost(&mut self, log: &mut LogInRepair, range: &JournaledRange) -> Result<(), OpenError> {
+        if self.mode != RepairMode::Tail && self.directory_is_made {
+            self.take_following(log, range.to)?;
         }
-        self.give_up(log, piece.to);
+        self.give_up(log, range.to);
         Ok(())
     }
 
@@ -32,7 +32,7 @@ impl Repair {
     }
 
     /// Everything below `until` was synced, but the files have gaps: takes what they still hold.
-    pub(super) fn note_damaged_files(&mut self, log: &mut LogInRepair, until: Reach) -> Result<(), OpenError> {
+    pub(super) fn note_damaged_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
         loop {
             let segment = log.segments.back().expect("a log has a segment").clone();
             let base = segment.base_offset();
@@ -45,7 +45,7 @@ impl Repair {
                 (false, Err(error)) => return Err(OpenError::Segment(error.to_string())),
             };
             if log.noted < offset {
-                self.note_around_damage(log, &segment, Written { position, offset })?;
+                self.note_around_damage(log, &segment, FilePosition { position, offset })?;
             }
             let Some(next) = next else { break };
             log.segments.push_back(self.empty_segment(next));
@@ -59,11 +59,11 @@ impl Repair {
         &mut self,
         log: &mut LogInRepair,
         segment: &Arc<Segment>,
-        limit: Written,
+        limit: FilePosition,
     ) -> Result<(), OpenError> {
         let failed = |error: crate::segment::SegmentError| OpenError::Segment(error.to_string());
         // The survey checks no epochs, since not all of the log's are known yet.
-        let damage = segment.survey(limit, &LeaderEpochs::default()).map_err(failed)?;
+        let damage = segment.scan_for_damage(limit, &LeaderEpochs::default()).map_err(failed)?;
         for damage in &damage {
             // Later walks step over the damage, even where batches were noted before: it counts too.
             mark(&mut self.faulty, damage.offsets.clone());
@@ -71,13 +71,13 @@ impl Repair {
         let mut at = segment.summary().size_bytes;
         while at < limit.position {
             if let Some(damage) = damage.iter().find(|damage| damage.positions.contains(&at)) {
-                let end = Written { position: damage.positions.end, offset: damage.offsets.end };
+                let end = FilePosition { position: damage.positions.end, offset: damage.offsets.end };
                 segment.skip_to(end);
                 self.give_up(log, end.offset);
                 at = end.position;
                 continue;
             }
-            let from = Written { position: at, offset: log.noted };
+            let from = FilePosition { position: at, offset: log.noted };
             let next = damage.iter().map(|damage| damage.positions.start).find(|start| *start > at);
             let up_to = next.unwrap_or(limit.position).min(limit.position);
             let scanned = segment.scan(from, up_to, &mut |batch, place| {

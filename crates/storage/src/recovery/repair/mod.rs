@@ -14,31 +14,31 @@ use env::Env;
 use record::{BatchView, Batches, Offset, Timestamp};
 
 use super::OpenError;
-use super::plan::{LogMap, Piece, Source};
-use crate::context::Shared;
-use crate::journal::record::SegmentPlace;
-use crate::journal::scan::Walker;
+use super::plan::{JournaledRange, RangeSource, RecoveryPlan};
+use crate::context::LogDirContext;
+use crate::journal::record::SegmentPosition;
+use crate::journal::scan::JournalScanner;
 use crate::layout;
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::state::Reach;
+use crate::log::state::LogPosition;
 use crate::log_tail::Tail;
-use crate::memory_budget::Budget;
+use crate::memory_budget::MemoryBudget;
 use crate::producer_state::ProducerState;
-use crate::segment::{BatchPlace, IndexSettings, OpenFiles, Segment, Summary, Written};
+use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
 use crate::settings::Durability;
 
 /// A log as it is after its repair.
-pub(crate) struct Repaired {
+pub(crate) struct RepairedLog {
     pub segments: VecDeque<Arc<Segment>>,
     /// Segments below the log start, to be removed once both checkpoints know their producers.
     pub dropped: Vec<Arc<Segment>>,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
     /// The log's end. Everything below is durable, in the journal or in files.
-    pub end: Reach,
+    pub end: LogPosition,
     /// How far the files reach; above it the tail begins.
-    pub written: Reach,
-    pub synced: Reach,
+    pub written: LogPosition,
+    pub synced: LogPosition,
     pub tail: Tail,
     pub directory_is_made: bool,
     /// Ranges whose records are lost.
@@ -52,23 +52,23 @@ pub(crate) struct Repaired {
 /// How a log is repaired. The journal keeps its records until the next checkpoints, so nothing of these need be written
 /// now.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Mode {
+pub(crate) enum RepairMode {
     /// Files are written and synced now: they hold records that the journal does not have, or that must go.
     Synced,
     /// Files are written now, and synced by the next checkpoint.
-    Written,
+    FilePosition,
     /// What the journal has becomes the log's tail again, and no file is touched.
     Tail,
 }
 
 /// The repair of one log, during the pass over the journal.
-pub(crate) struct Repair {
+pub(crate) struct LogRepair {
     env: Env,
     files: Arc<OpenFiles>,
     directory: Arc<Path>,
-    durable_group: u64,
-    mode: Mode,
-    synced: Reach,
+    durable_commit: u64,
+    mode: RepairMode,
+    synced: LogPosition,
     log_id: u64,
     log_start: Offset,
     first: Offset,
@@ -76,9 +76,9 @@ pub(crate) struct Repair {
     tail: Tail,
     directory_is_made: bool,
     is_relaxed: bool,
-    open_cut: Option<Offset>,
+    unsynced_truncation: Option<Offset>,
     /// The directory for committed records that the last truncation or reset has cut off.
-    kept_in: Option<PathBuf>,
+    backup_dir: Option<PathBuf>,
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
@@ -95,34 +95,40 @@ struct LogInRepair {
     noted: Offset,
 }
 
-impl Repair {
-    pub fn new(shared: &Shared, directory: Arc<Path>, durable_group: u64, map: &LogMap, mode: Mode) -> Repair {
+impl LogRepair {
+    pub fn new(
+        shared: &LogDirContext,
+        directory: Arc<Path>,
+        durable_commit: u64,
+        plan: &RecoveryPlan,
+        mode: RepairMode,
+    ) -> LogRepair {
         // If S has moved, the log has a directory with a durable name.
-        let is_known = map.synced.place.position > 0 || map.synced.place.segment > map.log_start;
-        let kept_in = (map.set_aside > 0).then(|| layout::cut_dir(&directory, map.set_aside));
-        Repair {
+        let is_known = plan.synced.place.position > 0 || plan.synced.place.segment > plan.log_start;
+        let backup_dir = (plan.set_aside > 0).then(|| layout::set_aside_dir(&directory, plan.set_aside));
+        LogRepair {
             env: shared.env.clone(),
             files: shared.files.clone(),
             directory,
-            kept_in,
-            durable_group,
+            backup_dir,
+            durable_commit,
             mode,
-            synced: map.synced,
-            log_id: map.log_id,
-            log_start: map.log_start,
+            synced: plan.synced,
+            log_id: plan.log_id,
+            log_start: plan.log_start,
             first: Offset(i64::MIN),
             log: LogInRepair {
                 segments: VecDeque::new(),
                 epochs: LeaderEpochs::default(),
-                producers: ProducerState::new(map.synced.offset),
-                noted: map.synced.offset,
+                producers: ProducerState::new(plan.synced.offset),
+                noted: plan.synced.offset,
             },
             tail: Tail::default(),
             directory_is_made: is_known,
-            is_relaxed: map.durability == Durability::Relaxed,
-            open_cut: map.open_cut,
+            is_relaxed: plan.durability == Durability::Relaxed,
+            unsynced_truncation: plan.unsynced_truncation,
             faulty: Vec::new(),
-            known: map
+            known: plan
                 .entry
                 .iter()
                 .flat_map(|entry| &entry.segments)
@@ -133,21 +139,21 @@ impl Repair {
     }
 
     /// To be called before the first piece.
-    pub fn begin(&mut self, map: &mut LogMap) -> Result<(), OpenError> {
-        if self.mode != Mode::Tail {
-            self.make_directory(!map.pieces.is_empty())?;
+    pub fn begin(&mut self, plan: &mut RecoveryPlan) -> Result<(), OpenError> {
+        if self.mode != RepairMode::Tail {
+            self.make_directory(!plan.ranges.is_empty())?;
         }
-        if map.is_reset && map.pieces.is_empty() && self.directory_is_made {
+        if plan.is_reset && plan.ranges.is_empty() && self.directory_is_made {
             // A reset log takes appends only when all older files are gone. This one has had none, so some may be left.
             self.clear_directory()?;
         }
-        let mut log = self.begin_log(map)?;
-        self.synced = map.synced;
-        if log.noted < map.synced.offset {
+        let mut log = self.begin_log(plan)?;
+        self.synced = plan.synced;
+        if log.noted < plan.synced.offset {
             // Segments were synced outside the journal since the entry was taken.
-            self.note_from_files(&mut log, map.synced)?;
+            self.note_from_files(&mut log, plan.synced)?;
         }
-        self.first = log.drop_below(map.log_start, &map.pieces);
+        self.first = log.drop_below(plan.log_start, &plan.ranges);
         self.log = log;
         Ok(())
     }
@@ -177,18 +183,23 @@ impl Repair {
     }
 
     /// Takes the next piece, in the order of the journal.
-    pub fn take(&mut self, piece: &Piece, walker: &mut Walker<'_>, budget: &Budget) -> Result<(), OpenError> {
+    pub fn take(
+        &mut self,
+        range: &JournaledRange,
+        scanner: &mut JournalScanner<'_>,
+        budget: &MemoryBudget,
+    ) -> Result<(), OpenError> {
         let mut log = self.take_log();
-        let taken = self.restore(&mut log, piece, walker, budget);
+        let taken = self.restore(&mut log, range, scanner, budget);
         self.log = log;
         taken
     }
 
     /// To be called after the last piece.
-    pub fn finish(mut self) -> Result<Repaired, OpenError> {
+    pub fn finish(mut self) -> Result<RepairedLog, OpenError> {
         let mut log = self.take_log();
         let (mut kept_bytes, mut dropped_bytes) = (0, 0);
-        let has_files = self.mode == Mode::Synced && self.directory_is_made;
+        let has_files = self.mode == RepairMode::Synced && self.directory_is_made;
         if has_files && self.is_relaxed {
             (kept_bytes, dropped_bytes) = self.take_unsynced(&mut log)?;
         }
@@ -200,25 +211,25 @@ impl Repair {
             self.settle_files(&log)?;
         }
         let has_older = (self.first > Offset(i64::MIN) || log.noted == self.log_start)
-            && self.mode != Mode::Tail
+            && self.mode != RepairMode::Tail
             && self.directory_is_made;
         let dropped = if has_older { self.dropped(&log)? } else { Vec::new() };
         let last = log.segments.back().expect("a log has a segment").summary();
-        let place = SegmentPlace { segment: last.base_offset, position: last.size_bytes };
-        let end = Reach { offset: log.noted, place };
+        let place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
+        let end = LogPosition { offset: log.noted, place };
         // Segments below the log start need no sync any more.
         let synced = if self.synced.place.segment < self.first {
-            Reach { offset: self.first, place: SegmentPlace { segment: self.first, position: 0 } }
+            LogPosition { offset: self.first, place: SegmentPosition { segment: self.first, position: 0 } }
         } else {
             self.synced
         };
         let (written, synced) = match self.mode {
-            Mode::Synced => (end, end),
-            Mode::Written => (end, synced),
-            Mode::Tail => (synced, synced),
+            RepairMode::Synced => (end, end),
+            RepairMode::FilePosition => (end, synced),
+            RepairMode::Tail => (synced, synced),
         };
         let LogInRepair { segments, epochs, producers, .. } = log;
-        Ok(Repaired {
+        Ok(RepairedLog {
             segments,
             dropped,
             epochs,
@@ -246,53 +257,53 @@ impl Repair {
     fn restore(
         &mut self,
         log: &mut LogInRepair,
-        piece: &Piece,
-        walker: &mut Walker<'_>,
-        budget: &Budget,
+        range: &JournaledRange,
+        scanner: &mut JournalScanner<'_>,
+        budget: &MemoryBudget,
     ) -> Result<(), OpenError> {
-        if matches!(piece.source, Source::Lost) {
-            return self.restore_lost(log, piece);
+        if matches!(range.source, RangeSource::Lost) {
+            return self.restore_lost(log, range);
         }
         let (synced, first) = (self.synced, self.first);
         // Below the log start only the producers are of interest.
-        let is_dropped = piece.place.segment < first;
-        if is_dropped && piece.to <= log.noted {
+        let is_dropped = range.place.segment < first;
+        if is_dropped && range.to <= log.noted {
             return Ok(());
         }
         let segment = if is_dropped {
-            self.segment(Summary::empty(piece.place.segment, Timestamp::NONE))
+            self.segment(SegmentSummary::empty(range.place.segment, Timestamp::NONE))
         } else {
-            let segment = self.segment_at(log, piece.place.segment);
-            if self.mode != Mode::Tail {
+            let segment = self.segment_at(log, range.place.segment);
+            if self.mode != RepairMode::Tail {
                 segment.open_or_create().map_err(|error| OpenError::Segment(error.to_string()))?;
             }
             segment
         };
-        if !is_dropped && piece.place.position > segment.summary().size_bytes {
+        if !is_dropped && range.place.position > segment.summary().size_bytes {
             // The records before this piece are lost, and their place in the file stays empty or damaged.
-            segment.skip_to(Written { position: piece.place.position, offset: piece.from });
+            segment.skip_to(FilePosition { position: range.place.position, offset: range.from });
         }
-        let bytes = match piece.source {
-            Source::Lost => unreachable!("seen to above"),
-            Source::Lane(lane) => walker.data(lane, piece.size_bytes)?,
-            Source::Direct { crc } => {
-                let Some(bytes) = self.whole_piece(&segment, piece, crc)? else {
+        let bytes = match range.source {
+            RangeSource::Lost => unreachable!("seen to above"),
+            RangeSource::Journal(journal) => scanner.data(journal, range.size_bytes)?,
+            RangeSource::Direct { crc } => {
+                let Some(bytes) = self.read_direct_write(&segment, range, crc)? else {
                     if !is_dropped {
-                        let end = piece.place.position + piece.size_bytes;
-                        self.note_around_damage(log, &segment, Written { position: end, offset: piece.to })?;
+                        let end = range.place.position + range.size_bytes;
+                        self.note_around_damage(log, &segment, FilePosition { position: end, offset: range.to })?;
                     }
                     return Ok(());
                 };
                 bytes
             }
         };
-        let mut position = piece.place.position;
+        let mut position = range.place.position;
         let mut write_from = None;
         for batch in Batches::new(&bytes) {
             let batch = batch.map_err(|error| OpenError::Segment(format!("a piece of the journal: {error}")))?;
-            let place = BatchPlace::of(&batch, position);
-            if batch.base_offset() >= synced.offset && self.mode == Mode::Tail && !is_dropped {
-                let place = SegmentPlace { position, ..piece.place };
+            let place = BatchPosition::of(&batch, position);
+            if batch.base_offset() >= synced.offset && self.mode == RepairMode::Tail && !is_dropped {
+                let place = SegmentPosition { position, ..range.place };
                 self.tail.push(batch.base_offset(), batch.next_offset(), place, [batch.bytes(), &[]], budget);
             } else if batch.base_offset() >= synced.offset {
                 write_from.get_or_insert(position);
@@ -304,13 +315,13 @@ impl Repair {
                 log.note(&batch);
             }
             position += batch.size_bytes() as u32;
-            if batch.next_offset() >= piece.to {
+            if batch.next_offset() >= range.to {
                 break; // What a truncation has cut off may be gone already.
             }
         }
-        let is_doubtful = matches!(piece.source, Source::Lane(_)) || piece.group > self.durable_group;
+        let is_doubtful = matches!(range.source, RangeSource::Journal(_)) || range.commit > self.durable_commit;
         if let Some(from) = write_from.filter(|_| is_doubtful && !is_dropped) {
-            let [skip, end] = [from, position].map(|at| (at - piece.place.position) as usize);
+            let [skip, end] = [from, position].map(|at| (at - range.place.position) as usize);
             let part = IoSlice::new(&bytes[skip..end]);
             segment.write_at(&[part], from).map_err(|error| OpenError::Segment(error.to_string()))?;
         }
@@ -318,15 +329,20 @@ impl Repair {
     }
 
     /// Reads a direct piece from its segment. `None` if it is not whole.
-    fn whole_piece(&self, segment: &Segment, piece: &Piece, crc: u32) -> Result<Option<Vec<u8>>, OpenError> {
-        let mut bytes = vec![0; piece.size_bytes as usize];
+    fn read_direct_write(
+        &self,
+        segment: &Segment,
+        range: &JournaledRange,
+        crc: u32,
+    ) -> Result<Option<Vec<u8>>, OpenError> {
+        let mut bytes = vec![0; range.size_bytes as usize];
         let file = match segment.file() {
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(None),
             file => file.map_err(|error| OpenError::Segment(error.to_string()))?,
         };
-        let read = file.read_at(&mut bytes, piece.place.position.into()).map_err(|error| self.io(error))?;
+        let read = file.read_at(&mut bytes, range.place.position.into()).map_err(|error| self.io(error))?;
         let is_whole = read == bytes.len() && crc32c::crc32c(&bytes) == crc;
-        Ok((piece.is_cut || is_whole).then_some(bytes))
+        Ok((range.is_truncated || is_whole).then_some(bytes))
     }
 
     /// The segment that begins at `base`. A new one is put behind the last.
@@ -343,12 +359,12 @@ impl Repair {
         segment
     }
 
-    fn segment(&self, summary: Summary) -> Arc<Segment> {
+    fn segment(&self, summary: SegmentSummary) -> Arc<Segment> {
         Segment::new(&self.files, self.directory.clone(), summary, IndexSettings::default())
     }
 
     fn empty_segment(&self, base: Offset) -> Arc<Segment> {
-        self.segment(Summary::empty(base, Timestamp(self.env.clock.wall_ms())))
+        self.segment(SegmentSummary::empty(base, Timestamp(self.env.clock.wall_ms())))
     }
 
     fn io(&self, error: std::io::Error) -> OpenError {
@@ -369,10 +385,10 @@ impl LogInRepair {
 
     /// Drops segments that lie wholly below the log start; their files may be gone already. Returns where the first
     /// segment that stays begins.
-    fn drop_below(&mut self, log_start: Offset, pieces: &[Piece]) -> Offset {
+    fn drop_below(&mut self, log_start: Offset, ranges: &[JournaledRange]) -> Offset {
         let bases = self.segments.iter().map(|segment| segment.base_offset());
-        let pieces = pieces.iter().filter(|piece| !matches!(piece.source, Source::Lost));
-        let bases = bases.chain(pieces.map(|piece| piece.place.segment));
+        let ranges = ranges.iter().filter(|range| !matches!(range.source, RangeSource::Lost));
+        let bases = bases.chain(ranges.map(|range| range.place.segment));
         let first = bases.filter(|base| *base <= log_start).max().unwrap_or(Offset(i64::MIN));
         while self.segments.front().is_some_and(|segment| segment.base_offset() < first) {
             self.segments.pop_front();

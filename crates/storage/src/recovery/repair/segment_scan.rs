@@ -5,22 +5,22 @@ use std::ops::ControlFlow;
 
 use record::{BatchView, LeaderEpoch, Offset};
 
-use super::{LogInRepair, OpenError, Repair};
+use super::{LogInRepair, LogRepair, OpenError};
 use crate::checkpoint::CheckpointEntry;
-use crate::journal::record::SegmentPlace;
+use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::state::Reach;
+use crate::log::state::LogPosition;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
-use crate::recovery::plan::LogMap;
-use crate::segment::{Segment, Summary, Written};
+use crate::recovery::plan::RecoveryPlan;
+use crate::segment::{FilePosition, Segment, SegmentSummary};
 
-impl Repair {
+impl LogRepair {
     /// The log as far as the checkpoint's entry is still true.
-    pub(super) fn begin_log(&self, map: &mut LogMap) -> Result<LogInRepair, OpenError> {
-        let Some(entry) = map.entry.take() else {
+    pub(super) fn begin_log(&self, plan: &mut RecoveryPlan) -> Result<LogInRepair, OpenError> {
+        let Some(entry) = plan.entry.take() else {
             // The log is younger than the checkpoint: only a `synced` record can say that its segments hold anything.
-            let base = map.base;
+            let base = plan.base;
             return Ok(LogInRepair {
                 segments: VecDeque::from([self.empty_segment(base)]),
                 epochs: LeaderEpochs::default(),
@@ -28,7 +28,7 @@ impl Repair {
                 noted: base,
             });
         };
-        let cut = map.cut.filter(|cut| *cut < entry.end);
+        let cut = plan.truncated_to.filter(|cut| *cut < entry.end);
         let Some(cut) = cut else {
             return Ok(LogInRepair {
                 segments: entry.segments.iter().map(|summary| self.segment(*summary)).collect(),
@@ -38,11 +38,11 @@ impl Repair {
             });
         };
         let CheckpointEntry { segments, epochs, producers, .. } = &entry;
-        if let Some(log) = self.as_cut(map, &entry, cut)? {
+        if let Some(log) = self.after_truncation(plan, &entry, cut)? {
             return Ok(log);
         }
         // What is left below the cut is read again, from the newest snapshot of the producers on.
-        let left = cut.min(map.synced.offset);
+        let left = cut.min(plan.synced.offset);
         let first = segments[0].base_offset;
         let mut log = LogInRepair {
             segments: VecDeque::new(),
@@ -61,8 +61,8 @@ impl Repair {
                 log.noted = next;
                 continue;
             }
-            let empty = Summary::empty(summary.base_offset, summary.created);
-            log.segments.push_back(self.segment(Summary { generation: summary.generation, ..empty }));
+            let empty = SegmentSummary::empty(summary.base_offset, summary.created);
+            log.segments.push_back(self.segment(SegmentSummary { generation: summary.generation, ..empty }));
             let until = summary.end_offset.min(left);
             self.note_active(&mut log, until)?;
         }
@@ -76,17 +76,22 @@ impl Repair {
             log.segments.push_back(self.empty_segment(left));
             log.noted = left;
         }
-        if map.synced.offset == left {
+        if plan.synced.offset == left {
             let last = log.segments.back().expect("just seen to").summary();
-            map.synced.place = SegmentPlace { segment: last.base_offset, position: last.size_bytes };
+            plan.synced.place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
         }
         Ok(log)
     }
 
     /// The log as the record of its cut describes it. `None` if the record says too little, or if no snapshot has the
     /// producers at the cut.
-    fn as_cut(&self, map: &mut LogMap, entry: &CheckpointEntry, cut: Offset) -> Result<Option<LogInRepair>, OpenError> {
-        let Some(left) = map.left.filter(|left| left.generation == 0 && !self.keeps_snapshot) else { return Ok(None) };
+    fn after_truncation(
+        &self,
+        plan: &mut RecoveryPlan,
+        entry: &CheckpointEntry,
+        cut: Offset,
+    ) -> Result<Option<LogInRepair>, OpenError> {
+        let Some(left) = plan.left.filter(|left| left.generation == 0 && !self.keeps_snapshot) else { return Ok(None) };
         let mut epochs = entry.epochs.clone();
         epochs.truncate_from_end(cut);
         let producers = match entry.producers.is_empty() {
@@ -96,8 +101,8 @@ impl Repair {
         let Some(producers) = producers else { return Ok(None) };
         let before = entry.segments.iter().filter(|summary| summary.base_offset < left.base_offset);
         let segments = before.chain([&left]).map(|summary| self.segment(*summary)).collect();
-        if map.synced.offset == cut {
-            map.synced.place = SegmentPlace { segment: left.base_offset, position: left.size_bytes };
+        if plan.synced.offset == cut {
+            plan.synced.place = SegmentPosition { segment: left.base_offset, position: left.size_bytes };
         }
         Ok(Some(LogInRepair { segments, epochs, producers, noted: cut }))
     }
@@ -113,7 +118,7 @@ impl Repair {
     }
 
     /// Takes note of segments that were synced outside the journal, in the order of their names.
-    pub(super) fn note_from_files(&mut self, log: &mut LogInRepair, until: Reach) -> Result<(), OpenError> {
+    pub(super) fn note_from_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
         self.note_active(log, until.offset)?;
         for base in self.segment_files()? {
             // Below the log start there may be a gap, where a relaxed log was reset.
@@ -147,7 +152,7 @@ impl Repair {
             Err(error) => return Err(OpenError::Segment(error.to_string())),
         };
         let summary = segment.summary();
-        let from = Written { position: summary.size_bytes, offset: log.noted };
+        let from = FilePosition { position: summary.size_bytes, offset: log.noted };
         let before = summary.size_bytes;
         let scanned = segment.scan(from, size.min(u32::MAX.into()) as u32, &mut |batch, place| {
             if !belongs(batch, &log.epochs) {
@@ -164,7 +169,7 @@ impl Repair {
     /// Takes what a relaxed log's files hold behind S, as far as it is sound. Returns how many bytes were kept, and how
     /// many follow these.
     pub(super) fn take_unsynced(&self, log: &mut LogInRepair) -> Result<(u64, u64), OpenError> {
-        let kept = self.take_following(log, self.open_cut.unwrap_or(Offset(i64::MAX)))?;
+        let kept = self.take_following(log, self.unsynced_truncation.unwrap_or(Offset(i64::MAX)))?;
         let active = log.segments.back().expect("a log has a segment");
         let size = match active.file() {
             Ok(file) => file.len().map_err(|error| self.io(error))?,

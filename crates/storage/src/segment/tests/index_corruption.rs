@@ -99,7 +99,7 @@ fn one_false_entry_among_true_ones_is_found_out() {
         });
         model.segment = Model::open(&model.disk, model.segment.summary());
         model.check();
-        assert!(model.has_doubted(), "entry {at}");
+        assert!(model.has_invalidated_index(), "entry {at}");
         tried += 1;
         if tried == 3 {
             return;
@@ -123,7 +123,7 @@ fn a_time_entry_that_claims_too_little_is_found_out() {
             let found = model.segment.offset_for_timestamp(target, Model::BASE, written, &mut decompressor).unwrap();
             assert_eq!(found.map(|found| found.timestamp), Some(target));
         }
-        assert!(model.has_doubted());
+        assert!(model.has_invalidated_index());
     }
 }
 
@@ -150,13 +150,13 @@ fn a_power_loss_that_keeps_any_part_of_unsynced_indexes_does_no_harm() {
 }
 
 #[test]
-fn files_of_an_earlier_life_are_not_believed() {
+fn index_files_of_an_earlier_segment_are_not_trusted() {
     let model = grown(5);
     let stale = (model.file(FileKind::OffsetIndex), model.file(FileKind::TimeIndex));
     model.segment.remove_files().unwrap();
-    assert!(model.has_doubted());
+    assert!(model.has_invalidated_index());
     let mut model = Model { batches: Vec::new(), places: Vec::new(), written: 0, ..model };
-    model.segment = Model::open(&model.disk, Summary::empty(Model::BASE, Model::CREATED));
+    model.segment = Model::open(&model.disk, SegmentSummary::empty(Model::BASE, Model::CREATED));
     for (kind, bytes) in [(FileKind::OffsetIndex, stale.0), (FileKind::TimeIndex, stale.1)] {
         let file = env::Disk::open(&model.disk, &model.segment.path(kind), env::OpenOptions::CREATE_NEW).unwrap();
         file.write_all_at(&[std::io::IoSlice::new(&bytes)], 0).unwrap();
@@ -174,7 +174,7 @@ fn files_of_an_earlier_life_are_not_believed() {
     model.segment.sync().unwrap();
     model.segment = Model::open(&model.disk, summary);
     model.check();
-    assert!(!model.has_doubted());
+    assert!(!model.has_invalidated_index());
 }
 
 #[test]
@@ -193,9 +193,9 @@ fn damage_in_the_log_is_an_error_with_file_and_place_and_no_more_is_lost() {
     assert_eq!((error.position, error.is_damage()), (Some(rotten.position.into()), true));
     assert!(error.to_string().contains("00000000000000007000.log at "), "{error}");
     let before = read(&model.segment, places[149].base_offset).unwrap();
-    assert!(matches!(before, Located::At(range) if range.position == places[149].position));
+    assert!(matches!(before, ReadResult::At(range) if range.position == places[149].position));
     let behind = read(&model.segment, places[190].base_offset).unwrap();
-    assert!(matches!(behind, Located::At(range) if range.position == places[190].position));
+    assert!(matches!(behind, ReadResult::At(range) if range.position == places[190].position));
     model.check_located(
         &ReadRequest {
             from: places[0].base_offset,

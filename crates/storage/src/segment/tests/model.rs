@@ -17,7 +17,7 @@ pub struct Model {
     pub segment: Arc<Segment>,
     pub chance: Chance,
     pub batches: Vec<Vec<u8>>,
-    pub places: Vec<BatchPlace>,
+    pub places: Vec<BatchPosition>,
     // How many batches are in the file.
     pub written: usize,
     // Each removed file is a doubt: nothing else removes index files of a segment that is not empty.
@@ -40,7 +40,7 @@ impl Model {
                 count.fetch_add(1, Ordering::Relaxed);
             }
         });
-        let segment = Self::open(&disk, Summary::empty(Self::BASE, Self::CREATED));
+        let segment = Self::open(&disk, SegmentSummary::empty(Self::BASE, Self::CREATED));
         Model {
             disk,
             segment,
@@ -52,7 +52,7 @@ impl Model {
         }
     }
 
-    pub fn open(disk: &Disk, summary: Summary) -> Arc<Segment> {
+    pub fn open(disk: &Disk, summary: SegmentSummary) -> Arc<Segment> {
         let files = OpenFiles::new(Arc::new(disk.clone()), 100);
         Segment::new(&files, Path::new(Self::DIRECTORY).into(), summary, IndexSettings::default())
     }
@@ -77,7 +77,7 @@ impl Model {
         let mut batch = BatchMut::parse(&mut bytes).unwrap();
         batch.set_base_offset(self.end().offset);
         batch.set_partition_leader_epoch(LeaderEpoch(3));
-        let place = BatchPlace::of(&batch.view(), self.end().position);
+        let place = BatchPosition::of(&batch.view(), self.end().position);
         self.segment.note(&place);
         self.places.push(place);
         self.batches.push(bytes);
@@ -89,12 +89,12 @@ impl Model {
         self.append_sized(records, timestamp, size);
     }
 
-    pub fn end(&self) -> Written {
+    pub fn end(&self) -> FilePosition {
         self.end_of(self.batches.len())
     }
 
-    pub fn end_of(&self, batches: usize) -> Written {
-        let start = Written { position: 0, offset: Self::BASE };
+    pub fn end_of(&self, batches: usize) -> FilePosition {
+        let start = FilePosition { position: 0, offset: Self::BASE };
         batches.checked_sub(1).map_or(start, |last| self.places[last].end())
     }
 
@@ -106,7 +106,7 @@ impl Model {
     }
 
     /// Whether the segment has doubted an index since the last call.
-    pub fn has_doubted(&self) -> bool {
+    pub fn has_invalidated_index(&self) -> bool {
         self.removed_files.swap(0, Ordering::Relaxed) > 0
     }
 
@@ -130,7 +130,7 @@ impl Model {
     }
 
     /// Reads from this offset on, relative to the base, with this many batches in the file.
-    pub fn read_at(&self, offset: i64, batches: usize) -> Located {
+    pub fn read_at(&self, offset: i64, batches: usize) -> ReadResult {
         let request = ReadRequest {
             from: Self::BASE + offset,
             up_to: Offset(i64::MAX),
@@ -160,9 +160,9 @@ impl Model {
         }
     }
 
-    pub fn check_located(&self, request: &ReadRequest, located: &Located, places: &[BatchPlace]) {
-        let below = |place: &&BatchPlace| place.end().position <= request.written.position;
-        let visible: Vec<&BatchPlace> = places
+    pub fn check_located(&self, request: &ReadRequest, located: &ReadResult, places: &[BatchPosition]) {
+        let below = |place: &&BatchPosition| place.end().position <= request.written.position;
+        let visible: Vec<&BatchPosition> = places
             .iter()
             .filter(below)
             .filter(|place| place.last_offset >= request.from && place.last_offset < request.up_to)
@@ -175,10 +175,10 @@ impl Model {
         });
         let fitting = fitting.count().max(usize::from(request.at_least_one)).min(visible.len());
         match located {
-            Located::Cold => panic!("a blocking read was cold"),
-            Located::End => assert!(visible.is_empty(), "{request:?} found the end instead of {visible:?}"),
-            Located::NoRoom => assert!(!visible.is_empty() && fitting == 0, "{request:?} found no room"),
-            Located::At(range) => {
+            ReadResult::Cold => panic!("a blocking read was cold"),
+            ReadResult::End => assert!(visible.is_empty(), "{request:?} found the end instead of {visible:?}"),
+            ReadResult::TooLarge => assert!(!visible.is_empty() && fitting == 0, "{request:?} found no room"),
+            ReadResult::At(range) => {
                 assert!(fitting > 0, "{request:?} found something");
                 assert_eq!((range.position, range.base_offset), (visible[0].position, visible[0].base_offset));
                 assert_eq!(range.position + range.size_bytes, visible[fitting - 1].end().position, "{request:?}");

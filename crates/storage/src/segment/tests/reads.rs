@@ -24,7 +24,7 @@ fn every_offset_is_found_with_all_bounds_kept() {
         model.segment.sync().unwrap();
         assert!(model.segment.close_if_idle());
         model.check();
-        assert!(!model.has_doubted());
+        assert!(!model.has_invalidated_index());
     }
 }
 
@@ -40,7 +40,10 @@ fn indexes_of_many_pages_are_searched_page_by_page() {
     let places = model.places.clone();
     for index in (0..1500).step_by(7) {
         let located = model.read_at(index, 1500);
-        assert!(matches!(located, Located::At(range) if range.position == places[index as usize].position), "{index}");
+        assert!(
+            matches!(located, ReadResult::At(range) if range.position == places[index as usize].position),
+            "{index}"
+        );
     }
 }
 
@@ -63,7 +66,7 @@ fn a_read_that_may_not_wait_says_so_and_finds_the_same_once_it_is_warm() {
     // The file is closed, and even opening it may wait.
     assert!(model.segment.close_if_idle());
     let before = model.disk.take_work();
-    assert!(matches!(cached(&model), Located::Cold));
+    assert!(matches!(cached(&model), ReadResult::Cold));
     assert_eq!(model.disk.take_work().cold_reads, 0, "{before:?}");
     model.segment.read(&request, Access::Blocking).unwrap();
     model.check_located(&request, &cached(&model), &places);
@@ -71,7 +74,7 @@ fn a_read_that_may_not_wait_says_so_and_finds_the_same_once_it_is_warm() {
     for kind in [FileKind::Log, FileKind::OffsetIndex] {
         model.disk.evict(model.segment.path(kind));
     }
-    assert!(matches!(cached(&model), Located::Cold));
+    assert!(matches!(cached(&model), ReadResult::Cold));
     assert_eq!(model.disk.take_work().cold_reads, 0);
     model.segment.read(&request, Access::Blocking).unwrap();
     model.check_located(&request, &cached(&model), &places);
@@ -85,7 +88,7 @@ fn a_gap_between_batches_is_stepped_over() {
     // The next batch begins further on, as after a compaction, or a log start beyond the end.
     let mut bytes = model.batches[0].clone();
     record::BatchMut::parse(&mut bytes).unwrap().set_base_offset(Model::BASE + 50);
-    let place = BatchPlace::of(&record::BatchView::parse(&bytes).unwrap(), 100);
+    let place = BatchPosition::of(&record::BatchView::parse(&bytes).unwrap(), 100);
     model.segment.note(&place);
     model.segment.write_at(&[std::io::IoSlice::new(&bytes)], 100).unwrap();
     let request = |from: i64, up_to: i64| ReadRequest {
@@ -96,14 +99,14 @@ fn a_gap_between_batches_is_stepped_over() {
         written: place.end(),
     };
     let read = |from, up_to| model.segment.read(&request(from, up_to), Access::Blocking).unwrap();
-    assert!(matches!(read(2, 99), Located::At(range) if (range.position, range.size_bytes) == (100, 100)));
-    assert!(matches!(read(0, 30), Located::At(range) if (range.position, range.size_bytes) == (0, 100)));
-    assert!(matches!(read(2, 50), Located::End));
-    assert!(matches!(read(52, 99), Located::End));
+    assert!(matches!(read(2, 99), ReadResult::At(range) if (range.position, range.size_bytes) == (100, 100)));
+    assert!(matches!(read(0, 30), ReadResult::At(range) if (range.position, range.size_bytes) == (0, 100)));
+    assert!(matches!(read(2, 50), ReadResult::End));
+    assert!(matches!(read(52, 99), ReadResult::End));
 }
 
 #[test]
-fn what_was_cut_is_gone_and_what_follows_is_found() {
+fn truncated_batches_are_gone_and_later_appends_are_found() {
     for seed in 0..12 {
         let mut model = grown(seed, 120);
         if model.chance.happens(0.5) {
@@ -116,18 +119,18 @@ fn what_was_cut_is_gone_and_what_follows_is_found() {
         let to = Model::BASE + model.chance.in_range(0..records + 2) as i64;
         let written = model.end_of(model.written);
         let tail = model.places[model.written..].to_vec();
-        let left = model.segment.plan_cut(to, written, &mut tail.into_iter()).unwrap();
+        let left = model.segment.plan_truncation(to, written, &mut tail.into_iter()).unwrap();
         let kept = model.places.iter().filter(|place| place.last_offset < to).count();
         assert_eq!(left.end(), model.end_of(kept), "seed {seed} to {to}");
-        model.segment.cut(left);
+        model.segment.truncate(left);
         model.truncate(kept);
-        let mut expected = Summary::empty(Model::BASE, Model::CREATED);
+        let mut expected = SegmentSummary::empty(Model::BASE, Model::CREATED);
         model.places.iter().for_each(|place| expected.add(place));
         assert_eq!(model.segment.summary(), expected, "seed {seed} to {to}");
         if kept > 0 && model.chance.happens(0.5) {
             model.check(); // Between the cut in memory and that of the files.
         }
-        model.segment.cut_files().unwrap();
+        model.segment.truncate_files().unwrap();
         let len = model.disk.visible(model.segment.path(FileKind::Log)).unwrap().len();
         assert_eq!(len, model.end_of(model.written).position as usize);
         model.check();
@@ -141,6 +144,6 @@ fn what_was_cut_is_gone_and_what_follows_is_found() {
         // A new process trusts its checkpoint for the summary, and nothing else.
         model.segment = Model::open(&model.disk, model.segment.summary());
         model.check();
-        assert!(kept == 0 || !model.has_doubted(), "seed {seed}: a cut leaves nothing that is false");
+        assert!(kept == 0 || !model.has_invalidated_index(), "seed {seed}: a cut leaves nothing that is false");
     }
 }
