@@ -151,7 +151,7 @@ fn a_record_larger_than_the_window_is_read_as_if_it_were_whole() {
     let whole = partial_records_of_whole(&view, body).unwrap();
     assert_eq!(whole.len(), 4);
     for chunk_bytes in [1, 2, 7, 4096, 65_537, body.len()] {
-        assert_eq!(partial_records(&view, body, chunk_bytes).as_ref(), Some(&whole), "pieces of {chunk_bytes}");
+        assert_eq!(partial_records(&view, body, chunk_bytes).as_ref(), Some(&whole), "chunks of {chunk_bytes}");
     }
 
     // Damages every bit that is not in a long string.

@@ -92,7 +92,7 @@ impl CheckpointBuilder {
         // A start believes no checkpoint with an entry that says anything else (`decode_entry`).
         let are_in_order = entry.segments.is_sorted_by(|one, next| one.base_offset < next.base_offset);
         assert!(are_in_order && !entry.segments.is_empty(), "the segments of a log are in order");
-        assert!(entry.synced.offset <= entry.end, "no more is synced than there is");
+        assert!(entry.synced.offset <= entry.end, "the recovery point is not above the log end");
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
         entry.encode(&mut self.bytes);
@@ -103,7 +103,7 @@ impl CheckpointBuilder {
 
     pub fn finish(mut self, header: &CheckpointHeader) -> Vec<u8> {
         let point = &header.journal_start;
-        assert!(point.number <= header.durable_commit + 1, "a replay misses no group");
+        assert!(point.number <= header.durable_commit + 1, "replay skips no commit batch");
         let out = &mut self.bytes;
         let total = out.len() as u64 + 4;
         out[0..8].copy_from_slice(MAGIC);
@@ -278,8 +278,8 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
 impl fmt::Display for CheckpointError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CheckpointError::Checksum => f.write_str("the checksum does not hold"),
-            CheckpointError::Content { entry } => write!(f, "entry {entry} contradicts itself"),
+            CheckpointError::Checksum => f.write_str("the checksum does not match"),
+            CheckpointError::Content { entry } => write!(f, "entry {entry} is inconsistent"),
             CheckpointError::Magic => f.write_str("not a checkpoint"),
             CheckpointError::Short { bytes, needed } => write!(f, "{bytes} bytes instead of {needed}"),
             CheckpointError::Version { version } => write!(f, "format version {version}; this build knows {VERSION}"),

@@ -158,7 +158,7 @@ impl Committer {
 
     /// Finds the group its place. Without one, commits wait for a checkpoint or a new file.
     fn place(&mut self) -> Next {
-        let CommitStage::Place { kind } = self.stage else { unreachable!("only a complete group is placed") };
+        let CommitStage::Place { kind } = self.stage else { unreachable!("only a complete commit batch is placed") };
         let bytes = (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
         let room = self.journal.reserve(&mut self.shared.journal.lock(), bytes);
         match room {
@@ -188,7 +188,7 @@ impl Committer {
     }
 
     fn sync_next_file(&mut self) -> Next {
-        let CommitStage::SyncNextFile { kind } = self.stage else { unreachable!("only in its stage") };
+        let CommitStage::SyncNextFile { kind } = self.stage else { unreachable!("called only in this stage") };
         if let Err(error) = self.journal.file().sync_data() {
             self.shared.go_offline("a sync of the journal failed", &error);
             return Next::Stop;
@@ -199,7 +199,7 @@ impl Committer {
     }
 
     fn write(&mut self) -> Next {
-        let CommitStage::Write { kind } = self.stage else { unreachable!("only a placed group is written") };
+        let CommitStage::Write { kind } = self.stage else { unreachable!("only a placed commit batch is written") };
         let (mut header, place) = self.journal.next_header(kind);
         if self.shared.settings.has(Mutant::HeaderAheadOfSync) {
             header.durable_commit = header.number;
@@ -251,7 +251,7 @@ impl Committer {
     /// Every sync of the group has returned.
     pub(crate) fn complete(&mut self) -> Next {
         let number = self.journal.next_number() - 1;
-        assert!(self.journal.durable_commit < number, "a group becomes durable once");
+        assert!(self.journal.durable_commit < number, "a commit batch becomes durable once");
         self.journal.durable_commit = number;
         self.shared.counters.commits.add(1);
         let now = self.shared.env.clock.now();

@@ -65,7 +65,7 @@ impl Committer {
     }
 
     pub(crate) fn write_direct(&mut self) -> Next {
-        let CommitStage::WriteDirect { next } = &mut self.stage else { unreachable!("only in its stage") };
+        let CommitStage::WriteDirect { next } = &mut self.stage else { unreachable!("called only in this stage") };
         let Some(write) = self.direct.get_mut(*next) else { return self.build() };
         *next += 1;
         let slices: Vec<IoSlice<'_>> = write.parts.iter().map(|part| IoSlice::new(part)).collect();
@@ -86,7 +86,7 @@ impl Committer {
             // The journal takes the piece instead. The flusher will meet the same error, and report it.
             Err(error) => {
                 self.shared.settings.reached(RareState::DirectWriteFailed);
-                tracing::debug!(log = %write.log.name(), "a direct piece failed: {error}");
+                tracing::debug!(log = %write.log.name(), "a direct write to a segment failed: {error}");
             }
         }
         Next::Again

@@ -134,12 +134,12 @@ mod tests {
         let start = Instant::default();
         let mut throttle = ReadThrottle { seen_at: start, committing: Duration::ZERO };
         assert_eq!(throttle.pause(start + 10 * MS, Duration::ZERO, 10 * MS), Duration::ZERO, "nobody writes");
-        assert_eq!(throttle.pause(start + 20 * MS, 10 * MS, 10 * MS), 40 * MS, "one group follows the other");
+        assert_eq!(throttle.pause(start + 20 * MS, 10 * MS, 10 * MS), 40 * MS, "commits are continuous");
         assert_eq!(throttle.pause(start + 70 * MS, 35 * MS, 10 * MS), 20 * MS, "half of the time since the last read");
         assert_eq!(
             throttle.pause(start + 80 * MS, 95 * MS, 10 * MS),
             40 * MS,
-            "a group that began before it was last asked"
+            "a commit that began before the last read"
         );
         assert_eq!(throttle.pause(start + 1080 * MS, 1095 * MS, 1000 * MS), PAUSE_MAX);
     }

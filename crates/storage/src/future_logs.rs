@@ -83,7 +83,7 @@ impl LogDir {
                 Ok(false) => return Ok(()),
                 Ok(true) => {}
                 Err(error) => {
-                    tracing::warn!(log = %log.name(), "the mark of a replica that moves here cannot be changed: {error}");
+                    tracing::warn!(log = %log.name(), "the marker file of a future log cannot be changed: {error}");
                     return if shared.is_offline() { Err(Offline) } else { Ok(()) };
                 }
             }

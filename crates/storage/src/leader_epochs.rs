@@ -160,8 +160,8 @@ impl LeaderEpochs {
 impl fmt::Display for EpochsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            EpochsError::CutOff => f.write_str("leader epochs are cut off"),
-            EpochsError::NotRising { index } => write!(f, "leader epoch {index} does not rise"),
+            EpochsError::CutOff => f.write_str("the leader epochs are incomplete"),
+            EpochsError::NotRising { index } => write!(f, "leader epoch entry {index} does not increase"),
         }
     }
 }

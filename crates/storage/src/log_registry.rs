@@ -42,7 +42,7 @@ impl LogRegistry {
         state.next_log_id += 1;
         let log = make(log_id);
         let before = state.by_id.insert(log_id, log.clone());
-        assert!(before.is_none(), "no two logs of a directory have the same identity");
+        assert!(before.is_none(), "no two logs of a directory have the same log id");
         state.by_topic.insert((topic_id, partition), log_id);
         Ok(log)
     }

@@ -85,7 +85,7 @@ impl Tail {
     /// Forgets everything below `offset`: the segment has it.
     pub fn forget_below(&mut self, offset: Offset, budget: &MemoryBudget) {
         while self.batches.front().is_some_and(|batch| batch.next <= offset) {
-            let batch = self.batches.pop_front().expect("just seen");
+            let batch = self.batches.pop_front().expect("checked above");
             self.size_bytes -= batch.bytes.len();
         }
         self.release_slabs(offset, budget);
@@ -95,7 +95,7 @@ impl Tail {
     /// Drops all batches that end above `offset`.
     pub fn truncate(&mut self, offset: Offset, budget: &MemoryBudget) {
         while self.batches.back().is_some_and(|batch| batch.next > offset) {
-            let batch = self.batches.pop_back().expect("just seen");
+            let batch = self.batches.pop_back().expect("checked above");
             self.size_bytes -= batch.bytes.len();
         }
         let mut released = 0;
@@ -132,7 +132,7 @@ impl Tail {
     fn release_slabs(&mut self, offset: Offset, budget: &MemoryBudget) {
         let mut released = 0;
         while self.slabs.front().is_some_and(|(_, last)| *last <= offset) {
-            released += self.slabs.pop_front().expect("just seen").0;
+            released += self.slabs.pop_front().expect("checked above").0;
         }
         if self.batches.is_empty() {
             // An idle log holds no memory.

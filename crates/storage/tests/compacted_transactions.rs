@@ -130,7 +130,7 @@ fn a_truncation_finds_no_transaction_open_whose_marker_was_compacted() {
     test.run_for(Duration::from_secs(2));
     assert_eq!(test.wait(log.truncate_to(Offset(1))), Ok(Offset(1)));
     let snapshot = log.directory().join("00000000000000000001.snapshot");
-    assert!(test.disk.visible(&snapshot).is_some(), "the test is none without it");
+    assert!(test.disk.visible(&snapshot).is_some(), "the test needs this snapshot");
     append(&log, end(1, 1, true), MARKER).unwrap();
     for pass in 0..8 {
         test.process.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);

@@ -29,7 +29,7 @@ struct RecordingListener {
 impl LogListener for RecordingListener {
     fn acknowledged_end_advanced(&self, end: Offset) {
         let before = self.acknowledged_end.fetch_max(end.0, Ordering::SeqCst);
-        assert!(before < end.0, "told {end} after {before}");
+        assert!(before < end.0, "notified of {end} after {before}");
     }
 
     fn went_offline(&self) {
@@ -125,7 +125,7 @@ fn read_again_and_again(workload: &Workload, reader: u64) {
             Err(ReadError::Cold) => workload
                 .runtime
                 .block_on(workload.directory.read_cold(log, from, 20_000, ends.log_end, true))
-                .expect("an answer"),
+                .expect("the ticket resolves"),
             read => read,
         };
         let mut bytes = Vec::new();
@@ -135,8 +135,10 @@ fn read_again_and_again(workload: &Workload, reader: u64) {
                 Slice::File(slice) => match slice.read_cached().unwrap() {
                     Some(part) => bytes.extend_from_slice(&part),
                     None => {
-                        let part =
-                            workload.runtime.block_on(workload.directory.read_slice_cold(slice)).expect("an answer");
+                        let part = workload
+                            .runtime
+                            .block_on(workload.directory.read_slice_cold(slice))
+                            .expect("the ticket resolves");
                         bytes.extend_from_slice(&part.unwrap());
                     }
                 },

@@ -46,7 +46,7 @@ fn an_append_is_durable_after_its_commit_and_readable_before() {
     append(&log, &batch(2, 1, 10)).unwrap();
     append(&log, &batch(3, 1, 10)).unwrap();
     test.run();
-    assert_eq!(*heard.0.lock(), [Offset(3), Offset(5)], "one group for both");
+    assert_eq!(*heard.0.lock(), [Offset(3), Offset(5)], "one commit batch for both");
 }
 
 #[test]
@@ -216,13 +216,13 @@ fn a_log_start_that_is_asked_for_during_a_truncation_acknowledges_nothing_that_c
     let log_start = log.advance_log_start(Offset(2));
     test.process.step_named("committer");
     while truncation.try_recv().is_err() {
-        assert!(test.process.step_named("flusher"), "the cut waits for nobody");
+        assert!(test.process.step_named("flusher"), "the truncation needs only the flusher");
     }
     append(&log, &batch(10, 1, 100)).unwrap();
     while log.ends().log_start < Offset(2) {
-        assert!(test.process.step_named("committer"), "the group is on its way");
+        assert!(test.process.step_named("committer"), "the commit is pending");
     }
-    assert_eq!((log.ends().log_end, log.ends().durable_end), (Offset(6), Offset(5)), "no group has it yet");
+    assert_eq!((log.ends().log_end, log.ends().durable_end), (Offset(6), Offset(5)), "no commit batch has it yet");
     assert_eq!(test.wait(log_start), Ok(Offset(2)));
     assert_eq!(log.ends().durable_end, Offset(6));
 }
@@ -464,7 +464,7 @@ fn a_journal_that_finds_no_space_waits_for_it() {
         test.disk.inject(fault.on_path("/lane/").times(2));
         append(&log, &batch(2, 1, 100)).unwrap();
         test.run();
-        assert_eq!(log.ends().durable_end, before, "nothing is acknowledged without room");
+        assert_eq!(log.ends().durable_end, before, "nothing is acknowledged without space");
         test.run_for(Duration::from_secs(5));
         assert_eq!(log.ends().durable_end, log.ends().log_end);
         assert!(!test.dir.is_offline() && !test.dir.refuses_produce());

@@ -64,7 +64,7 @@ fn truncated_committed_records_are_set_aside_and_the_high_watermark_falls() {
         assert_eq!(test.wait(log.truncate_committed_to(Offset(to))), Ok(Offset(to)));
         let (left, cut) = before.split_at(to as usize);
         assert_eq!(each(&contents(&log)), left);
-        assert!(set_aside(&test.disk) == cut, "cut at {to}, written: {is_written}");
+        assert!(set_aside(&test.disk) == cut, "truncated to {to}, written: {is_written}");
         assert_eq!(log.high_watermark_learned(), Offset(to));
 
         // Batches that come to these offsets now are not committed yet, also for the next start.

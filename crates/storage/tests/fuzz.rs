@@ -115,7 +115,7 @@ fn any_bytes_as_a_segment() {
         let lines = dumped("00000000000000000000.log", bytes);
         let mut end = 0;
         for line in lines.iter().filter(|line| !line.is_inner) {
-            assert_eq!(number(line, "position"), Some(end), "one stands behind the other");
+            assert_eq!(number(line, "position"), Some(end), "batches are contiguous");
             end += number(line, "size").unwrap_or(0);
         }
         assert!(end <= bytes.len() as i128);
@@ -177,7 +177,7 @@ fn any_bytes_as_a_journal_file() {
         let lines = dumped("lane-00000", bytes);
         commits += lines.iter().filter(|line| number(line, "group").is_some()).count();
     });
-    assert!(commits > 0, "no groups");
+    assert!(commits > 0, "no commit batches");
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl TestDirs {
             if let Some(found) = look() {
                 return found;
             }
-            assert!(began.elapsed() < GONE_WITHIN, "it does not come");
+            assert!(began.elapsed() < GONE_WITHIN, "timed out");
             std::thread::sleep(Duration::from_millis(5));
         }
     }

@@ -100,7 +100,7 @@ fn neither_a_truncation_nor_the_start_after_it_reads_the_log_from_its_beginning(
     // No checkpoint knows of the cut.
     let test = Harness::on(test.disk.kill(), small_snapshots()).unwrap();
     assert_eq!(producers(&test.log("a")), left);
-    assert_eq!(test.dir.faulty_ranges(), 0, "nobody has looked");
+    assert_eq!(test.dir.faulty_ranges(), 0, "the damaged start was not read");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn other_logs_are_written_while_a_truncation_reads_much() {
     while test.dir.counters().segment_write_bytes == written {
         assert!(test.process.step_named("flusher"), "it has much to do");
     }
-    assert!(truncation.try_recv().is_err(), "the cut is not even planned");
+    assert!(truncation.try_recv().is_err(), "the truncation is still being prepared");
     assert_eq!(test.wait(truncation), Ok(Offset(75)));
 }
 
@@ -150,7 +150,7 @@ fn a_replica_move_sees_that_its_source_was_truncated() {
     }
     let before = log.begin_copy();
     assert_eq!(test.wait(log.truncate_to(Offset(4))), Ok(Offset(4)));
-    assert_eq!(log.rewrites(), before, "nothing was cut");
+    assert_eq!(log.rewrites(), before, "nothing was truncated");
     assert_eq!(test.wait(log.truncate_to(Offset(2))), Ok(Offset(2)));
     append(&log, &batch(8, 2, 10)).unwrap();
     assert_ne!(log.rewrites(), before);

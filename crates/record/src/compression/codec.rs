@@ -139,7 +139,7 @@ fn zstd(level: i32, bytes: &[u8], out: &mut Vec<u8>) {
         let at = out.len() as u64;
         let mut end = Cursor::new(out);
         end.set_position(at);
-        compressor.compress_to_buffer(bytes, &mut end).expect("room was made for the worst");
+        compressor.compress_to_buffer(bytes, &mut end).expect("the worst case was reserved");
     };
     if bytes.len() > ZSTD_KEPT_BYTES_MAX {
         return compress(&mut new());
@@ -170,7 +170,7 @@ fn deflate(level: flate2::Compression, bytes: &[u8], out: &mut Vec<u8>) {
         loop {
             out.reserve(rest.len() / 2 + 256);
             let before = deflate.total_in();
-            let status = deflate.compress_vec(rest, out, FlushCompress::Finish).expect("room was made");
+            let status = deflate.compress_vec(rest, out, FlushCompress::Finish).expect("space was reserved");
             rest = &rest[(deflate.total_in() - before) as usize..];
             if status == Status::StreamEnd {
                 break;

@@ -53,7 +53,7 @@ impl<'a> Members<'a> {
         let (trailer, behind) = self.rest.split_first_chunk::<8>().ok_or_else(cut_off)?;
         let (checksum, length) = (self.checksum.sum(), self.checksum.amount());
         if u64::from_le_bytes(*trailer) != u64::from(length) << 32 | u64::from(checksum) {
-            return Err(corrupt("the trailer is not that of its member"));
+            return Err(corrupt("the trailer does not match its member"));
         }
         let left_before = self.rest.len();
         self.rest = behind;
@@ -90,7 +90,7 @@ fn header(bytes: &[u8]) -> Result<&[u8], CompressionError> {
         checksum.update(&bytes[..bytes.len() - rest.len()]);
         let (stored, after) = rest.split_first_chunk().ok_or_else(cut_off)?;
         if u16::from_le_bytes(*stored) != checksum.sum() as u16 {
-            return Err(corrupt("the header is not that of its checksum"));
+            return Err(corrupt("the header does not match its checksum"));
         }
         rest = after;
     }

@@ -23,7 +23,7 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
         let length_at = out.len();
         let block_at = length_at + 4;
         out.resize(block_at + max_compress_len(block.len()), 0);
-        let length = encoder.compress(block, &mut out[block_at..]).expect("the room is what the encoder asks for");
+        let length = encoder.compress(block, &mut out[block_at..]).expect("the buffer has the encoder's maximum size");
         out[length_at..block_at].copy_from_slice(&(length as i32).to_be_bytes());
         out.truncate(block_at + length);
     }

@@ -124,7 +124,7 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange>
         log_end: state.ends().log_end,
         compacted_end: state.compaction.compacted_end(),
         last_stable: log.high_watermark_learned().min(first_unstable),
-        replaceable_below: bounds.into_iter().min().expect("there are three"),
+        replaceable_below: bounds.into_iter().min().expect("the array is not empty"),
     };
     let rules = CleanableRules {
         dirty_ratio_min: state.config().dirty_ratio_min,

@@ -118,7 +118,7 @@ impl LogCleaner {
         if let Some(marker) = finished.findings.dropped_marker
             && let Err(error) = self.remove_snapshots(&log, marker)
         {
-            tracing::warn!(log = %log.name(), "an old snapshot of producers cannot be removed: {error}");
+            tracing::warn!(log = %log.name(), "an old producer snapshot cannot be removed: {error}");
             return self.discard(Some(finished.target));
         }
         if !self.shared.settings.has(Mutant::ReplaceBeforeDirectorySync)

@@ -180,7 +180,7 @@ impl CleanerRun {
     }
 
     fn finish_group(&mut self) -> CleanedSegment {
-        let group = self.groups.pop_front().expect("one is being written");
+        let group = self.groups.pop_front().expect("a group is being written");
         let target = self.target.take().expect("it is being written");
         let compacted_end = self.groups.is_empty().then(|| self.keys.end());
         let findings = self.transactions.take_findings();
@@ -239,7 +239,7 @@ impl CleanerRun {
     }
 
     fn rewrite_some(&mut self, mut cursor: ReadCursor) -> Result<CleanerPhase, CompactionError> {
-        let group = self.groups.front().cloned().expect("one is being written");
+        let group = self.groups.front().cloned().expect("a group is being written");
         let target = self.target().clone();
         let CleanerRun { part, keys, transactions, rules, now, decompressor, out, places, io_bytes, .. } = self;
         let start = target.summary().size_bytes;

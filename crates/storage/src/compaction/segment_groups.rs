@@ -21,7 +21,7 @@ pub(super) fn groups(segments: &[Arc<Segment>], end: Offset, segment_bytes_max: 
             group_bytes + size_bytes <= u64::from(segment_bytes_max) && is_near
         });
         if joins {
-            groups.last_mut().expect("it was just looked at").end = index + 1;
+            groups.last_mut().expect("`joins` implies a last group").end = index + 1;
             group_bytes += size_bytes;
         } else {
             groups.push(index..index + 1);

@@ -147,7 +147,7 @@ mod tests {
         let (_, waiting) = rewritten(&marker(false), &mut CleanedTransactions::new([], true), &nobody, NOW);
         let mut listed = CleanedTransactions::new([aborted()], true);
         assert_eq!(rewritten(&waiting, &mut listed, &nobody, LATER), (FilterResult::Kept, waiting.clone()));
-        assert_eq!(listed.take_findings().marker_only, [aborted()], "from now on readers need not be told");
+        assert_eq!(listed.take_findings().marker_only, [aborted()], "fetches need not list it any more");
         // A start may tell them again.
         for listed in [vec![], vec![aborted()]] {
             let mut transactions = CleanedTransactions::new(listed, false);

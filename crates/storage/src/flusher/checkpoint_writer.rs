@@ -380,7 +380,7 @@ impl Flusher {
         for slot in short {
             let path = journal_file_path(&self.shared.path.join(layout::JOURNAL), slot.number);
             if let Err(error) = self.shared.env.disk.remove_file(&path) {
-                tracing::warn!(path = %path.display(), "a journal file that was cut cannot be removed: {error}");
+                tracing::warn!(path = %path.display(), "a truncated journal file cannot be removed: {error}");
             }
         }
         self.shared.counters.recycled_files.add(recycled as u64);

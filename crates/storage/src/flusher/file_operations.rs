@@ -115,7 +115,7 @@ impl Flusher {
     /// Begins to remove the files of dropped segments whose producers both checkpoints know.
     fn begin_unlink(&mut self) -> StepResult {
         if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
-            let Unlink { log, below, .. } = self.unlinks.pop_front().expect("just seen");
+            let Unlink { log, below, .. } = self.unlinks.pop_front().expect("checked above");
             let removed = log.state().take_dropped(below);
             self.change = Some(FileOperation::Unlink { log, removed });
             return Ok(Work::Done);
@@ -146,14 +146,14 @@ impl Flusher {
     }
 
     fn advance_change(&mut self) -> StepResult {
-        let change = self.change.take().expect("looked at by the caller");
+        let change = self.change.take().expect("checked by the caller");
         self.change = match change {
             FileOperation::Truncation(truncation) => self.advance_truncation(truncation)?,
             FileOperation::CreateFile { log, stage } => self.advance_file_creation(log, stage)?,
             FileOperation::Unlink { log, mut removed } => {
                 let is_there = log.state().gate() != AppendGate::Deleted;
                 let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Work::Done) };
-                assert!(!log.state().files().holds(&segment), "no file goes that reads may still need");
+                assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
                 match segment.remove_files() {
                     Err(error) if error.io().is_some_and(is_in_use) => self.leave_behind(&error),
                     removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
@@ -265,7 +265,7 @@ impl Flusher {
     fn leave_behind(&mut self, error: &dyn std::fmt::Display) {
         if !std::mem::replace(&mut self.has_left_behind, true) {
             let directory = self.shared.path.display();
-            tracing::warn!(%directory, %error, "deleted files are in use and stay; a later start removes them");
+            tracing::warn!(%directory, %error, "deleted files are still in use; a later restart removes them");
         }
     }
 }

@@ -22,7 +22,7 @@ impl Flusher {
             superfluous(&ends, &bases).into_iter().try_for_each(|end| producer_snapshots::remove(disk, &directory, end))
         });
         if let Err(error) = written {
-            tracing::debug!(log = %log.name(), "a snapshot of producers cannot be written: {error}");
+            tracing::debug!(log = %log.name(), "a producer snapshot cannot be written: {error}");
         }
     }
 }

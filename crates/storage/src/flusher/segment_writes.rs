@@ -35,7 +35,7 @@ impl Log {
         let mut work = self.shared.work.lock();
         if writable >= self.shared.settings.segment_write_bytes || has_snapshot_due {
             let is_new = state.queues.join_ready();
-            assert!(is_new, "it was looked at above");
+            assert!(is_new, "checked above");
             work.ready.push_back(Arc::downgrade(self));
             return true;
         }
@@ -239,7 +239,7 @@ fn next_write(state: &mut LogState) -> NextWrite {
     }
     let place = state.ends().written.place;
     if let Some(first) = state.tail().from(state.ends().written.offset).next() {
-        assert!(first.place == place || first.in_file, "the tail goes on where the files end");
+        assert!(first.place == place || first.in_file, "the tail continues where the files end");
     }
     let (mut size_bytes, mut end, mut parts) = (0, state.ends().written.offset, Vec::new());
     for batch in state.tail().from(state.ends().written.offset) {

@@ -95,7 +95,7 @@ impl Flusher {
         };
         let is_last = closing.stage == ShutdownStage::Checkpoint;
         if self.abandon_checkpoint() || !is_last && !self.is_checkpointing() {
-            self.closing.as_mut().expect("just seen").writes_until = None;
+            self.closing.as_mut().expect("checked above").writes_until = None;
             if is_last {
                 self.begin_last_checkpoint();
             }

@@ -245,7 +245,7 @@ impl Flusher {
             // Newest first, so that what is left is always the beginning of a log.
             TruncationStage::Remove => match truncation.removed.pop_back() {
                 Some(segment) => {
-                    assert!(!log.state().files().holds(&segment), "no file goes that reads may still need");
+                    assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
                     let removed = match &truncation.backup_dir {
                         Some(directory) => segment.set_aside(directory),
                         None => segment.remove_files(),
@@ -274,7 +274,7 @@ impl Flusher {
                 if !producers.is_empty()
                     && let Err(error) = producer_snapshots::write(disk, &log.directory(), &producers, &info)
                 {
-                    tracing::debug!(log = %log.name(), "a snapshot of producers cannot be written: {error}");
+                    tracing::debug!(log = %log.name(), "a producer snapshot cannot be written: {error}");
                 }
                 TruncationStage::TruncateFile
             }

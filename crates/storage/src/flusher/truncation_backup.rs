@@ -99,7 +99,7 @@ impl Flusher {
                 }
             }
             BackupStage::MakeDirectory => {
-                for directory in [backup.directory.parent().expect("it was joined"), &backup.directory] {
+                for directory in [backup.directory.parent().expect("the path has a parent"), &backup.directory] {
                     match disk.create_dir(directory) {
                         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io(error)),
                         _ => {}
@@ -145,7 +145,7 @@ impl Flusher {
                     _ => return Ok(Some(Work::Done)),
                 },
                 None => {
-                    let aside = backup.directory.parent().expect("it was joined");
+                    let aside = backup.directory.parent().expect("the path has a parent");
                     let root = self.shared.path.to_path_buf();
                     let mut directories = vec![root, aside.to_owned(), backup.directory.clone()];
                     if log.state().files().directory.is_made {

@@ -73,9 +73,9 @@ impl fmt::Display for Remedy {
                 "the log is kept and not served. With the metadata that knows it, it is served again; to delete it, make \
                  a file named drop-strays in the directory and start the broker"
             }
-            Remedy::Rebuilt => "nothing is lost: the broker makes it anew",
+            Remedy::Rebuilt => "nothing is lost: the broker rebuilds it",
             Remedy::Start => {
-                "start the broker: it serves everything else, and answers CORRUPT_MESSAGE for what is lost; \
+                "start the broker: it serves everything else, and returns CORRUPT_MESSAGE for what is lost; \
                  or bring the file back from a copy"
             }
             Remedy::AcceptLoss => {

@@ -42,7 +42,7 @@ pub(super) fn journal(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> b
         }
         let whole = len - at >= header.size_bytes;
         if !whole || !records(file, &header, out)? {
-            if !out(Line::inner().text("damaged", "the group is not whole")) {
+            if !out(Line::inner().text("damaged", "the commit batch is incomplete")) {
                 return Ok(());
             }
             at += BLOCK as u64;

@@ -259,13 +259,13 @@ impl InspectedLog<'_> {
                 .push(Finding::of(self.directory.to_path_buf(), why, Remedy::Start).in_log(&plan.name, range.clone()));
         }
         if plan.has_unknown_end {
-            let why = "acknowledged records may be lost behind the end that is known";
+            let why = "acknowledged records may be lost after the known end of the log";
             let range = report.log_end..Offset(i64::MAX);
             let finding = Finding::of(self.directory.to_path_buf(), why, Remedy::AcceptLoss);
             findings.push(finding.in_log(&plan.name, range));
         }
         for range in plan.ranges.iter().filter(|range| matches!(range.source, RangeSource::Lost)) {
-            let why = format!("group {} of the journal has lost these records", range.commit);
+            let why = format!("commit batch {} of the journal has lost these records", range.commit);
             let finding = Finding::of(self.directory.to_path_buf(), why, Remedy::Start);
             findings.push(finding.in_log(&plan.name, range.from..range.to));
         }
@@ -422,7 +422,7 @@ impl InspectedLog<'_> {
                 let Some(there) = self.in_segment(segments, *place, *end, bytes.len())? else { return Ok(()) };
                 if there != bytes {
                     let at = there.iter().zip(&bytes).take_while(|(one, other)| one == other).count();
-                    let why = format!("group {} of the journal has other bytes", record.commit);
+                    let why = format!("commit batch {} of the journal has different bytes", record.commit);
                     let path = self.path(place.segment, 0, FileKind::Log);
                     let at = u64::from(place.position) + at as u64;
                     findings.push(Finding::of(path, why, Remedy::Start).at(at..at + 1).in_log(name, from..*end));
@@ -436,7 +436,10 @@ impl InspectedLog<'_> {
                     false => self.in_segment(segments, *place, *end, *size_bytes as usize)?,
                 };
                 if there.as_ref().map_or(is_needed, |there| crc32c::crc32c(there) != *crc) {
-                    let why = format!("not the piece that group {} of the journal names", record.commit);
+                    let why = format!(
+                        "the data does not match its checksum in commit batch {} of the journal",
+                        record.commit
+                    );
                     let positions = u64::from(place.position)..u64::from(place.position) + u64::from(*size_bytes);
                     findings.push(Finding::of(path, why, Remedy::Start).at(positions).in_log(name, from..*end));
                 }

@@ -195,19 +195,22 @@ fn scan(
         let (path, at) = (journal_file_path(&journal, damage.place.file_number), damage.place.at);
         let why = match damage.is_unattributed {
             true => {
-                format!("group {} was durable and is not whole; it may have lost records of any log", damage.commit)
+                format!(
+                    "commit batch {} was durable and is damaged; it may have lost records of any log",
+                    damage.commit
+                )
             }
-            false => format!("group {} was durable and is not whole", damage.commit),
+            false => format!("commit batch {} was durable and is damaged", damage.commit),
         };
         report.findings.push(Finding::of(path, why, Remedy::Start).at(at..at + BLOCK as u64));
     }
     let file_bytes = header.journal_file_bytes;
     for slot in journal_files.iter().filter(|slot| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64) {
-        let why = format!("the file was cut: {} bytes instead of {file_bytes}", slot.size_bytes);
+        let why = format!("the file is truncated: {} bytes instead of {file_bytes}", slot.size_bytes);
         report.findings.push(Finding::of(journal_file_path(&journal, slot.number), why, Remedy::Start));
     }
     if scanner.may_be_truncated(&scanned, file_bytes, Settings::default().commit_bytes_max as u64) {
-        let why = "the journal ends where a file was cut: the newest groups may be lost";
+        let why = "the journal ends at a truncated or missing file: the newest commits may be lost";
         report.findings.push(Finding::of(
             journal_file_path(&journal, scanned.end.place.file_number),
             why,

@@ -52,7 +52,7 @@ pub(super) fn verify(
             Some(log_id) if log_id < checkpointed_log_id || plans.deleted.contains(&log_id) => {
                 notice(path, "the log is deleted: the next start removes the directory");
             }
-            Some(_) => notice(path, "no record speaks of this log: the next start sets it aside"),
+            Some(_) => notice(path, "no checkpoint or journal record knows this log: the next start sets it aside"),
             None if KNOWN.contains(&entry.name.as_str()) || entry.name.ends_with(SNAPSHOT) => {}
             None if entry.name.starts_with(OLD_METADATA) => {}
             None => notice(path, "not made by the broker"),

@@ -86,7 +86,7 @@ impl CommitBatchBuilder {
             self.buffer[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
-        assert_eq!(at, start + size, "the parts are as long as was said");
+        assert_eq!(at, start + size, "the parts have the declared size");
         record::finish(&mut self.buffer[start..at], self.incarnation, body.kind(), log_id, previous_end);
         self.len = size.next_multiple_of(ALIGN) + start;
         self.buffer[at..self.len].fill(0);

@@ -350,19 +350,19 @@ impl<'a> JournalScanner<'a> {
 
     /// The batches of a data record.
     pub fn data(&mut self, journal: JournalPosition, size_bytes: u32) -> Result<Vec<u8>, OpenError> {
-        let slot = self.slot(journal.file_number).expect("the walk came through it");
+        let slot = self.slot(journal.file_number).expect("the scan has read this file");
         let first = journal.at / BLOCK as u64 * BLOCK as u64;
         let end = (journal.at + u64::from(size_bytes)).next_multiple_of(BLOCK as u64);
         let skip = (journal.at - first) as usize;
-        let bytes = self.buffer.read(slot, first, end - first)?.expect("the walk has read it");
+        let bytes = self.buffer.read(slot, first, end - first)?.expect("the scan has read it");
         Ok(bytes[skip..skip + size_bytes as usize].to_vec())
     }
 
     /// The bytes of a group, with its padding.
     pub fn commit_bytes(&mut self, commit: &ScannedCommit) -> Result<&[u8], OpenError> {
-        let slot = self.slot(commit.place.file_number).expect("the walk came through it");
+        let slot = self.slot(commit.place.file_number).expect("the scan has read this file");
         let len = commit.size_bytes.next_multiple_of(BLOCK as u64);
-        Ok(self.buffer.read(slot, commit.place.at, len)?.expect("the walk has read it"))
+        Ok(self.buffer.read(slot, commit.place.at, len)?.expect("the scan has read it"))
     }
 }
 

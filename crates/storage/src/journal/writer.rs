@@ -57,7 +57,7 @@ pub(crate) struct JournalFiles {
 impl JournalFiles {
     /// The number of a new file.
     pub fn take_number(&mut self) -> u32 {
-        let free = || (0..).find(|number| !self.taken.contains(number)).expect("more than there are files");
+        let free = || (0..).find(|number| !self.taken.contains(number)).expect("there are more numbers than files");
         let number = self.gaps.first().copied().unwrap_or_else(free);
         self.gaps.remove(&number);
         self.taken.insert(number);
@@ -68,7 +68,7 @@ impl JournalFiles {
     pub fn recycle(&mut self, start: u64) -> usize {
         let mut count = 0;
         while self.used.get(1).is_some_and(|(_, first_commit)| *first_commit <= start) {
-            let (slot, _) = self.used.pop_front().expect("there are two");
+            let (slot, _) = self.used.pop_front().expect("there are at least two files");
             if !self.short.iter().any(|short| short.number == slot.number) {
                 self.free.push_back(slot);
             }
@@ -177,7 +177,7 @@ impl JournalWriter {
 
     /// The next group's header, which the builder completes.
     pub fn next_header(&self, kind: CommitBatchKind) -> (CommitBatchHeader, JournalPosition) {
-        assert!(self.durable_commit < self.number, "a group says of earlier ones only that they are durable");
+        assert!(self.durable_commit < self.number, "a header confirms only earlier commit batches");
         let place = JournalPosition { file_number: self.slot.number, at: self.at };
         let header = CommitBatchHeader {
             kind,
@@ -196,7 +196,7 @@ impl JournalWriter {
     /// Writes a finished group at the place of its header and moves behind it.
     pub fn write(&mut self, bytes: &[u8], crc: u32) -> io::Result<()> {
         let end = self.at + bytes.len() as u64;
-        assert!(end <= self.slot.size_bytes, "a group lies in the space that its file was made with");
+        assert!(end <= self.slot.size_bytes, "a commit batch fits into its preallocated file");
         self.slot.file.write_all_at(&[io::IoSlice::new(bytes)], self.at)?;
         self.at = end;
         self.number += 1;

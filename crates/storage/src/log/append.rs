@@ -308,7 +308,7 @@ impl fmt::Display for AppendError {
                 write!(f, "a batch at offset {found} does not continue a log that ends at {expected}")
             }
             AppendError::CorruptBatch { position } => {
-                write!(f, "no sound batch at byte {position} of the fetched data")
+                write!(f, "no valid batch at byte {position} of the fetched data")
             }
             AppendError::OldEpoch { latest, found } => {
                 write!(f, "a batch of leader epoch {found} after one of epoch {latest}")
@@ -317,7 +317,7 @@ impl fmt::Display for AppendError {
             AppendError::Overflow => f.write_str("the log has no offset left"),
             AppendError::Paused => f.write_str("the log is paused"),
             AppendError::Producer(error) => error.fmt(f),
-            AppendError::UnknownEnd { end } => write!(f, "acknowledged records behind offset {end} may be lost"),
+            AppendError::UnknownEnd { end } => write!(f, "acknowledged records after offset {end} may be lost"),
         }
     }
 }

@@ -151,7 +151,7 @@ impl Log {
         state.pause(stays_below);
         drop(state);
         self.shared.give(FlusherJob::PlanTruncation {
-            log: self.me.upgrade().expect("it is being called"),
+            log: self.me.upgrade().expect("the log is alive"),
             goal,
             sets_aside,
             sender,

@@ -158,7 +158,7 @@ impl Log {
                 SegmentRead::Beyond => {}
             }
             if then <= bounds.from {
-                return Err(ReadError::Io(format!("{}: offset {} is nowhere", self.name(), bounds.from)));
+                return Err(ReadError::Io(format!("{}: offset {} is in no segment", self.name(), bounds.from)));
             }
             bounds.from = then;
         }
@@ -184,7 +184,7 @@ impl Log {
                 position: u64::from(range.position),
                 size_bytes: range.size_bytes as usize,
                 end: range.end,
-                log: self.me.upgrade().expect("it is being called"),
+                log: self.me.upgrade().expect("the log is alive"),
                 segment: segment.clone(),
                 from: bounds.from,
                 written,
@@ -354,7 +354,7 @@ impl FileSlice {
         }
         match BatchHeader::parse(&bytes[self.size_bytes..]) {
             Ok(next) if next.base_offset() >= expected => Ok(()),
-            Ok(next) => Err((last, format!("offset {} comes behind {}", next.base_offset(), expected - 1))),
+            Ok(next) => Err((last, format!("offset {} comes after {}", next.base_offset(), expected - 1))),
             Err(error) => Err((last, error.to_string())),
         }
     }
@@ -398,7 +398,7 @@ impl From<SegmentError> for ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ReadError::Cold => f.write_str("the place is not known without reading from the disk"),
+            ReadError::Cold => f.write_str("the read would block on the disk"),
             ReadError::Corrupt { name, position, reason } => {
                 write!(f, "{name}: damaged batch at byte {position} of a segment: {reason}")
             }

@@ -58,7 +58,7 @@ impl Log {
     }
 
     fn remove_replaced(&self, removed: VecDeque<Arc<Segment>>) {
-        let log = self.me.upgrade().expect("it is being called");
+        let log = self.me.upgrade().expect("the log is alive");
         self.shared.give(FlusherJob::RemoveSegments { log, removed });
     }
 }

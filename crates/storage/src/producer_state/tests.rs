@@ -193,7 +193,7 @@ fn idle_producers_expire_unless_a_transaction_is_open() {
     assert_eq!(log.remove_expired(1_000_000), 0, "however old its records are");
     assert_eq!(log.remove_expired(1_000_099), 0);
     assert_eq!(log.send(batch(0, 11, 1), 1), Ok((12, 12)));
-    assert_eq!(log.remove_expired(1_000_150), 0, "it has spoken since");
+    assert_eq!(log.remove_expired(1_000_150), 0, "it has written since");
     assert_eq!(log.remove_expired(1_000_249), 0);
     assert_eq!(log.remove_expired(1_000_250), 1);
     assert_eq!(log.state.producers().map(|(id, _)| id).collect::<Vec<_>>(), [ProducerId(2)]);

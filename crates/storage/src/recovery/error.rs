@@ -48,7 +48,7 @@ impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OpenError::Checkpoints { directory, reasons: [first, second] } => {
-                write!(f, "{directory}: neither checkpoint can be believed ({first}; {second})")
+                write!(f, "{directory}: neither checkpoint is valid ({first}; {second})")
             }
             OpenError::Io { path, error } => write!(f, "{path}: {error}"),
             OpenError::Journal { directory, error } => write!(f, "{directory}: {error}"),

@@ -37,7 +37,7 @@ pub(super) fn make_durable(
         let slot = journal_files
             .iter()
             .find(|slot| slot.number == commit.place.file_number)
-            .expect("the walk came through it");
+            .expect("the scan has read this file");
         let copy = scanner.commit_bytes(commit)?;
         let mut aligned = env::AlignedBuffer::new(copy.len());
         aligned[..copy.len()].copy_from_slice(copy);
@@ -92,7 +92,7 @@ pub(super) fn begin_incarnation(
         };
         space.used.push_back((slot, scanned.end.number));
     }
-    let current = space.used.back().expect("just seen to").0.clone();
+    let current = space.used.back().expect("ensured above").0.clone();
     let next = match scanned.next_location() {
         NextLocation::In(next) => Some(next),
         NextLocation::Here | NextLocation::Unknown => None,
@@ -107,7 +107,7 @@ pub(super) fn begin_incarnation(
         room = journal.reserve(&mut space, BLOCK as u64);
     }
     // `Room::OnceSaid` is enough too: the opening group itself names the next file.
-    assert!(room != Placement::NoSpace, "a new file has room");
+    assert!(room != Placement::NoSpace, "a new file has space");
     journal.write_empty(CommitBatchKind::Opening).map_err(io)?;
     journal.file().sync_data().map_err(io)?;
     journal.durable_commit = journal.next_number() - 1;

@@ -40,7 +40,7 @@ pub(super) fn repair_all(
         let is_relaxed = plan.durability == Durability::Relaxed;
         let has_dropped = plan.drops_segments();
         if !plan.is_touched && !is_relaxed && !has_dropped {
-            let entry = plan.entry.take().expect("what no record speaks of has an entry");
+            let entry = plan.entry.take().expect("a log without journal records has a checkpoint entry");
             registry.insert_recovered(log_of(shared, &plan, untouched(&shared.files, &directory, entry)));
             continue;
         }
@@ -72,7 +72,7 @@ pub(super) fn repair_all(
     }
     ranges.sort_by_key(|(commit, journal_at, log_id, _)| (*commit, *journal_at, *log_id));
     for (_, _, log_id, range) in &ranges {
-        let (_, repair) = repairs.get_mut(log_id).expect("its map has brought the piece");
+        let (_, repair) = repairs.get_mut(log_id).expect("the range came from this log's plan");
         repair.take(range, scanner, &shared.budget)?;
     }
     for (plan, repair) in repairs.into_values() {
@@ -86,7 +86,7 @@ pub(super) fn repair_all(
         if plan.has_unknown_end {
             tracing::error!(
                 log = %plan.name, end = %repaired.end.offset,
-                "acknowledged records may be lost behind the end of this log: it refuses appends. If another broker has \
+                "acknowledged records may be lost after the end of this log: it refuses appends. If another broker has \
                  a replica, let that one lead first, so that nothing is lost. Then, or to go on without them, make a file \
                  named accept-loss in the log directory and start again"
             );

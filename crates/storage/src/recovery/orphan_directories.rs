@@ -42,7 +42,7 @@ pub(super) fn set_orphans_aside(
             _ => {}
         }
         shared.settings.reached(RareState::OrphanSetAside);
-        tracing::warn!(directory = %path.display(), "no record speaks of this log: its directory is set aside");
+        tracing::warn!(directory = %path.display(), "no checkpoint or journal record knows this log: its directory is set aside");
         let mut to = aside.join(&entry.name);
         for attempt in 1.. {
             match disk.read_dir(&to) {

@@ -403,7 +403,7 @@ impl RecoveryPlan {
             }
             ScannedBody::Unsupported => return Err(ReplayError::Unsupported { commit }),
             ScannedBody::Create { .. } | ScannedBody::Delete | ScannedBody::Lost { .. } => {
-                unreachable!("seen to by the caller")
+                unreachable!("handled by the caller")
             }
         }
         Ok(())
@@ -422,7 +422,7 @@ impl RecoveryPlan {
             }
             // A damaged record has claimed too large an end: its range is shortened.
             while self.ranges.last().is_some_and(|last| matches!(last.source, RangeSource::Lost) && last.to > from) {
-                let last = self.ranges.pop().expect("just seen");
+                let last = self.ranges.pop().expect("checked above");
                 if last.from < from {
                     self.lost(last.commit, last.from, from);
                 }
@@ -534,16 +534,19 @@ impl fmt::Display for ReplayError {
                 write!(f, "log {log_id:x} was acknowledged up to offset {expected}, and the journal ends at {end}")
             }
             ReplayError::Gap { log_id, commit, expected, found } => {
-                write!(f, "group {commit} goes on at offset {found} of log {log_id:x}, which ends at {expected}")
+                write!(
+                    f,
+                    "commit batch {commit} continues at offset {found} of log {log_id:x}, which ends at {expected}"
+                )
             }
             ReplayError::UnknownLog { log_id, commit } => {
-                write!(f, "group {commit} speaks of log {log_id:x}, which was never made")
+                write!(f, "commit batch {commit} refers to log {log_id:x}, which was never created")
             }
             ReplayError::Replaced { log_id, commit } => {
-                write!(f, "group {commit} replaces segments of log {log_id:x} that the checkpoint does not know")
+                write!(f, "commit batch {commit} replaces segments of log {log_id:x} that the checkpoint does not know")
             }
             ReplayError::Unsupported { commit } => {
-                write!(f, "group {commit} holds a record of a later version of Ottla")
+                write!(f, "commit batch {commit} holds a record of a later version of Ottla")
             }
         }
     }

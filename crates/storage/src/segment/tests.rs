@@ -131,7 +131,7 @@ fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
         segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, position: 0, size_bytes: 10 });
         segment.write_at(&[IoSlice::new(b"not synced")], 0).unwrap();
     }
-    assert_eq!(open(), 40, "who is not synced stays open");
+    assert_eq!(open(), 40, "unsynced segments stay open");
     segments[..40].iter().for_each(|segment| segment.sync().unwrap());
     segments[40..].iter().for_each(|segment| drop(segment.file().unwrap()));
     assert_eq!(open(), 10);

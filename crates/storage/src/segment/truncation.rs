@@ -70,7 +70,7 @@ impl Segment {
     /// Forgets what is not in `left`. Touches no file: until `cut_files` the files hold more than the segment does.
     pub fn truncate(&self, left: SegmentSummary) {
         let state = &mut *self.state.lock();
-        assert!(left.size_bytes <= state.summary.size_bytes, "a cut adds nothing");
+        assert!(left.size_bytes <= state.summary.size_bytes, "a truncation does not grow the segment");
         state.summary = left;
         state.truncations += 1;
         self.verified.forget(left.size_bytes..u32::MAX);

@@ -31,7 +31,7 @@ impl VerifiedRanges {
         unite(&mut ranges, range);
         if ranges.len() > RANGES_MAX {
             let shortest = (0..ranges.len()).min_by_key(|&index| ranges[index].end - ranges[index].start);
-            ranges.remove(shortest.expect("there are many"));
+            ranges.remove(shortest.expect("there are more than `RANGES_MAX`"));
         }
     }
 

@@ -190,7 +190,7 @@ fn records_to_be_recompressed_are_buffered_up_to_a_limit() {
     let error = refused(&bytes, &rules(Compression::Lz4));
     assert_eq!(error, ValidateError::Compression(CompressionError::TooLarge { size_bytes_max: 64 << 20 }));
     assert!(matches!(refused(&bytes, &rules(Compression::None)), ValidateError::RebuiltTooLarge { .. }));
-    assert!(check(&bytes, &rules(Compression::Zstd)).is_ok(), "nothing is written anew");
+    assert!(check(&bytes, &rules(Compression::Zstd)).is_ok(), "nothing is recompressed");
     let larger = Rules { message_bytes_max: 8 << 20, ..rules(Compression::Gzip) };
     assert!(check(&bytes, &larger).unwrap().is_rebuilt());
 }

@@ -162,7 +162,10 @@ impl Image {
         let test = open(test.disk.kill()).unwrap_or_else(|error| panic!("not opened again: {error}"));
         let again = self.check_logs(&test);
         test.process.end();
-        assert!(marked.is_empty() || report.findings.iter().any(Finding::is_damage), "{marked:?} and no word of it");
+        assert!(
+            marked.is_empty() || report.findings.iter().any(Finding::is_damage),
+            "{marked:?} and verify reported no damage"
+        );
         assert!(marked.is_empty() || !again.is_empty(), "the mark is forgotten: {marked:?}");
         if marked.is_empty() { Outcome::Intact } else { Outcome::Marked }
     }

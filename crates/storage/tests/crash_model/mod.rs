@@ -34,7 +34,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} sequences, {} places of a crash, {} recoveries, {} crashes inside one",
+            "{} sequences, {} crash points, {} recoveries, {} crashes inside one",
             self.sequences, self.crash_points, self.recoveries, self.crashes_inside_recovery
         )
     }
@@ -224,7 +224,7 @@ fn step_until_quiet(test: &Harness, model: &mut Model, crash: &mut impl FnMut(&H
         model.observe(test);
         crash(test, model);
     }
-    panic!("the workers do not come to rest");
+    panic!("the workers never become idle");
 }
 
 pub const TEARING: Tearing = Tearing::At512;
@@ -245,7 +245,7 @@ pub fn show_journal(disk: &Disk) {
         for (index, block) in bytes.chunks(4096).enumerate().filter(|(_, block)| block.starts_with(b"OTTLAGRP")) {
             let u64_at = |at: usize| u64::from_be_bytes(block[at..at + 8].try_into().unwrap());
             eprintln!(
-                "  block {index}: kind {} run {:x} group {} size {} durable {}",
+                "  block {index}: kind {} incarnation {:x} commit {} size {} durable {}",
                 block[10],
                 u64_at(16),
                 u64_at(24),

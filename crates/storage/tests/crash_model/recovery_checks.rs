@@ -117,7 +117,7 @@ fn opened(image: Disk, case: &dyn Fn() -> String) -> Harness {
     });
     if test.dir.faulty_ranges() > 0 || test.dir.may_lack_logs() {
         super::show_journal(&image);
-        panic!("{}: damage is found, and nothing rots", case());
+        panic!("{}: damage was found on a healthy disk", case());
     }
     test
 }

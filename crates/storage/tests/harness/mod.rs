@@ -139,7 +139,7 @@ impl Harness {
                 return answer;
             }
         }
-        panic!("no answer");
+        panic!("the ticket does not resolve");
     }
 }
 

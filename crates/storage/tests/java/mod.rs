@@ -55,7 +55,7 @@ impl Oracle {
         self.to.write_all(request).unwrap();
         self.to.flush().unwrap();
         let mut length = [0; 4];
-        self.from.read_exact(&mut length).expect("an answer from Java");
+        self.from.read_exact(&mut length).expect("a response from Java");
         let mut answer = vec![0; u32::from_be_bytes(length) as usize];
         self.from.read_exact(&mut answer).unwrap();
         answer

@@ -167,7 +167,7 @@ impl LogState {
     #[cold]
     fn fail(&self) {
         if !env::process::is_unwinding() {
-            panic!("a log contradicts itself: {:?}, gate {:?}, cutting {}", self.ends, self.gate, self.is_truncating);
+            panic!("inconsistent log state: {:?}, gate {:?}, truncating {}", self.ends, self.gate, self.is_truncating);
         }
     }
 
@@ -375,7 +375,10 @@ impl LogState {
 impl LogState {
     /// Places a batch behind the last one.
     pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &MemoryBudget) {
-        assert!(self.ends.log_end <= new.base && new.base <= new.last, "a batch goes behind the log's end");
+        assert!(
+            self.ends.log_end <= new.base && new.base <= new.last,
+            "a batch is appended at or above the log end offset"
+        );
         let size_bytes = new.size_bytes();
         let place = self.files.next_place();
         self.tail.push(new.base, new.last.next(), place, new.parts, budget);
@@ -404,7 +407,7 @@ impl LogState {
 
     /// A group takes everything up to `end`.
     pub fn capture(&mut self, end: Offset, size_bytes: usize) {
-        assert!(self.ends.captured_end <= end, "no group takes what an earlier one has taken");
+        assert!(self.ends.captured_end <= end, "no offset is in two commit batches");
         self.ends.captured_end = end;
         self.queues.take_pending(size_bytes);
     }
@@ -451,7 +454,7 @@ impl LogState {
 
     /// A piece of the tail is in its segment, whose file now reaches to `reach`.
     pub fn tail_is_written(&mut self, reach: LogPosition, budget: &MemoryBudget) {
-        assert!(self.ends.written.offset < reach.offset, "a piece goes where the files end");
+        assert!(self.ends.written.offset < reach.offset, "a segment write advances the written end");
         self.ends.written = reach;
         self.tail.forget_below(reach.offset, budget);
         self.step_over_roll();

@@ -284,7 +284,7 @@ impl LogRepair {
             segment.skip_to(FilePosition { position: range.place.position, offset: range.from });
         }
         let bytes = match range.source {
-            RangeSource::Lost => unreachable!("seen to above"),
+            RangeSource::Lost => unreachable!("handled above"),
             RangeSource::Journal(journal) => scanner.data(journal, range.size_bytes)?,
             RangeSource::Direct { crc } => {
                 let Some(bytes) = self.read_direct_write(&segment, range, crc)? else {
@@ -300,7 +300,7 @@ impl LogRepair {
         let mut position = range.place.position;
         let mut write_from = None;
         for batch in Batches::new(&bytes) {
-            let batch = batch.map_err(|error| OpenError::Segment(format!("a piece of the journal: {error}")))?;
+            let batch = batch.map_err(|error| OpenError::Segment(format!("batches in the journal: {error}")))?;
             let place = BatchPosition::of(&batch, position);
             if batch.base_offset() >= synced.offset && self.mode == RepairMode::Tail && !is_dropped {
                 let place = SegmentPosition { position, ..range.place };

@@ -77,7 +77,7 @@ impl LogRepair {
             log.noted = left;
         }
         if plan.synced.offset == left {
-            let last = log.segments.back().expect("just seen to").summary();
+            let last = log.segments.back().expect("ensured above").summary();
             plan.synced.place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
         }
         Ok(log)

@@ -177,7 +177,9 @@ impl Model {
         match located {
             ReadResult::Cold => panic!("a blocking read was cold"),
             ReadResult::End => assert!(visible.is_empty(), "{request:?} found the end instead of {visible:?}"),
-            ReadResult::TooLarge => assert!(!visible.is_empty() && fitting == 0, "{request:?} found no room"),
+            ReadResult::TooLarge => {
+                assert!(!visible.is_empty() && fitting == 0, "{request:?} found the first batch too large")
+            }
             ReadResult::At(range) => {
                 assert!(fitting > 0, "{request:?} found something");
                 assert_eq!((range.position, range.base_offset), (visible[0].position, visible[0].base_offset));

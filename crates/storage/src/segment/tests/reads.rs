@@ -144,6 +144,6 @@ fn truncated_batches_are_gone_and_later_appends_are_found() {
         // A new process trusts its checkpoint for the summary, and nothing else.
         model.segment = Model::open(&model.disk, model.segment.summary());
         model.check();
-        assert!(kept == 0 || !model.has_invalidated_index(), "seed {seed}: a cut leaves nothing that is false");
+        assert!(kept == 0 || !model.has_invalidated_index(), "seed {seed}: a truncation leaves no wrong index entry");
     }
 }
