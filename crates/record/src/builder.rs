@@ -1,5 +1,5 @@
-//! Makes batches as Kafka's clients and brokers make them: for our clients, internal topics and markers.
-//! Offsets inside run from 0 unless told otherwise; nothing here decides what may be written.
+//! Builds record batches as Kafka's `MemoryRecordsBuilder` does, for Ottla's clients, internal topics and markers.
+//! Offsets start at 0 unless a base offset is set. The content is not validated.
 
 use crate::batch::{self, HEADER_BYTES, Header};
 use crate::compression::Compression;
@@ -8,21 +8,21 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Times
 use crate::record::Record;
 use crate::varint::{len_i32, len_i64, put_i32, put_i64};
 
-/// Takes records one by one, then becomes the bytes of one batch.
+/// Collects records and encodes them as one batch.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     pub base_offset: Offset,
     pub compression: Compression,
-    /// `None` is the codec's default.
+    /// `None` means the codec's default level.
     pub compression_level: Option<i32>,
     pub partition_leader_epoch: LeaderEpoch,
     pub producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
     pub base_sequence: Sequence,
     pub transactional: bool,
-    /// Set by the broker of a LogAppendTime topic: every record then has this time.
+    /// The timestamp of all records, which the broker sets for a LogAppendTime topic.
     pub log_append_time: Option<Timestamp>,
-    /// Set by compaction (KIP-534), before the first record: it takes the place of the base timestamp.
+    /// The delete horizon that compaction stores as the base timestamp (KIP-534). Set it before the first record.
     pub delete_horizon: Option<Timestamp>,
     control: bool,
     records: Vec<u8>,
@@ -63,7 +63,7 @@ impl BatchBuilder {
         BatchBuilder { compression, ..BatchBuilder::default() }
     }
 
-    /// Stamps the batch of an idempotent (or transactional) producer.
+    /// Sets the producer fields, for an idempotent or transactional producer.
     pub fn with_producer(
         mut self,
         producer_id: ProducerId,
@@ -95,12 +95,12 @@ impl BatchBuilder {
         self.put(timestamp, key, value, headers.len(), &bytes);
     }
 
-    /// Takes over a record of another batch with its own timestamp; its offset becomes the next one here.
+    /// Appends a copy of a record from another batch. It keeps its timestamp, but gets the next offset.
     pub fn append_record(&mut self, record: &Record<'_>) {
         self.put(record.timestamp, record.key, record.value, record.headers.len(), record.headers.bytes());
     }
 
-    /// Leaves a hole, as compaction does: the next record gets `delta`, which must not be below the next free one.
+    /// Leaves an offset gap, as compaction does: the next record gets `delta`, which must not move backwards.
     pub fn skip_to(&mut self, delta: i32) {
         assert!(delta >= self.next_delta, "offsets in a batch only grow");
         self.next_delta = delta;
@@ -123,8 +123,8 @@ impl BatchBuilder {
         self.log_append_time.unwrap_or(self.max_timestamp)
     }
 
-    /// The offset of the first record with the greatest timestamp. With LogAppendTime it is that of the last record, as
-    /// `MemoryRecordsBuilder.info` has it.
+    /// The offset of the first record with the max timestamp or, with LogAppendTime, of the last record, as in
+    /// `MemoryRecordsBuilder.info`.
     pub fn offset_of_max_timestamp(&self) -> Offset {
         match self.log_append_time {
             Some(_) => self.base_offset + i64::from(self.next_delta - 1),
@@ -138,7 +138,7 @@ impl BatchBuilder {
         out
     }
 
-    /// Appends the batch to `out`.
+    /// Appends the encoded batch to `out`.
     pub fn build_into(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let timestamp_type = match self.log_append_time {
@@ -195,7 +195,7 @@ impl BatchBuilder {
             + headers.len();
         self.records.reserve(len_i32(i32::MAX) + size);
         put_i32(&mut self.records, i32::try_from(size).expect("a record is smaller than 2 GiB"));
-        self.records.push(0); // No record attribute has a meaning yet.
+        self.records.push(0); // The record attributes byte is unused.
         put_i64(&mut self.records, timestamp_delta);
         put_i32(&mut self.records, self.next_delta);
         put_bytes(&mut self.records, key);
@@ -207,7 +207,7 @@ impl BatchBuilder {
     }
 }
 
-/// The batch with which a transaction ends on a partition.
+/// Builds the control batch that commits or aborts a transaction on a partition.
 pub fn end_txn_marker(
     timestamp: Timestamp,
     producer_id: ProducerId,
@@ -220,7 +220,7 @@ pub fn end_txn_marker(
     builder.build()
 }
 
-/// A batch of control records, as the metadata log and its snapshots have them. The caller encodes the values.
+/// Builds a batch of control records for the metadata log or its snapshots. The caller encodes the values.
 pub fn control_batch(
     base_offset: Offset,
     epoch: LeaderEpoch,

@@ -1,11 +1,10 @@
-//! Control records: what brokers write into a log between the records of clients.
-//! Only their bytes; what a marker does to a transaction is decided where transactions are known.
+//! The encoding of control records, such as transaction markers and KRaft's leader change messages.
 
 use std::fmt;
 
 use crate::record::Record;
 
-/// The kind of a control record, in its key (`ControlRecordType`).
+/// The type of a control record, which is stored in its key (`ControlRecordType`).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ControlKind {
     Abort,
@@ -15,11 +14,11 @@ pub enum ControlKind {
     SnapshotFooter,
     KRaftVersion,
     KRaftVoters,
-    /// A kind of a later version; readers skip it.
+    /// A type from a later Kafka version. Readers skip it.
     Unknown(i16),
 }
 
-/// The end of a transaction on one partition.
+/// The marker that commits or aborts a transaction on one partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct EndTxnMarker {
     pub committed: bool,
@@ -36,7 +35,7 @@ pub enum ControlError {
 }
 
 impl ControlKind {
-    /// What the key of a control record says. A higher version of the key may only add to it.
+    /// Parses the type from a control record's key. Later key versions are accepted, since they may only add fields.
     pub fn of(record: &Record<'_>) -> Result<ControlKind, ControlError> {
         let key = record.key.ok_or(ControlError::NoKey)?;
         let (version, rest) = key.split_first_chunk().ok_or(ControlError::ShortKey { bytes: key.len() })?;
@@ -70,7 +69,7 @@ impl ControlKind {
         }
     }
 
-    /// Version 0 of the key.
+    /// Encodes the control record's key, in version 0.
     pub fn key(self) -> [u8; 4] {
         let [high, low] = self.id().to_be_bytes();
         [0, 0, high, low]

@@ -1,6 +1,5 @@
-//! Bytes of Kafka's record batches and what they mean: headers, records, codecs, control records, and the
-//! nouns (`Offset`, `LeaderEpoch`, `ProducerId`, `TopicId`) that every floor above speaks.
-//! Knows no file, no socket, no clock and no partition: whoever has bytes brings them.
+//! Kafka's record batch format: headers, records, compression and control records, and the id types (`Offset`,
+//! `LeaderEpoch`, `ProducerId`, `TopicId`) that all higher layers use. The crate works on bytes and does no I/O.
 
 pub mod batch;
 pub mod builder;

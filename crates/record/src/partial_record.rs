@@ -1,12 +1,12 @@
-//! Reads the records of a batch without their keys and values, from a body of which only a window is there at a time: a
-//! batch can be checked without holding it. Takes and refuses exactly what `Records` takes and refuses.
+//! A streaming record parser that skips keys and values, so that a batch can be validated without buffering its whole
+//! decompressed body. It accepts and rejects exactly the same input as `Records`.
 
 use crate::batch::BatchView;
 use crate::ids::{Offset, Timestamp};
 use crate::record::{RecordCursor, RecordError};
 use crate::varint::{VARINT_BYTES_MAX, VARLONG_BYTES_MAX, take_i32, take_i64};
 
-/// What is known of a record without its bytes.
+/// A record with only the lengths of its key and value, like Kafka's `PartialDefaultRecord`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PartialRecord {
     pub key_bytes: Option<usize>,
@@ -19,29 +19,29 @@ pub struct PartialRecord {
 pub struct PartialRecordReader {
     place: RecordCursor,
     record_bytes_max: usize,
-    /// A large record that goes on behind the window.
+    /// The state of a large record that continues beyond the current window.
     large: Option<Box<LargeRecord>>,
 }
 
 pub enum PartialRead {
     Record(PartialRecord),
-    /// The window ends before the record does: more must come behind what was left in it.
+    /// The window ends within the record. The caller must add more data to the unconsumed bytes.
     NeedsMore,
-    /// As many records as the header counts, and nothing behind them.
+    /// All records that the header declares have been read, and no bytes follow them.
     End,
 }
 
-/// A record up to this size stays in the window until all of it is there. A larger one is read field by field.
+/// A record up to this size is buffered until it is complete. A larger one is parsed field by field.
 const WHOLE_RECORD_BYTES_MAX: usize = 64 << 10;
 
 impl PartialRecordReader {
-    /// A record of more than `record_bytes_max` is refused before its bytes are asked for.
+    /// A record larger than `record_bytes_max` is rejected by its length, before its bytes are needed.
     pub fn new(batch: &BatchView<'_>, record_bytes_max: usize) -> Result<PartialRecordReader, RecordError> {
         Ok(PartialRecordReader { place: RecordCursor::new(batch)?, record_bytes_max, large: None })
     }
 
-    /// The next record, taken from the front of `window`. `is_all` says that nothing comes behind the window. An error
-    /// is final.
+    /// Parses the next record from the front of `window`. `is_all` means that no more data follows the window. Must not
+    /// be called again after an error.
     pub fn next(&mut self, window: &mut &[u8], is_all: bool) -> Result<PartialRead, RecordError> {
         if self.large.is_some() {
             return self.next_of_large(window, is_all);
@@ -84,7 +84,7 @@ impl PartialRecordReader {
 
     fn end(&self, window: &[u8], is_all: bool) -> Result<PartialRead, RecordError> {
         match window.len() {
-            // `Records` too looks for bytes that are left only behind a record.
+            // Like `Records`, this checks for trailing bytes only after a record, so an empty batch may have some.
             _ if self.place.count == 0 => Ok(PartialRead::End),
             0 if is_all => Ok(PartialRead::End),
             0 => Ok(PartialRead::NeedsMore),
@@ -112,12 +112,12 @@ impl PartialRecordReader {
     }
 }
 
-/// A record that is read field by field, as its bytes come.
+/// The state of a record that is parsed field by field as its bytes arrive.
 struct LargeRecord {
     size: usize,
-    // skip <= left <= size
+    // The bytes of the record that are still unread. `skip <= left <= size`
     left: usize,
-    /// How many bytes of the present field are still to be skipped.
+    /// How many bytes of the current field remain to be skipped.
     skip: usize,
     next: Field,
     headers_left: usize,
@@ -140,7 +140,7 @@ enum Field {
     End,
 }
 
-/// The bytes of a field are there, and are invalid.
+/// A field is complete but has an invalid value.
 struct InvalidField;
 
 impl LargeRecord {
@@ -158,7 +158,7 @@ impl LargeRecord {
         }
     }
 
-    /// Whether the record has ended; if it has not, the window is too short for the next field.
+    /// Parses as much as the window allows. Returns true at the end of the record, and false if more data is needed.
     fn walk(&mut self, window: &mut &[u8], index: i32) -> Result<bool, RecordError> {
         loop {
             let skipped = self.skip.min(window.len());
@@ -192,7 +192,7 @@ impl LargeRecord {
         }
     }
 
-    /// Reads one field, of byte strings only the length. `None` if it is cut off, and nothing was read then.
+    /// Reads one field, or only the length of a byte string. Returns `None`, consuming nothing, if it is incomplete.
     fn take_field(&mut self, fields: &mut &[u8]) -> Result<Option<Field>, InvalidField> {
         if let Field::TimestampDelta = self.next {
             return Ok(take_i64(fields).map(|delta| {
@@ -204,7 +204,7 @@ impl LargeRecord {
             return Ok(fields.split_off_first().map(|_| Field::TimestampDelta));
         }
         let Some(number) = take_i32(fields) else { return Ok(None) };
-        // A negative length is null.
+        // A negative length means null.
         let length = usize::try_from(number).ok();
         Ok(Some(match self.next {
             Field::OffsetDelta => {

@@ -1,5 +1,5 @@
-//! The records inside a batch, one after the other, borrowed from its (decompressed) body.
-//! Takes what Kafka's `DefaultRecord` takes and refuses what it refuses; knows no codec.
+//! Parses the records of a batch, borrowing from its decompressed body. It accepts and rejects the same input as
+//! Kafka's `DefaultRecord`.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use crate::batch::BatchView;
 use crate::ids::{Offset, Timestamp, TimestampType};
 use crate::varint::{VARINT_BYTES_MAX, take_i32, take_i64};
 
-/// One record. Headers are checked already, but found again only when asked for.
+/// One record. Its headers have been validated, and are decoded again on demand.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     pub attributes: i8,
@@ -15,21 +15,20 @@ pub struct Record<'a> {
     pub key: Option<&'a [u8]>,
     pub offset: Offset,
     pub offset_delta: i32,
-    /// The size with the length field.
+    /// The size of the record, including its length field.
     pub size_bytes: usize,
     pub timestamp: Timestamp,
     pub value: Option<&'a [u8]>,
 }
 
-/// Walks the records of a batch. Yields as many as the header counts, and fails once if the body holds less,
-/// more, or something else.
+/// Iterates over a batch's records. Yields one error if the body does not hold exactly the declared number of them.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     rest: &'a [u8],
     place: RecordCursor,
 }
 
-/// How far the records of a batch were read, and what the batch's header says of them all.
+/// The progress through a batch's records, with the batch header fields needed to decode them.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordCursor {
     // 0 <= index <= count
@@ -37,38 +36,38 @@ pub(crate) struct RecordCursor {
     pub count: i32,
     base_offset: Offset,
     base_timestamp: Timestamp,
-    // Set where the broker's time counts instead of the records' own.
+    // Set for LogAppendTime batches, where it overrides the records' own timestamps.
     log_append_time: Option<Timestamp>,
 }
 
-/// The headers of one record, in order; names may repeat.
+/// The headers of one record, in order. Names may repeat.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Headers<'a> {
     bytes: &'a [u8],
     count: usize,
 }
 
-/// Why the body is not the records that its header promises. `index` counts records from 0.
+/// Why the records of a batch cannot be parsed. `index` is the record's position in the batch, from 0.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordError {
-    /// A negative count in the batch's header.
+    /// The batch header has a negative record count.
     BadCount { count: i32 },
-    /// A header count beyond the bytes of the record, or a header without a name.
+    /// The header count exceeds the record's size, or a header has a null name.
     BadHeaders { index: i32 },
     /// The body ends before the record does, or the record's length is negative.
     BadSize { index: i32, size: i32, left: usize },
-    /// Fewer or more bytes inside a record than its length says, or an endless varint.
+    /// A record's fields do not match its length, or a varint is too long.
     BadStructure { index: i32 },
-    /// Bytes after the last record.
+    /// The body has bytes after the last record.
     BytesLeft { bytes: usize },
-    /// The length of a record is a varint that goes on after its fifth byte.
+    /// The varint with the record's length is longer than five bytes.
     EndlessSize { index: i32 },
-    /// The record is longer than the reader takes (`max.decompressed.message.bytes`).
+    /// The record exceeds the reader's limit (`max.decompressed.message.bytes`).
     TooLarge { index: i32, size: usize },
 }
 
 impl<'a> Records<'a> {
-    /// The records of `batch`, whose body, decompressed where it was compressed, is `body`.
+    /// Iterates over the records of `batch`. `body` is its decompressed body.
     pub fn new(batch: &BatchView<'_>, body: &'a [u8]) -> Result<Records<'a>, RecordError> {
         Ok(Records { rest: body, place: RecordCursor::new(batch)? })
     }
@@ -105,7 +104,7 @@ impl RecordCursor {
         Ok(RecordCursor { index: 0, count, base_offset, base_timestamp, log_append_time })
     }
 
-    /// The length at the front of a record.
+    /// Reads the length prefix of a record.
     #[inline]
     pub fn take_size(&self, bytes: &mut &[u8]) -> Result<usize, RecordError> {
         let index = self.index;
@@ -121,7 +120,7 @@ impl RecordCursor {
     }
 
     pub fn timestamp(&self, delta: i64) -> Timestamp {
-        // Java's sum wraps, and a client may send any base and any delta.
+        // The addition wraps as in Java, since a client may send any base timestamp and delta.
         self.log_append_time.unwrap_or(Timestamp(self.base_timestamp.0.wrapping_add(delta)))
     }
 
@@ -174,13 +173,13 @@ impl<'a> Headers<'a> {
         self.count == 0
     }
 
-    /// Names are UTF-8 by convention only: nothing on the way to the log checks them, so they are bytes here.
+    /// Header names are returned as bytes, since the broker does not check that they are UTF-8.
     pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         let mut rest = self.bytes;
         (0..self.count).map_while(move |_| take_header(&mut rest))
     }
 
-    /// The bytes of all headers as they stand in the record, without their count.
+    /// The encoded headers as they appear in the record, without their count.
     pub(crate) fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
@@ -206,7 +205,7 @@ impl fmt::Display for RecordError {
 
 impl std::error::Error for RecordError {}
 
-/// A nullable byte string: any negative length is null (`Utils.readBytes`).
+/// Reads a nullable byte string. Any negative length means null (`Utils.readBytes`).
 fn take_bytes<'a>(fields: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = take_i32(fields)?;
     if length < 0 {
@@ -222,7 +221,7 @@ fn take_header<'a>(fields: &mut &'a [u8]) -> Option<(&'a [u8], Option<&'a [u8]>)
     Some((name, take_bytes(fields)?))
 }
 
-/// Every header is walked once, so that later walks cannot fail. The count is bounded by the bytes that remain.
+/// Validates all headers once, so that later iteration cannot fail. The remaining bytes bound the count.
 fn take_headers<'a>(fields: &mut &'a [u8]) -> Option<Headers<'a>> {
     let count = usize::try_from(take_i32(fields)?).ok()?;
     if count > fields.len() {

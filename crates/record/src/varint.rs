@@ -1,14 +1,12 @@
-//! Kafka's zigzag varints (`ByteUtils`): seven bits a byte, least first, at most five bytes for 32 bits and ten
-//! for 64. Reading never goes beyond the slice it was given.
+//! Kafka's zigzag varints (`ByteUtils`): seven bits per byte, least significant first, in at most five bytes for 32
+//! bits and ten for 64. Reads are bounds-checked.
 
-/// The longest varint of 32 bits.
 pub(crate) const VARINT_BYTES_MAX: usize = 5;
 
-/// The longest varint of 64 bits.
 pub(crate) const VARLONG_BYTES_MAX: usize = 10;
 
-/// Takes a 32-bit varint from the front of `bytes`; `None` if it is cut off or longer than five bytes.
-/// Bits beyond the 32nd are dropped, as `ByteUtils.readUnsignedVarint` drops them.
+/// Reads a 32-bit varint from the front of `bytes`. Returns `None` if it is incomplete or longer than five bytes.
+/// Excess bits are dropped, as in `ByteUtils.readUnsignedVarint`.
 #[inline]
 pub(crate) fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     let mut value = 0u32;
@@ -23,7 +21,7 @@ pub(crate) fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     None
 }
 
-/// Takes a 64-bit varint; `None` if it is cut off or longer than ten bytes.
+/// Reads a 64-bit varint. Returns `None` if it is incomplete or longer than ten bytes.
 #[inline]
 pub(crate) fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
     let mut value = 0u64;
@@ -46,7 +44,7 @@ pub(crate) fn put_i64(out: &mut Vec<u8>, value: i64) {
     put_unsigned(out, (value << 1 ^ value >> 63) as u64);
 }
 
-/// Unsigned, as the compact arrays of flexible messages count.
+/// Writes an unsigned varint, without zigzag encoding.
 fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);

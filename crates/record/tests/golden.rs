@@ -1,4 +1,4 @@
-//! Batches that Kafka 4.4's own classes wrote (`golden/GoldenBatches.java`), read and written by ours.
+//! Tests against golden batches that Kafka 4.4's own classes wrote (`golden/GoldenBatches.java`).
 
 use record::control::{ControlKind, EndTxnMarker};
 use record::{
@@ -10,7 +10,7 @@ fn golden(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/tests/golden/{name}.batch", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// The five records of every small batch.
+/// Returns a builder with the five records that every small golden batch contains.
 fn small(compression: Compression) -> BatchBuilder {
     let mut batch =
         BatchBuilder::new(compression).with_producer(ProducerId(4001), ProducerEpoch(7), Sequence(i32::MAX - 1), false);

@@ -1,4 +1,4 @@
-//! Bytes that no honest client sends: every way to lie about a record ends in an error, none in a panic.
+//! Tests that malformed batches and records always cause an error, and never a panic.
 
 use proptest::prelude::*;
 use record::{
@@ -15,7 +15,7 @@ fn batch(compression: Compression) -> Vec<u8> {
     builder.build()
 }
 
-/// Reads all that can be read, and every header of it.
+/// Parses all batches, records and headers. Returns the number of records, or the first error.
 fn walk(bytes: &[u8], decompressor: &mut Decompressor) -> Result<usize, String> {
     let mut records = 0;
     for batch in Batches::new(bytes) {
@@ -71,7 +71,7 @@ fn a_body_of_more_or_fewer_records_than_counted_is_refused() {
 
 #[test]
 fn a_record_that_lies_about_a_length_is_refused() {
-    // length, attributes, timestamp delta, offset delta, key null, value null, header count; zigzag varints.
+    // The fields are zigzag varints: length, attributes, timestamp delta, offset delta, key, value, header count.
     let cases: [(&[u8], RecordError); 6] = [
         (&[1, 0, 0, 0, 1, 1, 0], RecordError::BadSize { index: 0, size: -1, left: 6 }),
         (&[10, 0, 0, 0, 1, 1, 0], RecordError::BadHeaders { index: 0 }),
@@ -102,7 +102,7 @@ fn a_header_without_a_name_is_refused() {
     assert_eq!(error, RecordError::BadHeaders { index: 0 });
 }
 
-/// The records of `body` as a walk finds them through windows that grow by `piece_bytes`; `None` for any error.
+/// Parses `body` with the streaming reader, in chunks of `chunk_bytes`. Returns `None` on any error.
 fn partial_records(batch: &BatchView<'_>, body: &[u8], chunk_bytes: usize) -> Option<Vec<PartialRecord>> {
     let mut walk = PartialRecordReader::new(batch, usize::MAX).ok()?;
     let (mut from, mut to) = (0, 0);
@@ -122,7 +122,7 @@ fn partial_records(batch: &BatchView<'_>, body: &[u8], chunk_bytes: usize) -> Op
     }
 }
 
-/// The records of the whole body, in the form of [`outlines`].
+/// Parses `body` all at once with `Records`, for comparison with [`partial_records`].
 fn partial_records_of_whole(batch: &BatchView<'_>, body: &[u8]) -> Option<Vec<PartialRecord>> {
     let records = Records::new(batch, body).ok()?.map(|record| {
         record.map(|record| PartialRecord {
@@ -154,7 +154,7 @@ fn a_record_larger_than_the_window_is_read_as_if_it_were_whole() {
         assert_eq!(partial_records(&view, body, chunk_bytes).as_ref(), Some(&whole), "chunks of {chunk_bytes}");
     }
 
-    // Damages every bit that is not in a long string.
+    // Flips each bit in turn, except for those inside the long strings.
     let is_long = |at: usize| body[at] == b'x' && at >= 3 && body[at - 3..at + 1] == *b"xxxx";
     for at in (0..body.len()).filter(|at| !is_long(*at)) {
         for bit in 0..8 {

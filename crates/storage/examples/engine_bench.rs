@@ -1,6 +1,5 @@
-//! Measures the engine on a real disk, without a server, for some logs, batches of one size, and a number of batches in
-//! flight. `engine_bench DIRECTORY LOGS BATCH_BYTES IN_FLIGHT SECONDS` appends and then exits without a clean stop;
-//! with 0 seconds it only times the start.
+//! Benchmarks the storage engine on a real disk, without a server. `engine_bench DIRECTORY LOGS BATCH_BYTES IN_FLIGHT
+//! SECONDS` appends and then exits without a clean shutdown. With 0 seconds it only times recovery.
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,6 +1,6 @@
-//! A checkpoint says where the replay of the journal begins, and what each log was then. There are two files, written
-//! in turn, so that a torn write leaves the other; a sequence number and a checksum tell the newest sound one. Only the
-//! format is here.
+//! The format of checkpoint files. A checkpoint records where journal replay begins and the state of each log at that
+//! point. Two files are written alternately, so a torn write leaves the other intact; the sequence number and checksum
+//! identify the newest valid one.
 use std::fmt;
 use std::ops::Range;
 
@@ -17,42 +17,42 @@ use crate::settings::Durability;
 const MAGIC: &[u8; 8] = b"OTTLACKP";
 pub(crate) const VERSION: u16 = 2;
 const HEADER_BYTES: usize = 88;
-/// No more of a file is read, so that a planted one cannot take all memory.
+/// The most bytes read from a checkpoint file, so that a bogus file cannot exhaust memory.
 pub(crate) const FILE_BYTES_MAX: u64 = 4 << 30;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct CheckpointHeader {
     /// The checkpoint with the higher number is the newer one.
     pub sequence: u64,
-    /// No log has had this identity or a higher one.
+    /// All log ids in use, now or earlier, are lower than this.
     pub next_log_id: u64,
-    /// Where the replay begins.
+    /// Where journal replay begins.
     pub journal_start: JournalCursor,
-    /// The newest group whose syncs had returned.
+    /// The newest journal commit that was known to be durable.
     pub durable_commit: u64,
-    /// No journal file is smaller.
+    /// The minimum size of a journal file. A smaller one has been truncated.
     pub journal_file_bytes: u64,
-    /// The process has stopped in order: nothing follows `durable_group` in the journal.
+    /// Whether the shutdown was clean, so that the journal ends with `durable_commit`.
     pub is_clean: bool,
     pub entries: u32,
 }
 
-/// One log as it was when the checkpoint captured it.
+/// The state of one log at the time the checkpoint captured it.
 #[derive(Debug)]
 pub(crate) struct CheckpointEntry {
     pub log_id: u64,
     pub topic_id: TopicId,
     pub name: TopicPartition,
     pub durability: Durability,
-    /// Everything below is durable, and `segments`, `epochs` and `producers` are exact up to here.
+    /// The log end offset. Everything below is durable, and `segments`, `epochs` and `producers` are exact up to here.
     pub end: Offset,
-    /// S: everything below lies in synced segments. `synced.offset <= end`
+    /// The recovery point: everything below is in synced segments. `synced.offset <= end`
     pub synced: LogPosition,
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// The entry has the changes, other than appends, of all groups up to this one, and of no later group.
+    /// The last journal commit whose non-append operations (such as truncations) this entry includes.
     pub lsn: u64,
-    /// Everything below has been compacted.
+    /// Everything below this offset has been compacted.
     pub compacted_end: Offset,
     pub segments: Vec<SegmentSummary>,
     pub epochs: LeaderEpochs,
@@ -63,7 +63,7 @@ pub(crate) struct CheckpointEntry {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum CheckpointError {
     Checksum,
-    /// The checksum fits, and the content contradicts itself: a mistake of Ottla's, or a planted file.
+    /// The checksum is valid but the content is inconsistent: a bug in Ottla, or a forged file.
     Content {
         entry: u32,
     },
@@ -77,7 +77,7 @@ pub(crate) enum CheckpointError {
     },
 }
 
-/// Gathers a checkpoint entry by entry.
+/// Encodes a checkpoint, one log entry at a time.
 pub(crate) struct CheckpointBuilder {
     bytes: Vec<u8>,
     entries: u32,
@@ -89,7 +89,7 @@ impl CheckpointBuilder {
     }
 
     pub fn push(&mut self, entry: &CheckpointEntryView<'_>) {
-        // A start believes no checkpoint with an entry that says anything else (`decode_entry`).
+        // `decode_entry` rejects an entry that violates these conditions, and with it the whole checkpoint.
         let are_in_order = entry.segments.is_sorted_by(|one, next| one.base_offset < next.base_offset);
         assert!(are_in_order && !entry.segments.is_empty(), "the segments of a log are in order");
         assert!(entry.synced.offset <= entry.end, "the recovery point is not above the log end");
@@ -178,7 +178,7 @@ fn put<const N: usize>(out: &mut Vec<u8>, bytes: [u8; N]) {
     out.extend_from_slice(&bytes);
 }
 
-/// Decodes a whole file's content. Allocates in proportion to `bytes` only.
+/// Decodes a checkpoint file. Allocates only in proportion to the size of `bytes`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEntry>), CheckpointError> {
     let short = |needed| CheckpointError::Short { bytes: bytes.len(), needed };
     let head = bytes.get(..HEADER_BYTES).ok_or(short(HEADER_BYTES as u64))?;
@@ -190,7 +190,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEn
     if version != VERSION {
         return Err(CheckpointError::Version { version });
     }
-    // What is left of a longer, older checkpoint may follow.
+    // Leftover bytes of an older, longer checkpoint may follow.
     let whole = usize::try_from(total).ok().and_then(|total| bytes.get(..total)).ok_or(short(total))?;
     let (content, crc) = whole.split_last_chunk::<4>().ok_or(short(total))?;
     if content.len() < HEADER_BYTES || crc32c::crc32c(content) != u32::from_be_bytes(*crc) {

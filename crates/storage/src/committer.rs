@@ -1,6 +1,6 @@
-//! The one thread that makes appends durable. It gathers what all logs have into a group, writes it, syncs, and tells
-//! each log how far it is durable now. A group starts as soon as the last one's sync has returned: no timer makes
-//! anyone wait. A step makes at most one write or one sync.
+//! The committer: the thread that makes appends durable by group commit. It gathers the new data of all logs into a
+//! commit batch, writes that to the journal, syncs it, and notifies each log of its durable end. The next commit batch
+//! starts as soon as the sync returns; there is no linger time. Each step does at most one write or sync.
 use std::io;
 use std::sync::Arc;
 use std::sync::Weak;
@@ -25,29 +25,30 @@ pub(crate) struct Committer {
     journal: JournalWriter,
     builder: CommitBatchBuilder,
     pub(crate) stage: CommitStage,
-    /// Touched logs that wait for a group, in the order in which they were touched.
+    /// Logs with new data or operations that are waiting for a commit batch, oldest first.
     pub(crate) backlog: Vec<Weak<Log>>,
     captured: Vec<CapturedLog>,
     pub(crate) direct: Vec<DirectWrite>,
     notifications: Vec<(Arc<dyn LogListener>, Offset)>,
     seal: Seal,
-    /// When the present group was begun.
+    /// When the current commit batch was begun.
     begun_at: Instant,
-    /// When the present group was written to the journal.
+    /// When the current commit batch was written to the journal.
     written_at: Instant,
 }
 
 pub(crate) enum CommitStage {
     Gather,
-    /// Direct pieces are written before the group is made, so that one that fails can still go into the journal.
+    /// Writing large data straight to segments. This comes first, so that after a failure the journal can take the
+    /// data.
     WriteDirect {
         next: usize,
     },
-    /// The group is complete and has no place yet.
+    /// The commit batch is complete and needs a position in the journal.
     Place {
         kind: CommitBatchKind,
     },
-    /// The group is complete, and waits for the sync of a group that names the next file.
+    /// The commit batch is waiting for the sync of an empty one that points to the next journal file.
     SyncNextFile {
         kind: CommitBatchKind,
     },
@@ -58,20 +59,20 @@ pub(crate) enum CommitStage {
     SyncDirect,
 }
 
-/// The newest group is known to be durable only once a later one says so. If nothing else follows, an empty group does:
-/// the seal.
+/// Whether a seal is due. Recovery knows that a commit batch was durable only from the header of a later one, so an
+/// idle journal gets an empty commit batch: the seal.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Seal {
     Needed { at: Instant },
     Done,
 }
 
-/// A log's share of a group.
+/// One log's part of a commit batch.
 struct CapturedLog {
     log: Arc<Log>,
-    /// Everything below is in this group or an earlier one. The acknowledgement covers that and no more.
+    /// Offsets below this are in this commit batch or an earlier one. Only these are acknowledged.
     end: Offset,
-    /// The log's acknowledgements wait for the group's write and not for its sync.
+    /// Whether the log is acknowledged after the journal write, without waiting for the sync.
     is_relaxed: bool,
     operations: Vec<LogOperation>,
 }
@@ -114,7 +115,7 @@ impl Committer {
         self.build()
     }
 
-    /// Fills the group, and goes on to give it a place.
+    /// Fills a commit batch from the waiting logs, and goes on to reserve journal space for it.
     pub(crate) fn build(&mut self) -> Next {
         self.stage = CommitStage::Gather;
         self.builder.clear();
@@ -124,7 +125,7 @@ impl Committer {
                 break;
             }
             taken += 1;
-            // A log that is gone has nobody who waits.
+            // Nobody waits for a log that has been dropped.
             let Some(log) = log.upgrade() else { continue };
             let mut capture = LogCapture {
                 builder: &mut self.builder,
@@ -156,7 +157,7 @@ impl Committer {
         }
     }
 
-    /// Finds the group its place. Without one, commits wait for a checkpoint or a new file.
+    /// Reserves journal space for the commit batch. If there is none, waits for a checkpoint or a new file.
     fn place(&mut self) -> Next {
         let CommitStage::Place { kind } = self.stage else { unreachable!("only a complete commit batch is placed") };
         let bytes = (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
@@ -220,8 +221,8 @@ impl Committer {
         Next::Again
     }
 
-    /// Journal files are written in advance, but some file systems need new space even then: the group waits for space,
-    /// and is written at the same place. Any other error takes the directory offline.
+    /// Handles a failed journal write. Journal files are preallocated, but some file systems still need new space: the
+    /// write is then retried at the same position. Any other error takes the log directory offline.
     fn not_written(&self, error: &io::Error) -> Next {
         if env::disk::is_exhausted(error) {
             self.shared.set_full(true);
@@ -248,7 +249,7 @@ impl Committer {
         Next::Again
     }
 
-    /// Every sync of the group has returned.
+    /// Finishes the commit batch after all its syncs have returned.
     pub(crate) fn complete(&mut self) -> Next {
         let number = self.journal.next_number() - 1;
         assert!(self.journal.durable_commit < number, "a commit batch becomes durable once");
@@ -267,7 +268,7 @@ impl Committer {
         Next::Again
     }
 
-    /// Notes how long a group has taken that somebody may wait for: not a seal.
+    /// Records the latency of a commit batch with data. Empty ones are not measured.
     fn record_times(&self, now: Instant) {
         let counters = &self.shared.counters;
         counters.commit_writes.record(self.written_at - self.begun_at);
@@ -275,7 +276,7 @@ impl Committer {
         counters.commit_times.record(now - self.begun_at);
     }
 
-    /// The group is written: acknowledges `relaxed` logs, which do not wait for its sync.
+    /// Acknowledges logs with `durability=relaxed` after the journal write: they do not wait for the sync.
     fn acknowledge_relaxed(&mut self) {
         for captured in self.captured.iter().filter(|captured| captured.is_relaxed) {
             let mut state = captured.log.state();
@@ -286,7 +287,7 @@ impl Committer {
         self.notify_listeners();
     }
 
-    /// The group is durable: acknowledges it, and does what it asks for.
+    /// Acknowledges a durable commit batch, and applies its log operations.
     fn publish(&mut self, number: u64) {
         let mut ready = false;
         for captured in &mut self.captured {
@@ -309,7 +310,7 @@ impl Committer {
         {
             let mut journal = self.shared.journal.lock();
             journal.published = self.journal.point();
-            // A start reads direct pieces too, if only to check them.
+            // Data written straight to segments also counts towards the next checkpoint, since recovery verifies it.
             journal.written_bytes += self.direct.iter().map(|write| u64::from(write.size_bytes) / 4).sum::<u64>();
             journal.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
             ready |= journal.written_bytes >= journal.checkpoint_at_bytes;
@@ -327,7 +328,7 @@ impl Committer {
     }
 }
 
-/// Notes the log's listener if the log acknowledges more than before.
+/// Queues a notification for the log's listener if the acknowledged end offset has advanced.
 fn queue_notification(state: &LogState, before: Offset, notifications: &mut Vec<(Arc<dyn LogListener>, Offset)>) {
     let acknowledged_end = state.acknowledged_end();
     if acknowledged_end > before
@@ -358,7 +359,7 @@ impl Worker for Committer {
     }
 }
 
-/// Takes what logs have into the group.
+/// Moves the pending data and operations of logs into a commit batch.
 struct LogCapture<'a> {
     builder: &'a mut CommitBatchBuilder,
     commit_bytes_max: usize,
@@ -366,7 +367,7 @@ struct LogCapture<'a> {
 }
 
 impl LogCapture<'_> {
-    /// Takes a log's data, as far as there is room, then its controls if all of its data is in.
+    /// Adds as much of the log's data as fits, and then its operations if all the data was added.
     fn take(&mut self, log: &Arc<Log>) -> Option<CapturedLog> {
         let mut state = log.state();
         state.queues.leave_committer();
@@ -379,8 +380,8 @@ impl LogCapture<'_> {
         if state.gate() != AppendGate::Deleted {
             while self.take_next_record(log, &mut state) {}
         }
-        // A direct piece that its own group cuts or removes would look torn to a start, until a later header calls the
-        // group durable.
+        // A truncation or deletion must not share a commit batch with a direct segment write of the same log: recovery
+        // would take that write for torn until a later header confirms that the commit batch was durable.
         let has_direct_write = self.direct.iter().any(|write| write.is_recorded && Arc::ptr_eq(&write.log, log));
         let is_all = state.ends().captured_end == state.tail_end() || state.gate() == AppendGate::Deleted;
         if is_all && (later.is_empty() || !has_direct_write) {
@@ -398,8 +399,8 @@ impl LogCapture<'_> {
         (self.builder.records() > records_before).then(|| CapturedLog { log: log.clone(), end, is_relaxed, operations })
     }
 
-    /// Adds one record: a direct piece, or a run of batches that lie one behind the other in a segment. False if there
-    /// is nothing, or no room.
+    /// Adds one journal record: a direct segment write, or consecutive record batches of one segment. Returns false if
+    /// there is nothing to add or no space.
     fn take_next_record(&mut self, log: &Arc<Log>, state: &mut LogState) -> bool {
         let from = state.ends().captured_end;
         let is_next = |write: &&mut DirectWrite| write.from == from && write.is_written && Arc::ptr_eq(&write.log, log);
@@ -418,7 +419,7 @@ impl LogCapture<'_> {
         let (mut count, mut size_bytes, mut end) = (0, 0, from);
         for batch in batches {
             let continues = batch.place.segment == place.segment && batch.base < stop;
-            // A group takes at least one batch, however large.
+            // A commit batch takes at least one record batch, however large.
             let fits = CommitBatchBuilder::data_record_bytes(size_bytes + batch.bytes.len()) <= room;
             if !continues || !(fits || (self.builder.is_empty() && count == 0)) {
                 break;
@@ -473,7 +474,7 @@ fn push_operation(log: &Log, state: &LogState, builder: &mut CommitBatchBuilder,
     builder.push(log.log_id(), state.ends().captured_end, &body);
 }
 
-/// Applies a control whose record is durable.
+/// Applies a log operation whose journal record is durable.
 fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
     match operation {
         LogOperation::Create => {}
@@ -486,7 +487,7 @@ fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
             crate::log::resolve(sender, Ok(()));
             log.shared.give(FlusherJob::RemoveLog { log: log.clone() });
         }
-        // The range was marked in memory when it was found.
+        // The faulty range was already marked in memory when the damage was found.
         LogOperation::Faulty { .. } => {}
         LogOperation::LogStart { to } => {
             state.move_log_start(to);

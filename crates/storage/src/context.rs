@@ -1,5 +1,5 @@
-//! What the logs, the committer, the flusher and the readers of one directory have in common: queues between them, the
-//! budget, and whether the directory is still in service. A log never reaches another log through here.
+//! The state that the logs and worker threads of one log directory share: their queues, the memory budget, counters,
+//! and whether the directory is online.
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -26,12 +26,12 @@ pub(crate) struct LogDirContext {
     pub path: Arc<Path>,
     pub files: Arc<OpenFiles>,
     pub settings: Settings,
-    /// The current settings of compaction. `settings` has those of the start.
+    /// The current log cleaner settings. `settings` has the initial ones.
     pub compaction: Mutex<CompactionSettings>,
     pub budget: MemoryBudget,
-    /// Work for the committer.
+    /// The committer's work queue.
     pub queue: Mutex<CommitQueue>,
-    /// Work for the flusher.
+    /// The flusher's work queues.
     pub work: Mutex<FlusherWork>,
     pub journal: Mutex<JournalFiles>,
     pub readers: ReadJobs,
@@ -40,18 +40,18 @@ pub(crate) struct LogDirContext {
     pub set_aside: set_aside::SetAsideCount,
     pub observed: DiskObservations,
     is_full: AtomicBool,
-    /// The operator has accepted that records may be lost. The next checkpoint remembers that.
+    /// Whether the operator has accepted that records may be lost. The next checkpoint makes that permanent.
     pub has_accepted_loss: AtomicBool,
-    /// No other process has the directory while this lock is held.
+    /// The file lock that keeps other processes out of the log directory.
     pub lock: Mutex<Option<Box<dyn env::disk::Lock>>>,
     committer_has_stopped: AtomicBool,
     cleaner_has_stopped: AtomicBool,
-    /// The compactor is to look for something to do now.
+    /// Whether the log cleaner should check for work now, without waiting for its backoff.
     pub compaction_is_wanted: AtomicBool,
-    /// The compactor is to look again after the next checkpoint.
+    /// Whether the log cleaner should check for work after the next checkpoint.
     pub compaction_waits: AtomicBool,
     health: AtomicU8,
-    /// Told when the directory has gone offline.
+    /// Notified when the log directory goes offline.
     pub failure: Notify,
     handles: OnceLock<WorkerHandles>,
 }
@@ -66,11 +66,11 @@ pub(crate) struct WorkerHandles {
 
 #[derive(Default)]
 pub(crate) struct CommitQueue {
-    /// Logs with something for the next group. Each at most once.
+    /// Logs with data or operations for the next commit batch. Each appears at most once.
     pub touched: Vec<Weak<Log>>,
-    /// Touched logs whose share may be large enough to go straight to the segment.
+    /// Logs that may have enough pending data to write it straight to their segments.
     pub large: Vec<Weak<Log>>,
-    /// The flusher has written everything: the committer is to seal the journal and stop.
+    /// Set at shutdown, once the flusher is done: the committer must seal the journal and stop.
     pub stops: bool,
 }
 
@@ -86,13 +86,13 @@ impl std::fmt::Display for Offline {
 
 impl std::error::Error for Offline {}
 
-/// What a caller waits for. An error of the receiver means that the directory has gone: treat it as [`Offline`].
+/// The future result of an asynchronous storage operation. If the channel closes, treat that as [`Offline`].
 pub type Ticket<T> = tokio::sync::oneshot::Receiver<T>;
 
-/// Where the answer to a [`Ticket`] is given.
+/// The sending side of a [`Ticket`].
 pub(crate) type TicketSender<T> = tokio::sync::oneshot::Sender<T>;
 
-/// Sums since the start, and the present size of all tails.
+/// A log directory's counters since startup, and the current size of all in-memory tails.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counters {
     pub appended_batches: u64,
@@ -106,9 +106,9 @@ pub struct Counters {
     pub recycled_files: u64,
     pub segment_syncs: u64,
     pub compactions: u64,
-    /// The size of the segments that compactions have replaced.
+    /// The total size of the segments that compaction has replaced.
     pub compacted_bytes_before: u64,
-    /// The size of the segments that have taken their place.
+    /// The total size of the cleaned segments that replaced them.
     pub compacted_bytes_after: u64,
     pub tail_bytes: u64,
 }
@@ -128,15 +128,15 @@ pub(crate) struct LiveCounters {
     pub compactions: Counter,
     pub compacted_bytes_before: Counter,
     pub compacted_bytes_after: Counter,
-    /// From a group's beginning until it is written to the journal.
+    /// The time from the start of a commit batch until it is written to the journal.
     pub commit_writes: Histogram,
-    /// From a group's write until its syncs have returned.
+    /// The time from the journal write of a commit batch until its syncs have returned.
     pub commit_syncs: Histogram,
-    /// From a group's beginning until its syncs have returned.
+    /// The time from the start of a commit batch until its syncs have returned.
     pub commit_times: Histogram,
 }
 
-/// How long groups of appends have taken to become durable.
+/// Latency distributions of journal commits.
 #[derive(Clone, Debug)]
 pub struct CommitTimes {
     pub write: Distribution,
@@ -235,7 +235,7 @@ impl LogDirContext {
         self.health.load(Ordering::Acquire) == OFFLINE
     }
 
-    /// The file system has no room for more than what was already let in.
+    /// Whether the disk has space only for the data that was already admitted.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
@@ -254,7 +254,7 @@ impl LogDirContext {
         }
     }
 
-    /// The committer has sealed the journal and touches it no more.
+    /// Records that the committer has sealed the journal and will not write to it again.
     pub fn set_committer_stopped(&self) {
         self.committer_has_stopped.store(true, Ordering::Release);
         self.wake_flusher();
@@ -264,7 +264,7 @@ impl LogDirContext {
         self.committer_has_stopped.load(Ordering::Acquire)
     }
 
-    /// The compactor touches no file any more.
+    /// Records that the log cleaner will not touch any file again.
     pub fn set_cleaner_stopped(&self) {
         self.cleaner_has_stopped.store(true, Ordering::Release);
         self.wake_flusher();
@@ -274,7 +274,7 @@ impl LogDirContext {
         self.cleaner_has_stopped.load(Ordering::Acquire)
     }
 
-    /// Everything is written and synced: another process may have the directory.
+    /// Completes the shutdown and releases the directory's lock, once everything is written and synced.
     pub fn set_stopped(&self) {
         self.health.store(STOPPED, Ordering::Release);
         *self.lock.lock() = None;
@@ -286,13 +286,12 @@ impl LogDirContext {
         matches!(self.health.load(Ordering::Acquire), OFFLINE | STOPPED)
     }
 
-    /// True for the first caller only.
+    /// Starts the shutdown. Returns true only for the first caller.
     pub fn begin_closing(&self) -> bool {
         self.health.compare_exchange(IN_SERVICE, CLOSING, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// After an error of a sync, or of a write that may not fail, nothing more is promised (invariant 6). The workers see it
-    /// at their next step and stop.
+    /// Takes the log directory offline after a failed sync or write (invariant 6). The workers stop at their next step.
     pub fn go_offline(&self, what: &str, error: &dyn std::fmt::Display) {
         if self.health.swap(OFFLINE, Ordering::AcqRel) != OFFLINE {
             self.settings.reached(RareState::WentOffline);
@@ -307,13 +306,13 @@ impl LogDirContext {
         self.failure.notify_waiters();
     }
 
-    /// Whether the directory itself is gone.
+    /// Whether the log directory itself has disappeared. If so, it is taken offline.
     pub fn is_taken_away(&self) -> bool {
         self.env.disk.space(&self.path).is_err_and(|error| self.leave_if_gone(&error))
     }
 
-    /// Takes the directory offline if the error of a look at it says that it is gone. Writes to open files would still
-    /// succeed, and nobody would ever find them.
+    /// Takes the log directory offline if `error` says that it no longer exists. Writes to open files would still
+    /// succeed, but could never be read again.
     pub fn leave_if_gone(&self, error: &std::io::Error) -> bool {
         let is_gone = error.kind() == std::io::ErrorKind::NotFound;
         if is_gone {
@@ -322,12 +321,12 @@ impl LogDirContext {
         is_gone
     }
 
-    /// Whether the operator has made the file `name` in the directory, which asks for something.
+    /// Whether the operator has created the marker file `name` in the log directory.
     pub fn has_marker_file(&self, name: &str) -> std::io::Result<bool> {
         Ok(self.env.disk.read_dir(&self.path)?.iter().any(|entry| entry.name == name))
     }
 
-    /// Removes the file `name`, since what it asks for is done.
+    /// Removes the operator's marker file `name`, once its request has been carried out.
     pub fn remove_marker_file(&self, name: &str) {
         let path = self.path.join(name);
         if let Err(error) = self.env.disk.remove_file(&path) {

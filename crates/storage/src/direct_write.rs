@@ -1,5 +1,6 @@
-//! Direct pieces: a log's share of a group that is large enough goes straight to its segment, and the journal gets only
-//! what identifies it. So the share is written once instead of twice, and the group waits for the segment's sync too.
+//! Direct writes: a large part of a commit batch is written straight to its log's segment, and the journal records only
+//! its position and checksum. The data is written once instead of twice, but the commit also waits for the segment's
+//! sync.
 use std::io::IoSlice;
 use std::sync::{Arc, Weak};
 
@@ -18,9 +19,9 @@ use crate::rare_states::RareState;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
-/// Most files that a group waits for. Other large shares go through the journal.
+/// The most segment files that one commit batch waits for. Further data goes through the journal.
 const DIRECT_WRITES_MAX: usize = 16;
-/// The largest direct piece, so that no group takes for ever.
+/// The size limit of a direct write, which bounds the latency of its commit batch.
 const WRITE_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct DirectWrite {
@@ -31,9 +32,9 @@ pub(crate) struct DirectWrite {
     place: SegmentPosition,
     segment: Arc<Segment>,
     parts: Vec<Bytes>,
-    /// The write of the piece has succeeded.
+    /// Whether the write to the segment succeeded.
     pub is_written: bool,
-    /// The identity of the piece is in the group.
+    /// Whether the journal record for this write is in the commit batch.
     pub is_recorded: bool,
 }
 
@@ -45,7 +46,7 @@ impl DirectWrite {
 }
 
 impl Committer {
-    /// Chooses the pieces of the next group.
+    /// Chooses which logs write their data straight to their segments in the next commit batch.
     pub(crate) fn plan_direct(&mut self, large: &[Weak<Log>]) {
         let bytes_min = self.shared.settings.direct_bytes;
         for log in large {
@@ -83,7 +84,7 @@ impl Committer {
                     self.shared.sync_later(SyncOwner::Committer, SyncTarget::Segment(segment));
                 }
             }
-            // The journal takes the piece instead. The flusher will meet the same error, and report it.
+            // The data goes through the journal instead. The flusher will hit the same error and report it.
             Err(error) => {
                 self.shared.settings.reached(RareState::DirectWriteFailed);
                 tracing::debug!(log = %write.log.name(), "a direct write to a segment failed: {error}");
@@ -102,8 +103,7 @@ impl Committer {
     }
 }
 
-/// Plans a direct piece of the first run of batches behind what is captured, if the run is large and its segment takes
-/// it.
+/// Plans a direct write of the log's next uncommitted batches, if they are large enough and their segment is ready.
 fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<DirectWrite> {
     let from = state.ends().captured_end;
     let first = state.tail().from(from).next()?;
@@ -113,7 +113,7 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<Direct
     }
     let segment = state.files().segment(place.segment)?.clone();
     if segment.generation() > 0 {
-        return None; // A piece's identity names the log's own segment, not one that compaction has written.
+        return None; // The journal record of a direct write cannot refer to a segment that compaction has written.
     }
     if state.files().durable_segment != Some(place.segment) {
         request_file_creation(log, state, &log.shared);
@@ -142,7 +142,7 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<Direct
     })
 }
 
-/// Has the flusher make the file and sync its name. Until then batches go through the journal.
+/// Asks the flusher to create the active segment's file durably. Until then batches go through the journal.
 fn request_file_creation(log: &Arc<Log>, state: &mut LogState, shared: &LogDirContext) {
     if state.begin_file_creation() {
         shared.give(FlusherJob::CreateFile { log: log.clone() });

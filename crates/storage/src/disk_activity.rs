@@ -1,5 +1,5 @@
-//! What a monitor can learn about the disk of a directory without touching it: whether commits wait, whether they
-//! complete, and how much space the flusher has last found. Whether the disk has failed is not decided here.
+//! Disk health readings that need no I/O: whether journal commits are waiting and completing, and how much free space
+//! the flusher last found. The caller decides whether the disk has failed.
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use env::disk::Space;
@@ -8,23 +8,23 @@ use parking_lot::Mutex;
 use crate::context::LogDirContext;
 use crate::log_dir::LogDir;
 
-/// A disk is nearly full when less than this share of it is free: a tenth.
+/// A disk is nearly full when less than a tenth of it is free.
 const LOW_SHARE: u64 = 10;
 /// A disk with this much free space is not nearly full, however large it is.
 const LOW_BYTES_MAX: u64 = 20 << 30;
 
-/// The commits of a directory at one moment. They have stalled if two readings have work and the same count.
+/// A reading of a log directory's journal commits. They have stalled if two readings have work and the same count.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DiskActivity {
-    /// How many groups have become durable since the start.
+    /// How many journal commits have become durable since startup.
     pub commits: u64,
-    /// Whether a group is being committed, or appends wait for one.
+    /// Whether a journal commit is in progress, or appends are waiting for one.
     pub has_work: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct DiskObservations {
-    /// The committer is in a step, or has taken work that it has not finished.
+    /// Whether the committer thread has unfinished work.
     pub is_committing: AtomicBool,
     /// The last reading of the free space, while the disk is nearly full.
     low_space: Mutex<Option<Space>>,
@@ -37,7 +37,7 @@ impl LogDir {
         DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
     }
 
-    /// The space of the file system, if it was nearly full when the directory was last written to.
+    /// The file system's space, if it was nearly full when the log directory was last written to.
     pub fn low_space(&self) -> Option<Space> {
         *self.shared().observed.low_space.lock()
     }

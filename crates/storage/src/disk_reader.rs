@@ -1,9 +1,8 @@
-//! The thread for reads that may have to wait for the disk: cold ranges, which it also checks, and searches by time.
-//! Runs what it is given, in order; bounded by what its callers have in flight. Once it has stopped, nothing is taken, and
-//! whoever waits learns that there will be no answer.
+//! The disk reader thread, for reads that may block: data that is not in the page cache, and timestamp lookups. Jobs
+//! run in order, and the callers bound their number. After the thread has stopped, new jobs fail.
 //!
-//! The reader leaves the disk to commits: a client that reads old records takes as much of the disk as it can get, and
-//! whoever writes would wait.
+//! Reads are throttled while the journal is busy, since a consumer of old records would otherwise saturate the disk and
+//! delay producers.
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,18 +28,18 @@ struct ReadQueue {
 type Job = Box<dyn FnOnce() + Send>;
 
 impl LogDirContext {
-    /// Runs `read` on the reader's thread.
+    /// Runs `read` on the disk reader thread.
     pub fn read_later<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Ticket<T> {
         let (sender, ticket) = oneshot::channel();
         let job = move || {
-            // A caller that has gone needs no answer.
+            // The caller may have stopped waiting.
             let _ = sender.send(read());
         };
         {
             let mut queue = self.readers.queue.lock();
             if queue.has_stopped {
                 self.settings.reached(RareState::ReadOfOffline);
-                return ticket; // The caller learns that there is no answer, since `job` is dropped.
+                return ticket; // Dropping `job` closes the ticket, which tells the caller that the read failed.
             }
             queue.jobs.push_back(Box::new(job));
         }
@@ -88,24 +87,23 @@ impl Worker for Reader {
     }
 }
 
-/// How much of the time since the last read commits have kept the disk busy.
+/// Throttles reads by the fraction of time since the last read that journal commits kept the disk busy.
 struct ReadThrottle {
     seen_at: Instant,
-    /// The time of all commits until `seen_at`.
+    /// The total time spent in journal commits up to `seen_at`.
     committing: Duration,
 }
 
-/// Where commits follow one another without a pause, the reader rests this many times as long as it has read.
+/// Under continuous journal commits, the reader pauses this many times as long as its last read took.
 const PAUSE_FACTOR: f64 = 4.0;
-/// The assumed speed of a disk. A read that was faster had the kernel read ahead, and did not wait for that.
+/// The assumed disk throughput. A faster read has started kernel read-ahead that it did not wait for.
 const READ_BYTES_PER_SECOND: f64 = (500 << 20) as f64;
-/// A read that takes longer has waited for the disk, even if nobody counts what disks read.
+/// A read that takes longer is assumed to have hit the disk, even if the OS reports no bytes read.
 const CACHED_MAX: Duration = Duration::from_millis(5);
-/// The longest rest, however long a read has taken.
+/// The longest pause between reads.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// For how long a read has used the disk. On some file systems, such as overlayfs, reads that the page cache can answer
-/// come here too.
+/// Estimates how long a read used the disk. On file systems such as overlayfs, cached reads reach this thread too.
 fn time_on_disk(took: Duration, bytes_read: u64) -> Duration {
     match bytes_read {
         0 if took < CACHED_MAX => Duration::ZERO,
@@ -114,7 +112,7 @@ fn time_on_disk(took: Duration, bytes_read: u64) -> Duration {
 }
 
 impl ReadThrottle {
-    /// How long to rest after a read that has used the disk for `took`.
+    /// Returns how long to pause after a read that used the disk for `took`.
     fn pause(&mut self, now: Instant, committing: Duration, took: Duration) -> Duration {
         let passed = (now - self.seen_at).max(took).max(Duration::from_nanos(1));
         let share = committing.saturating_sub(self.committing).div_duration_f64(passed).min(1.0);

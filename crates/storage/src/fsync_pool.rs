@@ -1,6 +1,5 @@
-//! Threads that sync files side by side, so that whoever needs many syncs waits for the disk once and not once for
-//! each. The committer and the flusher each have one set of files at a time, and help with it while they wait. What a
-//! sync makes durable is not known here.
+//! A pool of threads that fsync files in parallel, so that many syncs cost about one disk round trip. The committer and
+//! the flusher each submit one set of files at a time, and help to sync it while they wait.
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use parking_lot::Mutex;
 use crate::context::LogDirContext;
 use crate::segment::Segment;
 
-/// Whose set it is. Acknowledgements wait for the committer's: it goes first.
+/// The thread that submitted a set of syncs. The committer's has priority, since acknowledgements wait for it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SyncOwner {
     Committer,
@@ -35,15 +34,15 @@ struct SyncSet {
     has_failed: bool,
 }
 
-/// What a thread finds when it looks for work in a set.
+/// The result of trying to sync the next file of a set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SyncProgress {
     Synced,
-    /// Other threads still sync files of the set. The last of them wakes the owner.
+    /// Other threads are still syncing files of the set. The last to finish wakes the owner.
     Running,
-    /// Everything that was given has been synced.
+    /// All submitted files have been synced.
     Nothing,
-    /// A file could not be synced, and the directory is offline.
+    /// A sync failed, and the log directory is offline.
     Failed,
 }
 
@@ -57,26 +56,26 @@ impl Syncs {
 }
 
 impl LogDirContext {
-    /// Gives a file to whoever has time first: a syncer, or the owner.
+    /// Submits a file and wakes a sync thread. That thread or the owner syncs it, whichever is free first.
     pub fn sync_soon(&self, owner: SyncOwner, sync: SyncTarget) {
         let waiting = self.sync_later(owner, sync);
         self.wake_syncer(waiting);
     }
 
-    /// Leaves a file to the owner and wakes nobody, for a set of one file. Returns how many files wait.
+    /// Submits a file without waking a sync thread, so that the owner syncs it. Returns the number of waiting files.
     pub fn sync_later(&self, owner: SyncOwner, sync: SyncTarget) -> usize {
         let mut set = self.syncs.of(owner).lock();
         set.waiting.push(sync);
         set.waiting.len()
     }
 
-    /// Everything that was given has been synced.
+    /// Whether all files that `owner` submitted have been synced.
     pub fn has_synced_all(&self, owner: SyncOwner) -> bool {
         let set = self.syncs.of(owner).lock();
         set.running == 0 && set.waiting.is_empty() && !set.has_failed
     }
 
-    /// Syncs one file that waits.
+    /// Syncs one of the files that `owner` submitted.
     pub fn sync_next(&self, owner: SyncOwner) -> SyncProgress {
         let sync = {
             let mut set = self.syncs.of(owner).lock();
@@ -104,7 +103,7 @@ impl LogDirContext {
             let mut set = self.syncs.of(owner).lock();
             assert!(set.running > 0, "a sync ends once");
             set.running -= 1;
-            // The failure is noted before the owner can see that nothing is left.
+            // The failure is recorded under the same lock, so that the owner cannot mistake the set for synced.
             set.has_failed |= failed.is_some();
             set.running == 0 && set.waiting.is_empty()
         };

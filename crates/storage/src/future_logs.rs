@@ -1,6 +1,5 @@
-//! Marks of copies. A log that is being filled from another directory has a file in its own that says so. If a start
-//! finds the mark where the metadata has the replica elsewhere, the log is no leftover: a move was cut short. The mark
-//! says nothing of what the log holds, and a copy is deleted like any other log.
+//! Future logs: replicas being copied here from another log directory. Each has a marker file named `copy`, so that
+//! startup can tell an interrupted move from a stray log. The marker says nothing about the log's content.
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
@@ -14,13 +13,13 @@ use crate::log_dir::LogDir;
 use crate::settings::{Durability, LogConfig};
 
 impl LogDir {
-    /// Whether this log is marked as a copy, which may be incomplete.
+    /// Whether this log is marked as a future log, which may be incomplete.
     pub fn is_copy(&self, log: &Log) -> bool {
         self.shared().env.disk.open(&log.directory().join(layout::COPY), OpenOptions::READ).is_ok()
     }
 
-    /// Marks the log as a copy. The ticket comes when a start would find the mark. If the mark cannot be made, the copy
-    /// goes on without one.
+    /// Marks the log as a future log. The ticket resolves when the marker file is durable. If the file cannot be
+    /// created, the move continues without it.
     pub fn mark_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
         self.change_mark(log, |shared, log| {
             if log.state().gate() == AppendGate::Deleted {
@@ -28,7 +27,7 @@ impl LogDir {
             }
             let disk = &*shared.env.disk;
             let is_there = |error: &io::Error| error.kind() == ErrorKind::AlreadyExists;
-            // Otherwise the flusher makes the directory for the first segment. It takes one that is there.
+            // The flusher would create this directory only with the first segment. It accepts an existing one.
             disk.create_dir(&log.directory()).or_else(|error| if is_there(&error) { Ok(()) } else { Err(error) })?;
             match disk.open(&log.directory().join(layout::COPY), OpenOptions::CREATE_NEW) {
                 Err(error) if !is_there(&error) => Err(error),
@@ -37,7 +36,7 @@ impl LogDir {
         })
     }
 
-    /// Removes the mark: the copy has become the replica.
+    /// Removes the marker file when the future log has become the replica.
     pub fn unmark_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
         self.change_mark(log, |shared, log| match shared.env.disk.remove_file(&log.directory().join(layout::COPY)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -45,33 +44,31 @@ impl LogDir {
         })
     }
 
-    /// Goes on with a copy that a start has found. False if it is not surely a beginning of the source. A relaxed
-    /// source may have lost its end to a power loss, and have other records at the same offsets since; a compacted one
-    /// may have been rewritten.
+    /// Resumes filling a future log found at startup. Returns false unless it is certainly a prefix of the source. A
+    /// source with `durability=relaxed` may have lost records in a power failure and reused their offsets; a compacted
+    /// source may have been rewritten.
     pub fn adopt_copy(&self, copy: &Log, source: &Log, listener: Arc<dyn LogListener>) -> bool {
         let (start, config) = source.start_and_config();
         let (end, was_compacted, epochs) = (source.ends().log_end, source.was_compacted(), source.epochs());
         let mut state = copy.state();
         let copied = start..state.ends().log_end;
-        // Every start has a leader epoch of its own, so records that were written anew at the same offsets have another
-        // one.
+        // Each restart begins a new leader epoch, so records written again at the same offsets have a different epoch.
         let is_same = state.epochs.within(&copied) == epochs.within(&copied);
         let is_beginning =
             state.ends().log_start <= start && start <= state.ends().log_end && state.ends().log_end <= end && is_same;
-        // A source that is no longer compacted counts too: the copy may have the record of a key whose tombstone is
-        // gone.
+        // Past compaction matters too: the future log may hold a record whose tombstone the source has dropped.
         let is_rewritten = config.compacts || was_compacted;
         if !is_beginning || is_rewritten || config.durability != Durability::Flush || !state.faulty.is_empty() {
             return false;
         }
         state.configure(LogConfig { durability: Durability::Flush, ..config });
-        // As after `create_copy`: neither retention nor compaction touches it.
+        // As after `create_copy`, an unconfigured log is exempt from retention and compaction.
         state.is_configured = false;
         state.listener = Some(listener);
         true
     }
 
-    /// Changes a mark on the reader's thread, one after the other. `change` says whether names have changed.
+    /// Changes the marker file on the disk reader thread. `change` returns whether the directory must be synced.
     fn change_mark(
         &self,
         log: &Arc<Log>,

@@ -1,4 +1,4 @@
-//! Names in a log directory: what lies where, and how a name is read back.
+//! The names of the files and subdirectories in a log directory.
 use std::path::{Path, PathBuf};
 
 use record::TopicPartition;
@@ -6,42 +6,41 @@ use record::TopicPartition;
 pub(crate) const LOCK: &str = ".lock";
 pub(crate) const META: &str = "meta.properties";
 pub(crate) const CHECKPOINTS: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
-/// The epoch of the registration under which a broker last used the directory.
+/// The file with the broker epoch under which the directory was last used.
 pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
-/// Made by people: logs that may have lost their ends go on where they are known to end.
+/// The operator creates this file to let logs that may have lost their last records accept appends again.
 pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
-/// Made by people: logs of which the metadata has never heard are deleted.
+/// The operator creates this file to delete logs that the cluster metadata does not know.
 pub(crate) const DROP_STRAYS: &str = "drop-strays";
-/// The directory of the journal's files.
+/// The subdirectory with the journal files.
 pub(crate) const JOURNAL: &str = "lane";
-/// A file in a log's directory: the log is being filled from another log directory, and is no replica yet.
+/// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";
-/// Logs that no record accounts for are moved here, and committed records that a log has lost to its leader. Nothing
-/// here is ever used again.
+/// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.
 pub(crate) const SET_ASIDE: &str = "set-aside";
 
-/// A name in a directory has at most 255 bytes, a topic's up to 249.
+/// Topic names are shortened to this, since a file name has at most 255 bytes and a topic name up to 249.
 const TOPIC_BYTES_MAX: usize = 200;
 
-/// The topic's name is for people; the number behind the last dot is the log's identity.
+/// The name of a log's directory. Only the log id after the last dot identifies the log; the topic is informational.
 pub(crate) fn log_dir_name(name: &TopicPartition, log_id: u64) -> String {
     format!("{}{log_id:x}", log_dir_prefix(name))
 }
 
-/// What the directory names of all logs of this partition begin with.
+/// The prefix shared by the directory names of all logs of this partition.
 pub(crate) fn log_dir_prefix(name: &TopicPartition) -> String {
-    // Topic names are ASCII; anything else would be cut at a character.
+    // Topic names are ASCII, but any other name would be shortened at a character boundary.
     let topic = &name.topic[..name.topic.floor_char_boundary(TOPIC_BYTES_MAX)];
     format!("{topic}-{}.", name.partition)
 }
 
-/// Where committed records are kept that the log in this directory has lost: below `set-aside` beside it.
+/// The directory in `set-aside/` for the backup of committed records that were truncated from this log.
 pub(crate) fn set_aside_dir(log_directory: &Path, number: u32) -> PathBuf {
     let name = log_directory.file_name().expect("a log's directory has a name").to_string_lossy();
     log_directory.with_file_name(SET_ASIDE).join(format!("{name}.cut-{number}"))
 }
 
-/// The identity in a log's directory name.
+/// Parses the log id from the name of a log's directory.
 pub(crate) fn parse_log_dir(name: &str) -> Option<u64> {
     let (front, id) = name.rsplit_once('.')?;
     let (topic, partition) = front.rsplit_once('-')?;

@@ -1,5 +1,5 @@
-//! At which offset each leader of a partition began: Kafka's `LeaderEpochFileCache`, without a file.
-//! Derived from the batches of the log and from elections; answers OffsetForLeaderEpoch and where two logs diverge.
+//! The leader epoch cache: Kafka's `LeaderEpochFileCache`, without its own file. It is built from the log's batches and
+//! from leader changes, and serves OffsetForLeaderEpoch and divergence detection.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,21 +7,21 @@ use std::sync::Arc;
 
 use record::{LeaderEpoch, Offset};
 
-/// The first offset that a leader of this epoch wrote, or could have written.
+/// The first offset that the leader of this epoch wrote, or would have written.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct EpochStart {
     pub epoch: LeaderEpoch,
     pub start: Offset,
 }
 
-/// All epochs that a log knows.
+/// The start offsets of all leader epochs in a log.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LeaderEpochs {
-    // Epochs and starts rise strictly, none is negative. They change seldom, and every read asks for them.
+    // Epochs and offsets increase strictly and are not negative. They are shared, since every read clones them.
     entries: Arc<Vec<EpochStart>>,
 }
 
-/// Why bytes are not what `encode` wrote.
+/// Why encoded leader epochs cannot be decoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum EpochsError {
     CutOff,
@@ -31,8 +31,8 @@ pub enum EpochsError {
 const ENTRY_BYTES: usize = 12;
 
 impl LeaderEpochs {
-    /// Takes note of an epoch that begins at `start`; returns whether anything changed. Entries that contradict it go:
-    /// they are of leaders whose records were never committed. A batch without an epoch changes nothing.
+    /// Records that `epoch` begins at `start`, and returns whether anything changed. Conflicting entries are removed:
+    /// they belong to leaders whose records were never committed. A batch without an epoch is ignored.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         let known = self.latest().is_some_and(|latest| latest.epoch == epoch && latest.start <= start);
         if known || epoch.is_none() || start.is_none() {
@@ -64,9 +64,9 @@ impl LeaderEpochs {
         self.entries.is_empty()
     }
 
-    /// The greatest epoch that is not above `epoch`, and where it ends. `None` where Kafka answers (-1, -1): for an
-    /// epoch beyond the latest, and for none. Below the earliest, `epoch` itself ends where the earliest begins: all
-    /// it ever wrote is deleted.
+    /// Returns the largest epoch that is at most `epoch`, and its end offset. Returns `None` where Kafka returns (-1,
+    /// -1): for an undefined epoch or one above the latest. An epoch below the earliest ends where the earliest begins,
+    /// since all its records have been deleted.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         if epoch == LeaderEpoch::NONE {
             return None;
@@ -80,13 +80,13 @@ impl LeaderEpochs {
         }
     }
 
-    /// The epoch whose leader wrote `offset`.
+    /// Returns the leader epoch in which `offset` was written.
     pub fn epoch_for(&self, offset: Offset) -> Option<LeaderEpoch> {
         let above = self.entries.partition_point(|entry| entry.start <= offset);
         above.checked_sub(1).map(|at| self.entries[at].epoch)
     }
 
-    /// Which epochs wrote these offsets, and from where on.
+    /// Returns the epochs restricted to this range of offsets.
     pub fn within(&self, offsets: &Range<Offset>) -> LeaderEpochs {
         let mut within = self.clone();
         within.truncate_from_end(offsets.end);
@@ -100,7 +100,7 @@ impl LeaderEpochs {
         at.checked_sub(1).map(|at| self.entries[at])
     }
 
-    /// Forgets the epochs that begin at `end` or later. Returns whether there were any.
+    /// Removes the epochs that begin at or after `end`. Returns whether there were any.
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
         let left = self.entries.partition_point(|entry| entry.start < end);
         let changed = left < self.entries.len();
@@ -110,7 +110,7 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Forgets the epochs that end at `start` or before; the one that reaches over it now begins there.
+    /// Removes the epochs that end at or before `start`. The epoch that contains `start` now begins there.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let gone = self.entries.partition_point(|entry| entry.start <= start);
         let Some(last) = gone.checked_sub(1) else { return false };
@@ -123,7 +123,7 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Appends a count of 4 bytes, then epoch (4) and start (8) of each, big-endian.
+    /// Appends a count (4 bytes), then each epoch (4) and start offset (8), all big-endian.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let rise = self.entries.is_sorted_by(|one, next| one.epoch < next.epoch && one.start < next.start);
         assert!(rise, "epochs and their starts rise, or `decode` refuses them");
@@ -134,7 +134,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Takes what `encode` wrote from the front of `bytes`. Allocates no more than there are bytes.
+    /// Decodes the output of `encode` from the front of `bytes`. Allocates only in proportion to the input.
     pub fn decode(bytes: &mut &[u8]) -> Result<LeaderEpochs, EpochsError> {
         let (count, rest) = bytes.split_first_chunk().ok_or(EpochsError::CutOff)?;
         let size = (u32::from_be_bytes(*count) as usize).checked_mul(ENTRY_BYTES).ok_or(EpochsError::CutOff)?;
@@ -208,7 +208,7 @@ mod tests {
         assert!(!changing.assign(LeaderEpoch(3), Offset(25)));
         assert!(changing.assign(LeaderEpoch(3), Offset(15)));
         assert_eq!(listed(&changing), [(1, 0), (2, 10), (3, 15)]);
-        // A leader that wrote nothing is forgotten when the next begins at the same place.
+        // An epoch without records is replaced when the next epoch begins at the same offset.
         assert!(changing.assign(LeaderEpoch(4), Offset(15)));
         assert_eq!(listed(&changing), [(1, 0), (2, 10), (4, 15)]);
         assert!(changing.assign(LeaderEpoch(2), Offset(30)));

@@ -1,31 +1,30 @@
-//! The log engine: one journal for all logs of a directory makes appends durable in groups, segments hold them for
-//! readers, checkpoints let the journal begin anew (docs/format.md). Also the rules of Kafka that go with a log: what a
-//! batch must be, what a producer may send, what retention takes. Knows no replica but its own, no request, no topic's
-//! configuration but as plain values.
+//! The storage engine. A journal (write-ahead log) shared by all logs of a log directory makes appends durable by group
+//! commit, Kafka-format segments serve reads, and checkpoints let journal files be reused (docs/format.md). The crate
+//! also has Kafka's log rules: batch validation, producer state, retention and compaction. Replication and requests are
+//! handled by higher layers.
 //!
 //! # Invariants
-//! Comments cite them by their numbers. What they mean for the files is in docs/format.md.
+//! Comments cite these by number. docs/format.md says what they mean for the files.
 //!
-//! 1. A group's acknowledgement covers what the group took of a log when it was gathered, and no more. It is given when
-//!    every sync of the group has returned; for a `relaxed` log, when the group is written.
-//! 2. Each record of the journal names its log's end before the record, so a replay sees what is missing.
-//! 3. No file is cut, removed or written over before the record that asks for that is durable. Until the files are as the
-//!    record says, the log takes no append.
-//! 4. A journal file is used again only when everything that its records touch is synced, names too, and both
-//!    checkpoints begin behind it.
-//! 5. Compaction replaces only segments that lie wholly before the synced end of both durable checkpoints.
-//! 6. After an error of a sync the directory is offline: nothing is retried, and nothing more is acknowledged. A write that
-//!    finds no space waits, and produces are refused meanwhile.
-//! 7. Acknowledged records that cannot be read any more are marked as a faulty range, in the journal and in the
-//!    checkpoints. They are never cut off, and everything around them is served.
-//! 8. A log whose true end is unknown takes no append from a producer.
-//! 9. A truncation first sets aside what it takes if that reaches below the high watermark that this replica has learned,
-//!    or if its caller says that the records may have been acknowledged.
-//! 10. Indexes, snapshots of producers and everything else that can be derived from batches are checked where they are
-//!     used, and made anew on any doubt.
-//! 11. What a log's lock protects is checked each time it is given back (`log::state`). A log's lock is taken before that of
-//!     a queue, and no call of the disk is made under either.
-//! 12. A worker makes at most one write or sync in a step, so that a simulated power loss may come between any two.
+//! 1. A commit batch acknowledges only the data that it contains, and only when all its syncs have returned; for a
+//!    `relaxed` log, when it has been written.
+//! 2. Each journal record carries its log's previous end offset, so replay detects missing records.
+//! 3. No file is truncated, removed or overwritten before the journal record for that change is durable. The log
+//!    accepts no appends until its files match the record.
+//! 4. A journal file is reused only when all segments and directories that its records touch are synced, and both
+//!    checkpoints begin after it.
+//! 5. Compaction replaces only segments that lie entirely below the recovery point of both durable checkpoints.
+//! 6. A failed sync takes the log directory offline: nothing is retried or acknowledged any more. A write that finds
+//!    the disk full waits, and produce requests are rejected meanwhile.
+//! 7. Acknowledged records that have become unreadable are marked as a faulty range, in the journal and in the
+//!    checkpoints. They are never truncated away, and the records around them are still served.
+//! 8. A log whose true end offset is unknown accepts no appends from producers.
+//! 9. A truncation first backs up the removed records to `set-aside/` if it goes below this replica's high watermark,
+//!    or if the caller says that they may have been acknowledged.
+//! 10. Indexes, producer snapshots and all other derived data are checked on use, and rebuilt if they look wrong.
+//! 11. A log's state is checked each time its lock is released (`log::state`). A log's lock is taken before any queue's
+//!     lock, and no disk I/O happens under either.
+//! 12. A worker does at most one write or sync per step, so a simulated power loss can come between any two.
 mod broker_epoch;
 mod checkpoint;
 mod cleaner;

@@ -1,5 +1,5 @@
-//! One log directory, open: its lock, its logs, and the workers that make them durable. Formats an empty directory
-//! without being asked; refuses one that belongs to another node.
+//! An open log directory: its lock, its logs, and the worker threads that make them durable. An empty directory is
+//! formatted automatically, and one that belongs to another node is rejected.
 use std::fmt;
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ use crate::recovery::{OpenError, create_journal_file, io_error, recover, sync_di
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
 
-/// A clone is the same directory.
+/// A handle to an open log directory. Clones refer to the same directory.
 #[derive(Clone)]
 pub struct LogDir {
     inner: Arc<OpenLogDir>,
@@ -46,13 +46,13 @@ struct OpenLogDir {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CreateError {
-    /// The directory has this partition of this topic already.
+    /// The directory already has a log for this topic id and partition.
     Exists,
     Offline,
 }
 
 impl LogDir {
-    /// Recovers what is there and starts the workers. Blocks until that is done.
+    /// Recovers the log directory and starts its worker threads. Blocks until that is done.
     pub fn open(env: &Env, path: &Path, identity: &Identity, settings: Settings) -> Result<LogDir, OpenError> {
         let (mut properties, lock) = claim(env, path, identity, || format(env, path, &settings))?;
         let shared = Arc::new(LogDirContext::new(env, path.into(), settings));
@@ -62,7 +62,7 @@ impl LogDir {
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
-        // The recovery has written one commit of its own.
+        // Recovery has written one journal commit of its own, which does not count.
         let recovered_journal_position = recovered.journal.next_number() - 1;
         let registry = Arc::new(recovered.registry);
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
@@ -88,7 +88,7 @@ impl LogDir {
         Ok(LogDir { inner: Arc::new(inner) })
     }
 
-    /// As [`Self::open`], on a thread of its own.
+    /// Like [`Self::open`], but on a thread of its own.
     pub fn open_in_background(
         env: &Env,
         path: PathBuf,
@@ -101,8 +101,8 @@ impl LogDir {
         ticket
     }
 
-    /// What a directory says of itself, if it was ever formatted. Changes nothing. After an error the caller must not
-    /// change anything either: Kafka does not start on a directory of its own that has more in it.
+    /// Reads `meta.properties`, if the directory was formatted, and changes nothing. After an error the caller must not
+    /// write to the directory either: it may be Kafka's, and Kafka would not start with foreign files in it.
     pub fn identify(env: &Env, path: &Path, identity: &Identity) -> Result<Option<MetaProperties>, MetaError> {
         let properties = meta_properties::read(&*env.disk, path, Some(identity))?;
         if properties.is_none() {
@@ -115,12 +115,12 @@ impl LogDir {
         &self.inner.properties
     }
 
-    /// Gives the directory today's format, if it has an older one. From then on older builds refuse it.
+    /// Upgrades the directory to the current format version, if it is older. Older builds then refuse to open it.
     pub fn upgrade_format(&self) -> Result<(), MetaError> {
         meta_properties::upgrade_format(&*self.inner.shared.env.disk, self.path(), self.properties())
     }
 
-    /// Makes a directory that a later [`Self::open`] finds empty. Blocks.
+    /// Formats an empty log directory for a later [`Self::open`]. Blocks.
     pub fn format(
         env: &Env,
         path: &Path,
@@ -135,23 +135,23 @@ impl LogDir {
         self.inner.properties.directory_id
     }
 
-    /// The journal was damaged where logs may have been created: a log that should be here and is not, is lost and not
+    /// Whether journal damage may have lost the creation of logs. If so, a missing log must be treated as lost, not
     /// new.
     pub fn may_lack_logs(&self) -> bool {
         self.inner.may_lack_logs
     }
 
-    /// This start has found the file `accept-loss`.
+    /// Whether this startup found the operator's `accept-loss` file.
     pub fn has_accepted_loss(&self) -> bool {
         self.inner.has_accepted_loss
     }
 
-    /// [`Self::journal_position`] as this start has found it.
+    /// The value of [`Self::journal_position`] that recovery found at startup.
     pub fn recovered_journal_position(&self) -> u64 {
         self.inner.recovered_journal_position
     }
 
-    /// How many damaged ranges all logs have together.
+    /// The total number of damaged offset ranges in all logs.
     pub fn faulty_ranges(&self) -> usize {
         self.logs().iter().map(|log| log.faulty_ranges().len()).sum()
     }
@@ -164,7 +164,7 @@ impl LogDir {
         &self.inner.shared
     }
 
-    /// All logs but strays and those that are being deleted.
+    /// All logs, except for stray logs and those being deleted.
     pub fn logs(&self) -> Vec<Arc<Log>> {
         self.inner.registry.logs()
     }
@@ -177,7 +177,7 @@ impl LogDir {
         self.inner.registry.find(topic_id, partition)
     }
 
-    /// Makes a log at once. The next group records its creation, before the log's first data.
+    /// Creates a log without waiting for the disk. The next commit batch journals the creation before any data.
     pub fn create_log(
         &self,
         name: TopicPartition,
@@ -188,8 +188,8 @@ impl LogDir {
         self.create_log_from(name, topic_id, Offset::ZERO, config, listener)
     }
 
-    /// Makes a log that begins at `start`, with its high watermark there: what came before it is held by something
-    /// else, such as a snapshot or the log of a leader.
+    /// Creates a log whose start offset and high watermark are `start`. Earlier records are held elsewhere, for example
+    /// in a snapshot or by the leader.
     pub fn create_log_from(
         &self,
         name: TopicPartition,
@@ -205,8 +205,8 @@ impl LogDir {
         self.create_at(name, topic_id, start, prepare, config)
     }
 
-    /// Makes a log to be filled with what another directory has of the same partition, from `start` on. Neither
-    /// retention nor compaction touches it before it is configured.
+    /// Creates a future log, to be filled from `source` in another log directory from offset `start` on. Retention and
+    /// compaction skip it until it is configured.
     pub fn create_copy(
         &self,
         source: &Log,
@@ -247,8 +247,7 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Makes a log in the place of one that is lost (`may_lack_logs`). It refuses reads and appends, since nobody knows
-    /// what the lost log held.
+    /// Creates a placeholder for a lost log (see `may_lack_logs`). It rejects reads and appends.
     pub fn create_lost_log(
         &self,
         name: TopicPartition,
@@ -261,27 +260,26 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Deletes a log: it takes nothing more and is no longer found. The ticket comes when that is durable, and the
-    /// files go later. A log of the same name and another topic id may be made at once.
+    /// Deletes a log. The ticket resolves when the deletion is durable, and the files are removed later. A log with the
+    /// same name and a new topic id may be created at once.
     pub fn delete_log(&self, log: &Log) -> Ticket<Result<(), Offline>> {
         if self.inner.registry.hide(log) {
             return log.delete();
         }
         let (sender, ticket) = oneshot::channel();
-        // Who has stopped waiting needs no answer.
         let _ = sender.send(Ok(()));
         ticket
     }
 
-    /// Keeps a log that the caller does not know: it is no longer found, nothing touches it, and all its files stay.
-    /// The next start asks again.
+    /// Marks a log as a stray, which the metadata does not know. It is not served, but its files are kept. The mark
+    /// lasts until the next restart.
     pub fn keep_stray(&self, log: &Log) {
-        // Retention leaves a log alone that is not configured.
+        // Retention skips logs that are not configured.
         log.state().is_configured = false;
         self.inner.registry.keep_stray(log);
     }
 
-    /// How many directories [`crate::set_aside`] has. It follows the operator's removals within a few seconds.
+    /// The number of backups in `set-aside/`. Removals by the operator show within a few seconds.
     pub fn set_aside_count(&self) -> usize {
         self.inner.shared.set_aside.get()
     }
@@ -294,7 +292,7 @@ impl LogDir {
         self.inner.registry.strays_count()
     }
 
-    /// Whether the operator has made the file `drop-strays`.
+    /// Whether the operator has created the file `drop-strays`.
     pub fn is_to_drop_strays(&self) -> bool {
         // If the directory cannot be read, nothing is dropped.
         self.inner.shared.has_marker_file(layout::DROP_STRAYS).unwrap_or(false)
@@ -304,7 +302,7 @@ impl LogDir {
         self.inner.shared.remove_marker_file(layout::DROP_STRAYS);
     }
 
-    /// Whether a Produce of this many bytes may go on to `append`. What was let in is never refused.
+    /// Whether there is memory and disk space for a produce request of this size. Once admitted, it is not refused.
     pub fn admits(&self, bytes: usize) -> bool {
         let shared = &self.inner.shared;
         let settings = &shared.settings;
@@ -315,12 +313,12 @@ impl LogDir {
         has_memory && !shared.is_full()
     }
 
-    /// Told (`notify_waiters`) when `admits` may have become true, and when a paused log goes on. Register before looking.
+    /// Notified when `admits` may have become true, or a paused log resumes. Register for it before checking.
     pub fn capacity_changed(&self) -> &Notify {
         &self.inner.shared.budget.capacity_changed
     }
 
-    /// The file system is full: produces are to be answered with KAFKA_STORAGE_ERROR, reads and deletes go on.
+    /// Whether the disk is full. Produce requests then get KAFKA_STORAGE_ERROR, while reads and deletions continue.
     pub fn refuses_produce(&self) -> bool {
         self.inner.shared.is_full()
     }
@@ -329,17 +327,17 @@ impl LogDir {
         self.inner.shared.is_offline()
     }
 
-    /// Told (`notify_waiters`) when `is_offline` has become true. Register before looking.
+    /// Notified when the directory goes offline. Register for it before checking `is_offline`.
     pub fn failure(&self) -> &Notify {
         &self.inner.shared.failure
     }
 
-    /// Reads a slice on the reader's thread, and checks every batch.
+    /// Reads a file slice on the disk reader thread, and verifies every batch.
     pub fn read_slice_cold(&self, slice: FileSlice) -> Ticket<Result<Bytes, ReadError>> {
         self.inner.shared.read_later(move || slice.read_checked())
     }
 
-    /// As [`Log::read`], on the reader's thread, which may ask the disk. All of the answer is in memory and checked.
+    /// Like [`Log::read`], but on the disk reader thread, which may block. The result is verified and in memory.
     pub fn read_cold(
         &self,
         log: &Arc<Log>,
@@ -352,7 +350,7 @@ impl LogDir {
         self.read_checked(log, move |log| log.read_blocking(from, bytes_max, up_to, minimum_one), into_memory)
     }
 
-    /// As [`Self::read_cold`], but batches in files are checked and stay there, to be sent from the file.
+    /// Like [`Self::read_cold`], but returns verified file slices, to be sent with `sendfile`.
     pub fn find_cold(
         &self,
         log: &Arc<Log>,
@@ -379,17 +377,17 @@ impl LogDir {
                 read.size_bytes = read.slices.iter().map(Slice::size_bytes).sum();
                 Ok(read)
             };
-            // The first read has marked the damage that led it astray, and the second steps over it.
+            // If the first read hit damage, it has marked that range, and the second read skips it.
             read().or_else(|error| if error == ReadError::Cold { read() } else { Err(error) })
         })
     }
 
-    /// The memory that all tails use together.
+    /// The memory used by the in-memory tails of all logs.
     pub fn memory_in_use(&self) -> usize {
         self.inner.shared.budget.used()
     }
 
-    /// The memory that all tails may use together.
+    /// The memory limit for the in-memory tails of all logs.
     pub fn memory_bytes_max(&self) -> usize {
         self.inner.shared.settings.memory_bytes_max
     }
@@ -402,12 +400,12 @@ impl LogDir {
         self.inner.shared.counters()
     }
 
-    /// The settings with which the directory was opened.
     pub fn settings(&self) -> &Settings {
         &self.inner.shared.settings
     }
 
-    /// Replaces the settings of compaction. The backoff and the rate count at once, and the memory for keys from the next run on.
+    /// Updates the log cleaner's settings. Backoff and throttle apply at once, the dedupe buffer size from the next
+    /// run.
     pub fn configure_compaction(&self, settings: CompactionSettings) {
         let shared = &self.inner.shared;
         let previous = std::mem::replace(&mut *shared.compaction.lock(), settings);
@@ -416,18 +414,17 @@ impl LogDir {
         }
     }
 
-    /// Looks for something to compact before it is time.
+    /// Makes the log cleaner check for work now, without waiting for its backoff.
     pub fn compact(&self) {
         self.inner.shared.want_compaction();
     }
 
-    /// Takes a checkpoint before its time.
+    /// Requests a checkpoint now.
     pub fn checkpoint(&self) {
         self.inner.shared.want_checkpoint();
     }
 
-    /// A clean stop: takes no more appends, writes everything, seals the journal, takes a checkpoint, ends the workers
-    /// and gives the lock back.
+    /// Shuts down cleanly: rejects appends, flushes, writes a checkpoint, stops the workers and releases the lock.
     pub fn close(&self) -> Ticket<Result<(), Offline>> {
         let shared = &self.inner.shared;
         let (sender, ticket) = oneshot::channel();
@@ -436,14 +433,13 @@ impl LogDir {
             shared.wake_cleaner();
             shared.wake_flusher();
         } else {
-            // Who has stopped waiting needs no answer.
             let _ = sender.send(Err(Offline));
         }
         ticket
     }
 }
 
-/// A formatted directory that is locked while this lives, and in which nothing is open.
+/// A formatted log directory that is locked for as long as this value exists, but whose logs are not opened.
 pub struct LockedLogDir {
     env: Env,
     path: PathBuf,
@@ -452,13 +448,13 @@ pub struct LockedLogDir {
 }
 
 impl LockedLogDir {
-    /// `None` if the directory was never formatted by Ottla. Blocks.
+    /// Locks the directory (blocking). Returns `None` if Ottla has never formatted it.
     pub fn take(env: &Env, path: &Path, identity: &Identity) -> Result<Option<LockedLogDir>, OpenError> {
         if meta_properties::read(&*env.disk, path, Some(identity))?.is_none_or(|properties| properties.is_prepared()) {
             return Ok(None);
         }
         let lock = lock(env, path)?;
-        // Whoever had the lock before may have changed `meta.properties`.
+        // The file is read again, since the previous holder of the lock may have changed it.
         let Some(properties) = meta_properties::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
         Ok(Some(LockedLogDir { env: env.clone(), path: path.to_owned(), properties, _lock: lock }))
     }
@@ -471,7 +467,7 @@ impl LockedLogDir {
         &self.properties
     }
 
-    /// As [`LogDir::raise_format`].
+    /// See [`LogDir::upgrade_format`].
     pub fn upgrade_format(&self) -> Result<(), MetaError> {
         meta_properties::upgrade_format(&*self.env.disk, &self.path, &self.properties)
     }
@@ -486,7 +482,7 @@ fn lock(env: &Env, path: &Path) -> Result<Box<dyn Lock>, OpenError> {
     }
 }
 
-/// A directory for something else than logs, such as the metadata log: locked, and known by its `meta.properties`.
+/// Locks a directory that holds no topic logs, such as the metadata directory, and writes `meta.properties` if needed.
 pub fn claim_without_logs(
     env: &Env,
     path: &Path,
@@ -513,7 +509,7 @@ fn claim(
     Ok((properties, lock))
 }
 
-/// Opens a directory in one step, however long its recovery takes: nothing else is to happen meanwhile.
+/// A worker that opens a log directory in a single step, however long recovery takes.
 struct OpenWorker {
     env: Env,
     path: PathBuf,
@@ -532,8 +528,8 @@ impl Worker for OpenWorker {
     }
 }
 
-/// Makes two checkpoints and the first journal file, all synced. The caller then writes `meta.properties`, which says
-/// that they are there. Whatever an interrupted attempt has left is made anew.
+/// Creates and syncs two checkpoints and the first journal file, replacing leftovers of an interrupted attempt. The
+/// caller then writes `meta.properties`, which marks the formatting as complete.
 fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> {
     let disk = &*env.disk;
     meta_properties::check_not_used(disk, path)?;

@@ -1,5 +1,5 @@
-//! The log directories of one node: which of them serve, and where a new log goes. What it means that a log lies in one of
-//! them, or in two, and what follows when one fails, others decide.
+//! The log directories of one node: which are online, and which one gets a new log. Handling a directory failure or a
+//! replica that is in two directories is left to the caller.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -7,18 +7,18 @@ use record::TopicId;
 
 use crate::log_dir::LogDir;
 
-/// A clone is the same directories.
+/// All entries of `log.dirs`. Clones refer to the same directories.
 #[derive(Clone, Debug)]
 pub struct LogDirs {
     /// In the order of `log.dirs`.
     all: Arc<[ConfiguredDir]>,
 }
 
-/// One of `log.dirs`.
+/// One entry of `log.dirs`.
 #[derive(Debug)]
 pub struct ConfiguredDir {
     path: PathBuf,
-    /// `None`: it could not be opened.
+    /// `None` if the directory could not be opened.
     opened: Option<LogDir>,
 }
 
@@ -31,7 +31,7 @@ impl ConfiguredDir {
         &self.path
     }
 
-    /// `None` if the directory is offline, which it stays until the next start.
+    /// Returns `None` if the directory is offline. It stays offline until the next restart.
     pub fn online(&self) -> Option<&LogDir> {
         self.opened.as_ref().filter(|directory| !directory.is_offline())
     }
@@ -59,17 +59,17 @@ impl LogDirs {
         self.all.iter().filter(|directory| directory.online().is_none()).count()
     }
 
-    /// By the text that a client writes; Kafka compares texts, too.
+    /// Finds a directory by the path in a request. Like Kafka, this compares the strings exactly.
     pub fn find(&self, path: &str) -> Option<&ConfiguredDir> {
         self.all.iter().find(|directory| directory.path.to_str() == Some(path))
     }
 
-    /// By Kafka's `directory.id`.
+    /// Finds a directory by its `directory.id`.
     pub fn by_id(&self, id: TopicId) -> Option<&LogDir> {
         self.opened().find(|directory| directory.id() == id)
     }
 
-    /// The directory with the fewest logs among those that `is_meant` takes, or the first of several such
+    /// Returns the first online directory with the fewest logs among those that `is_meant` accepts
     /// (`LogManager.nextLogDirs`).
     pub fn with_fewest_logs(&self, is_meant: impl Fn(&LogDir) -> bool) -> Option<&LogDir> {
         self.online().filter(|directory| is_meant(directory)).min_by_key(|directory| directory.logs_count())

@@ -1,5 +1,5 @@
-//! All logs of a directory, by identity and by name. A deleted log is not found any more at once; its identity stays
-//! until its deletion is durable, so that no checkpoint leaves it out too early. A stray is not found either, and stays.
+//! The logs of a log directory, by log id and by partition. A deleted log leaves the partition map at once, but keeps
+//! its id until the deletion is durable, so that no checkpoint omits it too early. Stray logs have only an id.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl LogRegistry {
         Self { state: Mutex::new(state) }
     }
 
-    /// Makes a log with a fresh identity, unless the partition has one.
+    /// Creates a log with a new log id, unless the partition already has a log.
     pub fn create(
         &self,
         topic_id: TopicId,
@@ -53,18 +53,18 @@ impl LogRegistry {
         let older = (*newest).min(log.log_id());
         *newest = (*newest).max(log.log_id());
         if older != *newest {
-            // The older log of this partition was a stray when the partition was made anew.
+            // The older log was a stray when this partition was created again.
             state.strays.insert(older);
         }
         state.by_id.insert(log.log_id(), log);
     }
 
-    /// Takes the log out of the names and the strays. False if it was in neither.
+    /// Removes the log from the partition map and the strays. Returns false if it was in neither.
     pub fn hide(&self, log: &Log) -> bool {
         self.state.lock().hide(log)
     }
 
-    /// Makes the log a stray: it is no longer found by name, and stays.
+    /// Marks the log as a stray: it is kept, but can no longer be found by partition.
     pub fn keep_stray(&self, log: &Log) {
         let mut state = self.state.lock();
         if state.hide(log) {
@@ -91,7 +91,7 @@ impl LogRegistry {
         state.by_id.get(id).cloned()
     }
 
-    /// The logs that are found by name, in the order of their identities.
+    /// Returns the logs in the partition map, ordered by log id.
     pub fn logs(&self) -> Vec<Arc<Log>> {
         let state = self.state.lock();
         let mut ids: Vec<u64> = state.by_topic.values().copied().collect();
@@ -103,7 +103,7 @@ impl LogRegistry {
         self.state.lock().by_topic.len()
     }
 
-    /// Up to `max` logs with higher identities than this one, strays and deleted logs among them.
+    /// Returns up to `max` logs with ids above `log_id`, including stray logs and those being deleted.
     pub fn after(&self, log_id: Option<u64>, max: usize) -> Vec<Arc<Log>> {
         let state = self.state.lock();
         let from = log_id.map_or(0, |id| id + 1);

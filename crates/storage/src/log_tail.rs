@@ -1,5 +1,5 @@
-//! The newest batches of one log, in memory: from where its segment files end to the log's end. Bytes are copied in
-//! once, into slabs that batches share, and leave when the segment has them. Knows no disk and no journal.
+//! A log's in-memory tail: the newest batches, from where its segment files end to the log end offset. Batches are
+//! copied in once, into shared slabs, and are freed when they have been written to their segment.
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
@@ -15,7 +15,7 @@ const SLAB_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct Tail {
     batches: VecDeque<TailBatch>,
     slab: BytesMut,
-    /// What each slab was charged with, and the end of the last batch in it.
+    /// For each slab: the bytes charged to the memory budget, and the end offset of its last batch.
     slabs: VecDeque<(usize, Offset)>,
     size_bytes: usize,
 }
@@ -26,7 +26,7 @@ pub(crate) struct TailBatch {
     pub next: Offset,
     pub place: SegmentPosition,
     pub bytes: Bytes,
-    /// The batch lies in its segment already (a direct piece), perhaps above a hole.
+    /// Whether the batch was already written directly to its segment, possibly after a gap.
     pub in_file: bool,
 }
 
@@ -43,7 +43,7 @@ impl Tail {
         self.batches.iter()
     }
 
-    /// Copies a batch in, given in two parts.
+    /// Appends a copy of a batch, which is given as two slices to be concatenated.
     pub fn push(
         &mut self,
         base: Offset,
@@ -76,13 +76,13 @@ impl Tail {
         self.batches.partition_point(|batch| batch.next <= offset)
     }
 
-    /// The batches from the one that holds `from` on.
+    /// The batches from the one that contains `from` on.
     #[inline]
     pub fn from(&self, from: Offset) -> impl Iterator<Item = &TailBatch> {
         self.batches.range(self.index_of(from)..)
     }
 
-    /// Forgets everything below `offset`: the segment has it.
+    /// Frees the batches below `offset`, which have been written to their segment.
     pub fn forget_below(&mut self, offset: Offset, budget: &MemoryBudget) {
         while self.batches.front().is_some_and(|batch| batch.next <= offset) {
             let batch = self.batches.pop_front().expect("checked above");
@@ -100,7 +100,7 @@ impl Tail {
         }
         let mut released = 0;
         let end = self.batches.back().map(|batch| batch.next);
-        // A slab stays if the batch that is now the last one lies in it or behind it.
+        // Frees the slabs after the one that holds the last remaining batch.
         while self.slabs.len() > 1 || end.is_none() {
             let Some(&(capacity, _)) = self.slabs.back() else { break };
             let starts = self.slabs.len().checked_sub(2).map(|index| self.slabs[index].1);
@@ -118,7 +118,7 @@ impl Tail {
         self.check();
     }
 
-    /// An empty tail that held on to memory would keep it from all other logs until it is written to again.
+    /// Asserts that an empty tail holds no memory, which would be unavailable to other logs until the next append.
     fn check(&self) {
         let holds_nothing = self.size_bytes == 0 && self.slabs.is_empty();
         assert!(!self.batches.is_empty() || holds_nothing, "an empty tail holds no memory");
@@ -135,7 +135,7 @@ impl Tail {
             released += self.slabs.pop_front().expect("checked above").0;
         }
         if self.batches.is_empty() {
-            // An idle log holds no memory.
+            // Frees the partly used slab, so that an idle log holds no memory.
             self.slab = BytesMut::new();
         }
         budget.release(released);

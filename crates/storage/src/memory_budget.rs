@@ -1,5 +1,5 @@
-//! Memory of all tails together, charged by what is allocated and not by what is used of it. Whoever asks is told yes or
-//! no; what was already let in is never refused.
+//! The memory limit for the in-memory tails of all logs, charged by allocated (not used) bytes. Only admission can be
+//! refused: an append that was admitted always gets its memory.
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 pub(crate) struct MemoryBudget {
     used: AtomicUsize,
     max: usize,
-    /// Told when room may have come.
+    /// Notified when appends may be possible again: memory or disk space was freed, or a paused log has resumed.
     pub capacity_changed: Notify,
 }
 
@@ -20,13 +20,13 @@ impl MemoryBudget {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// An empty budget admits anything, or a batch larger than the whole budget would wait for ever.
+    /// An unused budget admits any size, or else a batch larger than the whole budget would wait for ever.
     pub fn admits(&self, bytes: usize) -> bool {
         let used = self.used();
         used == 0 || used.saturating_add(bytes) <= self.max
     }
 
-    /// Whether tails should be written before their time.
+    /// Whether memory is so short that in-memory tails should be flushed to their segments early.
     pub fn is_under_pressure(&self) -> bool {
         self.used() > self.max / 2
     }

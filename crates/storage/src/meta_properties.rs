@@ -1,5 +1,5 @@
-//! `meta.properties`: whose directory this is. Formatting makes this file last, so a directory that has it is whole.
-//! The keys are Kafka's, except for `ottla.format` and `checksum`.
+//! The `meta.properties` file, which says which cluster and node own a log directory. Formatting writes it last, so a
+//! directory that has it is complete. The keys are Kafka's, except for `ottla.format` and `checksum`.
 use std::fmt;
 use std::path::Path;
 
@@ -11,24 +11,24 @@ use crate::layout;
 use crate::segment::parse_file_name;
 use crate::settings::Identity;
 
-/// The format that this build writes. It is raised when an older build could not read what a newer one writes. Format 1
-/// had another metadata log.
+/// The format version that this build writes. It is raised when older builds could not read the new files. Format 1 had
+/// a different metadata log.
 pub(crate) const FORMAT: u32 = 2;
 const OLDEST_FORMAT: u32 = 1;
-/// Stands for the format of a directory that only Kafka's `kafka-storage.sh format` has written to.
+/// The pseudo format of a directory that only `kafka-storage.sh format` has written to.
 const PREPARED: u32 = 0;
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// What a directory says of itself.
+/// The contents of `meta.properties`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MetaProperties {
     /// `ottla.format`
     pub format: u32,
     pub cluster_id: String,
     pub node_id: i32,
-    /// The id of this directory alone (Kafka's `directory.id`), by which another disk in its place is noticed.
+    /// Kafka's `directory.id`, which reveals when a disk has been swapped.
     pub directory_id: TopicId,
-    /// The last process stopped in order, and nothing had to be replayed.
+    /// Whether the last shutdown was clean.
     pub was_clean: bool,
 }
 
@@ -45,7 +45,7 @@ impl MetaProperties {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum MetaError {
-    /// The file's checksum does not fit its content.
+    /// The file's checksum does not match its content.
     Damaged {
         path: String,
     },
@@ -64,7 +64,7 @@ pub enum MetaError {
         path: String,
         line: usize,
     },
-    /// Written by a newer Ottla, or not by Ottla.
+    /// The format version is unknown: a newer Ottla or another program wrote the file.
     Format {
         path: String,
         found: String,
@@ -73,15 +73,15 @@ pub enum MetaError {
         path: String,
         key: &'static str,
     },
-    /// There are logs, and no `meta.properties`: somebody has taken it away, or these are Apache Kafka's.
+    /// The directory has logs but no `meta.properties`: the file was removed, or the logs are Apache Kafka's.
     OnlyLogs {
         directory: String,
         log: String,
     },
 }
 
-/// Reads `meta.properties`. Returns `None` if the directory was never formatted, or not to the end. Without an
-/// `identity` the directory may belong to any node.
+/// Reads `meta.properties`. Returns `None` if the directory was never completely formatted. Without an `identity`, the
+/// directory may belong to any node.
 pub(crate) fn read(
     disk: &dyn Disk,
     directory: &Path,
@@ -107,7 +107,7 @@ pub(crate) fn read(
         let found = pairs.iter().find(|(name, _)| *name == key).map(|(_, value)| (*value).to_owned());
         found.ok_or(MetaError::Missing { path: shown.clone(), key })
     };
-    // The format is read first, since everything else may mean something different in another one.
+    // The format version is checked first, since other keys may have other meanings in another format.
     let format = match find("ottla.format") {
         Ok(text) => (OLDEST_FORMAT..=FORMAT)
             .find(|format| format.to_string() == text)
@@ -140,11 +140,10 @@ pub(crate) fn read(
     Ok(Some(MetaProperties { format, cluster_id, node_id, directory_id, was_clean: false }))
 }
 
-/// Where Kafka keeps its metadata log. Its tool leaves a first snapshot there, which is no segment.
+/// The directory of Kafka's metadata log. `kafka-storage.sh format` may leave a snapshot there, but no segment.
 const KAFKA_METADATA: &str = "__cluster_metadata-0";
 
-/// Whether a directory of Kafka's has no log. Kafka's logs are called `<topic>-<partition>`, some with something behind
-/// that.
+/// Whether a directory formatted by Kafka has no logs yet. Kafka names them `<topic>-<partition>`, plus a suffix.
 fn is_unused_by_kafka(disk: &dyn Disk, directory: &Path) -> Result<bool, MetaError> {
     let io = |error: std::io::Error| MetaError::Io { path: directory.display().to_string(), error: error.to_string() };
     for entry in disk.read_dir(directory).map_err(io)? {
@@ -156,12 +155,12 @@ fn is_unused_by_kafka(disk: &dyn Disk, directory: &Path) -> Result<bool, MetaErr
     Ok(true)
 }
 
-/// Whether a directory has segments. Kafka names directories of logs otherwise than Ottla, and files alike.
+/// Whether a directory contains segment files, which have the same names in Kafka and Ottla.
 fn has_segments(disk: &dyn Disk, log: &Path) -> bool {
     disk.read_dir(log).unwrap_or_default().iter().any(|file| parse_file_name(&file.name).is_some())
 }
 
-/// Refuses a directory that was never formatted if there are logs in it.
+/// Fails if an unformatted directory contains logs.
 pub(crate) fn check_not_used(disk: &dyn Disk, directory: &Path) -> Result<(), MetaError> {
     let shown = directory.display().to_string();
     let entries = match disk.read_dir(directory) {
@@ -175,7 +174,7 @@ pub(crate) fn check_not_used(disk: &dyn Disk, directory: &Path) -> Result<(), Me
     }
 }
 
-/// Gives a directory its `meta.properties`. `prepared` is what Kafka's tool has written there before.
+/// Writes a new `meta.properties`. `prepared` has the ids that `kafka-storage.sh format` wrote, if any.
 pub(crate) fn write(
     env: &Env,
     directory: &Path,
@@ -191,7 +190,7 @@ pub(crate) fn write(
     Ok(properties)
 }
 
-/// Writes `meta.properties` anew with today's format, if the directory has an older one.
+/// Rewrites `meta.properties` with the current format version, if the directory has an older one.
 pub(crate) fn upgrade_format(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Result<(), MetaError> {
     if properties.has_old_format() { replace(disk, directory, properties) } else { Ok(()) }
 }
@@ -208,8 +207,8 @@ fn replace(disk: &dyn Disk, directory: &Path, properties: &MetaProperties) -> Re
         .map_err(|error| MetaError::Io { path: path.display().to_string(), error: error.to_string() })
 }
 
-/// The checksum of everything before it, since a damaged id reads as well as the right one. Whoever changes the file
-/// takes the line out.
+/// The key of the checksum over all preceding lines, which detects a corrupted id. After editing the file by hand,
+/// remove that line.
 const CHECKSUM: &str = "checksum=";
 
 fn is_as_written(bytes: &[u8]) -> bool {

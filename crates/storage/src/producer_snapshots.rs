@@ -1,6 +1,6 @@
-//! Snapshots of a log's producers beside its segments: `<end offset>.snapshot`, so that a truncation, or a start behind one,
-//! reads only what follows the newest that still counts. Derived (invariant 10): a snapshot that does not check, or that is
-//! of another history, is passed over. When one is made, others decide.
+//! Producer snapshot files (`<end offset>.snapshot`), which let truncation and recovery rebuild producer state without
+//! reading the whole log. They are derived data (invariant 10): a corrupt snapshot, or one from a diverged history, is
+//! ignored.
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
@@ -11,19 +11,19 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{ProducerState, Snapshot, SnapshotInfo};
 use crate::segment::{FileKind, file_name, parse_file_name};
 
-/// No larger file is read, so that a planted one cannot take all memory: `PRODUCERS_MAX` need less.
+/// The most bytes read from a snapshot, so that a bogus file cannot exhaust memory. `PRODUCERS_MAX` producers fit.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 fn path_of(directory: &Path, end: Offset) -> PathBuf {
     directory.join(file_name(end, 0, FileKind::ProducerSnapshot))
 }
 
-/// The leader epoch of the last record below `end`. With it a snapshot proves that it is of the same history.
+/// The leader epoch of the last record below `end`. A snapshot stores it to show that the log has not diverged since.
 pub(crate) fn last_epoch(epochs: &LeaderEpochs, end: Offset) -> LeaderEpoch {
     epochs.epoch_for(end - 1).unwrap_or(LeaderEpoch::NONE)
 }
 
-/// At which offsets there are snapshots, in order. None where the log has no directory yet.
+/// Returns the end offsets of the log's snapshots in order. The list is empty if the directory does not exist yet.
 pub(crate) fn list(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<Offset>> {
     let entries = match disk.read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -39,7 +39,7 @@ pub(crate) fn list(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<Offset>>
     Ok(ends)
 }
 
-/// The newest snapshot of this log and its history that ends from `from` to `up_to`, both included.
+/// Returns the newest valid snapshot of this log whose end offset is in `from..=up_to`.
 pub(crate) fn newest(
     disk: &dyn Disk,
     directory: &Path,
@@ -57,7 +57,7 @@ pub(crate) fn newest(
     Ok(ends.iter().rev().filter(|end| (from..=up_to).contains(*end)).find_map(read))
 }
 
-/// Writes a snapshot without a sync: one that a power loss has torn does not check.
+/// Writes a snapshot without syncing it. If a power loss tears it, its checksum will fail.
 pub(crate) fn write(disk: &dyn Disk, directory: &Path, state: &ProducerState, info: &SnapshotInfo) -> io::Result<()> {
     let path = path_of(directory, state.end());
     remove(disk, directory, state.end())?;

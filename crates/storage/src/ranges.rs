@@ -1,7 +1,7 @@
-//! Sets of ranges that are apart from one another and in order, as a plain vector.
+//! A set of ranges, stored as a sorted vector of disjoint ranges.
 use std::ops::Range;
 
-/// Adds a range to a set, and unites it with the ranges that it overlaps or meets.
+/// Adds a range to the set, merging it with the ranges that it overlaps or touches.
 pub(crate) fn unite<T: Copy + Ord>(set: &mut Vec<Range<T>>, range: Range<T>) {
     let first = set.partition_point(|known| known.end < range.start);
     let behind = set.partition_point(|known| known.start <= range.end);

@@ -1,5 +1,5 @@
-//! Rare states that have rules of their own. A simulation that has never been in such a state has tested nothing of its
-//! rule: builds with `mutants` count these states, all others do not know them.
+//! Coverage counters for rare states of the storage engine, so that the simulator can show that it has exercised their
+//! handling. They are counted only in builds with the `mutants` feature.
 #[cfg(feature = "mutants")]
 use std::sync::Arc;
 #[cfg(feature = "mutants")]
@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum RareState {
     CheckpointTorn,
-    /// Acknowledged records were damaged. This never happens on a sound disk.
+    /// Acknowledged records were found damaged. This never happens on a healthy disk.
     DamageFound,
-    /// A log was deleted while a checkpoint waited for its end.
+    /// A log was deleted while a checkpoint was waiting for its end offset to become durable.
     DeletionDuringCheckpoint,
     DeletedLogInJournal,
-    /// After a recovery, only a direct piece is between S and the end of the files.
+    /// After recovery, only a direct segment write lies between the recovery point and the end of the files.
     DirectWriteAboveSynced,
     DirectWriteMadeDurable,
     DirectWriteFailed,
     DiskFull,
-    /// Segments below a new log start were dropped before any sync had covered them.
+    /// Segments were dropped below a new log start offset before they were ever synced.
     DropOfUnsynced,
     DuplicateInFlight,
     GroupMadeDurable,
@@ -63,7 +63,7 @@ impl RareState {
     ];
 }
 
-/// How often each was reached, by all directories that share this.
+/// How often each rare state was reached, summed over all log directories that share this value.
 #[cfg(feature = "mutants")]
 #[derive(Clone, Debug, Default)]
 pub struct RareStateCounts(Arc<[AtomicU64; RareState::ALL.len()]>);

@@ -1,24 +1,24 @@
-//! Which of a log's oldest segments go: Kafka's `UnifiedLog.deleteOldSegments`.
-//! Pure: says how many and why; the log moves its start, and rolls first where even the active segment goes.
+//! Decides which of a log's oldest segments retention deletes, like Kafka's `UnifiedLog.deleteOldSegments`. Does no
+//! I/O: the caller advances the log start offset, and rolls first if the active segment is deleted too.
 
 use record::{Offset, Timestamp};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RetentionRules {
-    /// `cleanup.policy` contains `delete`. Without it only what lies below the log start goes.
+    /// Whether `cleanup.policy` contains `delete`. If not, only segments below the log start offset are deleted.
     pub deletes: bool,
-    /// `retention.ms`, negative for ever.
+    /// `retention.ms`. A negative value means no limit.
     pub retention_ms: i64,
-    /// `retention.bytes`, negative without bound.
+    /// `retention.bytes`. A negative value means no limit.
     pub retention_bytes: i64,
 }
 
-/// A segment, as far as retention depends on it.
+/// The facts about a segment that retention depends on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RetainedSegment {
     pub base_offset: Offset,
     pub size_bytes: u64,
-    /// The greatest timestamp of its records, or when its file was last written to if they have none.
+    /// The largest record timestamp, or the segment's creation time if no record has one.
     pub largest_timestamp: Timestamp,
 }
 
@@ -29,21 +29,20 @@ pub enum DeletionReason {
     Time,
 }
 
-/// A log, as far as retention depends on it. Only whole segments below the high watermark may go, the oldest first.
+/// The facts about a log that retention depends on. Only whole segments below the high watermark are deleted.
 pub struct RetainedLog<'a> {
-    /// The oldest first; the last is the active one.
+    /// Oldest first. The last is the active segment.
     pub segments: &'a [RetainedSegment],
     pub log_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
-    /// A follower leaves it to its leader which records are too old, and learns that from the leader's log start. If it
-    /// went by a wrong clock of its own, all replicas would take over its log start once it leads.
+    /// A follower does not delete by time, and follows its leader's log start offset instead. With a wrong clock it
+    /// would delete too much, and all replicas would adopt its log start offset once it became leader.
     pub is_follower: bool,
 }
 
-/// The reason for each segment that goes, from the oldest on. If it is as many as there are segments, the log rolls
-/// before it lets them go. Each of Kafka's three passes stops at the first segment that it keeps, and the next pass
-/// begins there. Without a time, nothing goes for its age.
+/// Returns the reason for each segment to be deleted, oldest first. As in Kafka there are three passes (log start
+/// offset, size, time), and each stops at the first segment that it keeps. Without `now`, nothing expires by time.
 pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timestamp>) -> Vec<DeletionReason> {
     let mut reasons = Vec::new();
     pass(log, &mut reasons, DeletionReason::LogStart, |_, next| {
@@ -54,7 +53,7 @@ pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timest
     }
     let size_bytes: u64 = log.segments[reasons.len()..].iter().map(|segment| segment.size_bytes).sum();
     if let Ok(bytes_max) = u64::try_from(rules.retention_bytes) {
-        // What is left is never smaller than the bound.
+        // The remaining size never falls below `retention.bytes`.
         let mut excess = size_bytes.checked_sub(bytes_max);
         pass(log, &mut reasons, DeletionReason::Size, |segment, _| {
             let left = excess.and_then(|excess| excess.checked_sub(segment.size_bytes));
@@ -62,7 +61,7 @@ pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timest
             left.is_some()
         });
     }
-    // Of a follower's segments only the active one can be left to go here: the first pass has taken the others.
+    // A follower deletes by time only its active segment, and only when the leader has deleted all its records.
     let may_go_by_time = !log.is_follower || log.log_end <= log.log_start;
     if let Some(now) = now.filter(|_| rules.retention_ms >= 0 && may_go_by_time) {
         pass(log, &mut reasons, DeletionReason::Time, |segment, _| {
@@ -95,7 +94,7 @@ mod tests {
 
     const NEVER: RetentionRules = RetentionRules { deletes: true, retention_ms: -1, retention_bytes: -1 };
 
-    /// Four of ten records, 100 bytes and a second each; the last is active.
+    /// Returns four segments of ten records and 100 bytes each, one second apart. The last is active.
     fn segments() -> Vec<RetainedSegment> {
         (0..4)
             .map(|index| RetainedSegment {
@@ -153,7 +152,7 @@ mod tests {
         let compacted = RetentionRules { deletes: false, retention_ms: 0, retention_bytes: 0 };
         assert_eq!(expired_of(&segments(), (19, 40), compacted, 99_999), [DeletionReason::LogStart]);
         assert_eq!(expired_of(&segments(), (20, 40), compacted, 99_999), [DeletionReason::LogStart; 2]);
-        // The active segment is not below the log start before something follows it.
+        // The active segment is never deleted for being below the log start offset.
         assert_eq!(expired_of(&segments(), (40, 40), compacted, 99_999), [DeletionReason::LogStart; 3]);
     }
 
@@ -174,7 +173,7 @@ mod tests {
         let mut future = segments();
         future[1].largest_timestamp = Timestamp(i64::MAX);
         assert_eq!(expired_of(&future, (0, 40), rules, 99_999), [DeletionReason::Time]);
-        // Even the active one, unless it is empty.
+        // Even the active segment expires, unless it is empty.
         assert_eq!(expired_of(&segments(), (0, 40), rules, 99_999), [DeletionReason::Time; 4]);
         let mut empty = segments();
         empty[3].size_bytes = 0;

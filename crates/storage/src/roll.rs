@@ -1,34 +1,33 @@
-//! When a log goes on in a new segment: Kafka's `LogSegment.shouldRoll`.
-//! Pure: the log brings what it knows of its active segment, and does the rolling.
+//! Decides when a log rolls a new segment, like Kafka's `LogSegment.shouldRoll`. The log does the rolling.
 
 use record::{Offset, Timestamp};
 
-/// The bounds of one segment.
+/// The configured limits of a segment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RollRules {
     /// `segment.bytes`.
     pub segment_bytes_max: u32,
-    /// `segment.ms`; for compacted topics no more than `max.compaction.lag.ms`.
+    /// `segment.ms`, capped at `max.compaction.lag.ms` for compacted topics.
     pub segment_ms: i64,
-    /// What this segment's share of `segment.jitter.ms` takes off `segment_ms`.
+    /// The random part of `segment.jitter.ms` that is subtracted from `segment_ms`.
     pub jitter_ms: i64,
     /// `segment.index.bytes`.
     pub index_bytes_max: u32,
 }
 
-/// The active segment, as far as rolling depends on it.
+/// The facts about the active segment that rolling depends on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RollState {
     pub base_offset: Offset,
     pub size_bytes: u32,
     pub created: Timestamp,
-    /// The greatest timestamp of its first batch; NONE if it has none.
+    /// The max timestamp of the segment's first batch, or `NONE` if it has none.
     pub first_timestamp: Timestamp,
     pub offset_entries: u32,
     pub time_entries: u32,
 }
 
-/// What is about to be appended.
+/// The batch that is about to be appended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IncomingBatch {
     pub size_bytes: usize,
@@ -36,11 +35,11 @@ pub struct IncomingBatch {
     pub last_offset: Offset,
 }
 
-/// Why a segment is full.
+/// Why a new segment is rolled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Roll {
     IndexFull,
-    /// The indexes hold offsets as 31-bit distances from the base.
+    /// The offset does not fit into the indexes, which store 31-bit deltas from the base offset.
     OffsetOverflow,
     Size,
     Time,
@@ -49,19 +48,18 @@ pub enum Roll {
 const OFFSET_ENTRY_BYTES: u32 = 8;
 const TIME_ENTRY_BYTES: u32 = 12;
 
-/// Whether `incoming` must go to a new segment. The check of time comes with the data: a partition that nobody writes
-/// to does not roll, as in Kafka.
+/// Whether `incoming` must go to a new segment. As in Kafka, time is checked only on append, so an idle partition never
+/// rolls.
 pub fn should_roll(state: &RollState, incoming: &IncomingBatch, rules: &RollRules, now: Timestamp) -> Option<Roll> {
     let empty = state.size_bytes == 0;
-    // An empty segment takes a batch of any size: where else should it go? Kafka refuses batches beyond
-    // `segment.bytes` before it comes here.
+    // An empty segment takes a batch of any size. Validation has already rejected batches above `segment.bytes`.
     if !empty && state.size_bytes as usize + incoming.size_bytes > rules.segment_bytes_max as usize {
         return Some(Roll::Size);
     }
     if !empty && waited_ms(state, incoming, now) > rules.segment_ms.saturating_sub(rules.jitter_ms) {
         return Some(Roll::Time);
     }
-    // The last slot of a time index is kept for the entry that sealing adds.
+    // The last slot of the time index is reserved for the entry that is added when the segment is closed.
     let offset_entries_max = rules.index_bytes_max / OFFSET_ENTRY_BYTES;
     let time_entries_max = (rules.index_bytes_max / TIME_ENTRY_BYTES).saturating_sub(1);
     if !empty && (state.offset_entries >= offset_entries_max || state.time_entries >= time_entries_max) {
@@ -74,8 +72,8 @@ pub fn should_roll(state: &RollState, incoming: &IncomingBatch, rules: &RollRule
     None
 }
 
-/// How long the segment has been filled: by the records' own clock where they have one, so that replayed old data rolls
-/// as it did when it was new.
+/// The age of the segment. It uses record timestamps if there are any, so that replayed old data rolls as it originally
+/// did.
 fn waited_ms(state: &RollState, incoming: &IncomingBatch, now: Timestamp) -> i64 {
     if state.first_timestamp.is_none() {
         now.since(state.created)

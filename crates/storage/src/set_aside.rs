@@ -1,5 +1,5 @@
-//! The directory `set-aside` of a log directory: records that may have been acknowledged, and that no log has any more.
-//! Ottla only adds to it. The operator reads what is there and removes it, and until then health and metrics count it.
+//! The `set-aside/` subdirectory, which holds backups of possibly acknowledged records that were removed from their
+//! logs. Ottla only adds to it. Health checks and metrics report the backups until the operator removes them.
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,13 +12,13 @@ use crate::layout;
 use crate::log_dir::LogDir;
 use crate::segment::{FileKind, parse_file_name};
 
-/// The remedy that every message about records that were set aside names.
+/// The advice in every message about records that were backed up to `set-aside/`.
 pub(crate) const REMEDY: &str =
     "read them with `ottla log dump`, produce again what is missing, then remove their directory";
-/// A start names at most this many directories.
+/// Startup logs at most this many backup directories.
 const NAMED_MAX: usize = 20;
 
-/// How many directories are set aside. The number is kept in memory, so that no health check waits for a disk.
+/// The number of backup directories in `set-aside/`. It is cached, so that health checks need no disk I/O.
 #[derive(Default)]
 pub(crate) struct SetAsideCount(AtomicUsize);
 
@@ -31,7 +31,7 @@ impl SetAsideCount {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts what earlier processes have set aside, and reminds the operator of it.
+    /// Counts the backups that exist at startup, and logs a reminder for the operator.
     pub fn load(&self, disk: &dyn Disk, log_dir: &Path) {
         let found = directories(disk, log_dir).unwrap_or_else(|error| {
             tracing::warn!(directory = %path(log_dir).display(), %error, "records that were set aside cannot be listed");
@@ -46,7 +46,7 @@ impl SetAsideCount {
         }
     }
 
-    /// Notices what the operator has removed. After an error the number stays as it was.
+    /// Counts the backups again, since the operator may have removed some. After an error the count is unchanged.
     pub fn refresh(&self, disk: &dyn Disk, log_dir: &Path) {
         if let Ok(found) = directories(disk, log_dir) {
             self.0.store(found.len(), Ordering::Relaxed);
@@ -54,7 +54,7 @@ impl SetAsideCount {
     }
 }
 
-/// What health says about this log directory, if anything is set aside in it.
+/// Returns the health check's warning for this log directory, if `set-aside/` holds any backups.
 pub fn notice(log_dir: &LogDir) -> Option<String> {
     (log_dir.set_aside_count() > 0).then(|| {
         let path = path(log_dir.path());
@@ -66,26 +66,25 @@ fn path(log_dir: &Path) -> PathBuf {
     log_dir.join(layout::SET_ASIDE)
 }
 
-/// One directory for each time that records were set aside in this log directory. Waits for the disk.
+/// Lists the backup directories in `set-aside/`, one for each time that records were backed up (blocking).
 pub fn directories(disk: &dyn Disk, log_dir: &Path) -> io::Result<Vec<PathBuf>> {
     let path = path(log_dir);
     let entries = match disk.read_dir(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         entries => entries?,
     };
-    // File servers and backups make directories of their own.
+    // Ignores directories that file servers and backup tools create.
     let is_of_log = |name: &str| name.rsplit_once('.').is_some_and(|(front, _)| front.contains('-'));
     let ours = entries.into_iter().filter(|entry| entry.is_dir && is_of_log(&entry.name));
     Ok(ours.map(|entry| path.join(entry.name)).collect())
 }
 
-/// Every whole batch of a partition that is set aside in this log directory, for checks of what was kept. Reads all of
-/// them into memory, and waits for the disk.
+/// Reads all complete batches of a partition from `set-aside/` into memory (blocking), so that tests can check them.
 pub fn batches(disk: &dyn Disk, log_dir: &Path, partition: &TopicPartition) -> io::Result<Vec<Vec<u8>>> {
     let prefix = layout::log_dir_prefix(partition);
     let is_of_partition = |directory: &PathBuf| {
         let rest = directory.file_name().and_then(|name| name.to_str()?.strip_prefix(&prefix));
-        // The prefix may also be the beginning of another topic's name, whose partition then follows.
+        // The prefix may also match a longer topic name, in which case another `-<partition>` follows it.
         rest.is_some_and(|rest| !rest.rsplit_once(".cut-").map_or(rest, |(log_id, _)| log_id).contains('-'))
     };
     let mut found = Vec::new();

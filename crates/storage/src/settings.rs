@@ -1,55 +1,54 @@
-//! What an operator may choose of the log engine: sizes and times of one directory, and of one log. The rules of messages
-//! (`max.message.bytes`, timestamps, codecs) are `validate::Rules`; they are looked at before the engine is.
+//! The storage engine's settings, per log directory and per log. The limits on batches (`max.message.bytes`,
+//! timestamps, compression) are in `validate::Rules`.
 use std::time::Duration;
 
 use crate::rare_states::RareState;
 #[cfg(feature = "mutants")]
 use crate::rare_states::RareStateCounts;
 
-/// Settings of one log directory. Only those of compaction can change while it is open.
+/// The settings of one log directory. Only the log cleaner's settings can change while it is open.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The size of a journal file. A group never spans two.
+    /// The size of a journal file. A commit batch never spans two files.
     pub journal_file_bytes: u64,
-    /// The journal grows file by file up to this. It must be more than four times `checkpoint_bytes`, or commits wait
-    /// for checkpoints.
+    /// The size limit of the journal. It must exceed four times `checkpoint_bytes`, or commits wait for checkpoints.
     pub journal_bytes_max: u64,
-    /// A checkpoint begins once the journal has grown by this much since the last.
+    /// A checkpoint begins when this many bytes have been journaled since the last one.
     pub checkpoint_bytes: u64,
-    /// A group takes at most this much, or one batch if that is larger.
+    /// The size limit of a journal commit batch, unless a single record batch is larger.
     pub commit_bytes_max: usize,
-    /// The memory of all tails together. Beyond it [`crate::LogDir::admits`] says no.
+    /// The memory limit for the in-memory tails of all logs. Above it, [`crate::LogDir::admits`] returns false.
     pub memory_bytes_max: usize,
-    /// A tail is written to its segment once it has this much.
+    /// A log's in-memory tail is written to its segment once it has this many bytes.
     pub segment_write_bytes: usize,
-    /// A smaller tail is written after this time.
+    /// A smaller in-memory tail is written to its segment after this delay.
     pub segment_write_delay: Duration,
-    /// A snapshot of a log's producers is written each time that this much was appended.
+    /// A producer snapshot is written each time that this many bytes have been appended to a log.
     pub snapshot_bytes: u64,
-    /// A group without a successor is sealed by an empty one after this time.
+    /// After this much idle time, an empty commit batch is journaled to confirm that the last one is durable.
     pub seal_after: Duration,
-    /// A log's share of a group from this size on goes straight to its segment. A sync of a growing file waits for its
-    /// data, its inode and its extents, one after the other, and costs the CPU as much as writing 100 KiB twice.
+    /// A log with this much pending data writes it straight to its segment, bypassing the journal. Syncing a growing
+    /// file waits for data, inode and extents in turn, and costs as much CPU as writing 100 KiB twice.
     pub direct_bytes: usize,
-    /// A direct piece has batches of at least this size on average. Many small ones are faster through the journal,
-    /// whose sync has no growing file to wait for.
+    /// The minimum average batch size for writing straight to a segment. Many small batches are faster through the
+    /// journal, whose files do not grow.
     pub direct_batch_bytes: usize,
-    /// How many segments keep their files open, beside those that have unsynced bytes or a reader.
+    /// How many segments keep their files open, not counting those with unsynced writes or a reader.
     pub open_segments_max: usize,
-    /// Threads that sync the files of direct pieces, beside the committer.
+    /// The number of threads that sync segment files in parallel.
     pub syncers: usize,
     /// `log.retention.check.interval.ms`
     pub retention_check: Duration,
     /// `producer.id.expiration.check.interval.ms`
     pub producer_expiration_check: Duration,
-    /// These count until [`crate::LogDir::configure_compaction`] replaces them.
+    /// The initial log cleaner settings. [`crate::LogDir::configure_compaction`] replaces them.
     pub compaction: CompactionSettings,
-    /// Produces are refused if less space than this is free, beside what is not yet flushed.
+    /// Produce requests are rejected if less disk space than this would be free after flushing.
     pub free_bytes_min: u64,
-    /// A planted bug, which the tests must find.
+    /// A deliberately planted bug, which the tests must detect.
     #[cfg(feature = "mutants")]
     pub mutant: Option<Mutant>,
-    /// Counts rare states.
+    /// Coverage counters for the simulator.
     #[cfg(feature = "mutants")]
     pub reached: RareStateCounts,
 }
@@ -82,14 +81,13 @@ impl Default for Settings {
     }
 }
 
-/// Sizes of journal files are whole blocks.
+/// The size of a journal file is a multiple of this.
 const BLOCK: u64 = env::buffer::BLOCK as u64;
-/// On a smaller volume the engine takes less space for itself.
+/// On a volume smaller than this, the journal and the free space reserve are scaled down.
 const VOLUME_BYTES: u64 = 4 << 30;
 
 impl Settings {
-    /// Settings for a volume of this size: the journal, its reserve and all that waits to be flushed must leave room
-    /// for records.
+    /// Scales the journal and the free space reserve down for a small volume, so that space remains for records.
     pub fn on_volume(self, bytes: u64) -> Self {
         if bytes == 0 || bytes >= VOLUME_BYTES {
             return self;
@@ -107,16 +105,16 @@ impl Settings {
     }
 }
 
-/// Kafka's `log.cleaner.*`, as far as they mean something here.
+/// The `log.cleaner.*` settings that Ottla supports.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionSettings {
     /// `log.cleaner.enable`
     pub is_enabled: bool,
-    /// `log.cleaner.backoff.ms`: when to look again after nothing was found.
+    /// `log.cleaner.backoff.ms`: how long the cleaner sleeps when no log needs cleaning.
     pub backoff: Duration,
-    /// `log.cleaner.dedupe.buffer.size`: memory for keys, in one run.
+    /// `log.cleaner.dedupe.buffer.size`: memory for the offset map.
     pub key_bytes_max: usize,
-    /// `log.cleaner.io.max.bytes.per.second`: read and written together. A negative rate is no limit, as in Kafka.
+    /// `log.cleaner.io.max.bytes.per.second`, for reads and writes together. As in Kafka, negative means no limit.
     pub bytes_per_second_max: f64,
 }
 
@@ -131,38 +129,38 @@ impl Default for CompactionSettings {
     }
 }
 
-/// Who this directory belongs to. A directory of another cluster or node is refused.
+/// The cluster and node that a log directory must belong to. Any other directory is rejected.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Identity {
-    /// `None` takes the directory's, or makes one when it formats.
+    /// `None` accepts the directory's cluster id, or generates one when formatting.
     pub cluster_id: Option<String>,
     pub node_id: i32,
 }
 
-/// When an append counts as done on this replica.
+/// When this replica acknowledges an append.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub enum Durability {
-    /// After the sync of its group.
+    /// After the journal has been synced.
     #[default]
     Flush,
-    /// After the write of its group, which outlives the process as Kafka's page cache does. A power loss may take the
-    /// newest group.
+    /// After the journal has been written. Like Kafka's page cache this survives a process crash, but a power loss may
+    /// lose the last commit batch.
     Relaxed,
 }
 
-/// Settings of one log: Kafka's topic configs of the same names, with Kafka's defaults.
+/// The settings of one log: Kafka's topic configs of the same names, with Kafka's defaults.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     pub durability: Durability,
     pub segment_bytes: u32,
     pub segment_ms: i64,
-    /// Drawn once per log from `segment.jitter.ms`.
+    /// A random value up to `segment.jitter.ms`, drawn once per log.
     pub segment_jitter_ms: i64,
     pub segment_index_bytes: u32,
     pub index_interval_bytes: u32,
-    /// -1: for ever.
+    /// `retention.ms`, or -1 for no limit.
     pub retention_ms: i64,
-    /// -1: any size.
+    /// `retention.bytes`, or -1 for no limit.
     pub retention_bytes: i64,
     /// `cleanup.policy` contains `delete`.
     pub deletes: bool,
@@ -173,7 +171,7 @@ pub struct LogConfig {
     pub dirty_ratio_min: f64,
     /// `min.compaction.lag.ms`
     pub compaction_lag_ms_min: i64,
-    /// `max.compaction.lag.ms`; `segment_ms` is no more than this.
+    /// `max.compaction.lag.ms`. `segment_ms` must not exceed it.
     pub compaction_lag_ms_max: i64,
     pub producer_expiration_ms: i64,
 }
@@ -200,7 +198,7 @@ impl Default for LogConfig {
     }
 }
 
-/// Bugs planted at run time. Each must be found by the enumeration of crashes or by the simulation.
+/// Bugs that tests can plant at run time (mutation testing). The crash tests or the simulator must detect each.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Mutant {
     AcknowledgeBeforeSync,
@@ -210,7 +208,7 @@ pub enum Mutant {
     CheckpointBeforeDirectorySync,
     CheckpointBeforeSegmentSync,
     CutAcknowledgedGroup,
-    /// The journal records a cut below the high watermark before the committed records are safely aside.
+    /// A truncation below the high watermark is journaled before the backup of the committed records is durable.
     CutBeforeKept,
     DirectWithoutSync,
     ForgetProducersInRecovery,
@@ -220,13 +218,13 @@ pub enum Mutant {
     IgnoreDeleteInReplay,
     IgnoreReplaceInReplay,
     IgnoreTruncateInReplay,
-    /// A cut below the high watermark leaves the high watermark where it was.
+    /// A truncation below the high watermark does not lower the high watermark.
     KeepHighWatermarkOverCut,
-    /// A snapshot of producers outlives the truncation of what they had appended.
+    /// Producer snapshots beyond the truncation offset are not removed.
     KeepSnapshotsBeyondCut,
     NoDirectorySyncOnDirectPath,
     PublishUnsyncedAfterRecovery,
-    /// Journal files go that the older checkpoint needs, which matters only if the newer one rots.
+    /// Journal files that the older checkpoint needs are reused. This matters only if the newer one is corrupted.
     RecycleAfterOneCheckpoint,
     RecycleBeforeCheckpoint,
     RemoveReplacedEarly,
@@ -238,13 +236,13 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// Bugs that need a journal that is reused at once: `tests/checkpoints.rs` finds them.
+    /// Bugs that show only if journal files are reused quickly. `tests/checkpoints.rs` detects them.
     pub const OF_CHECKPOINTS: [Mutant; 1] = [Mutant::RecycleAfterOneCheckpoint];
 
-    /// Bugs that need several producers: `tests/truncation.rs` finds them.
+    /// Bugs that show only with several producers. `tests/truncation.rs` detects them.
     pub const OF_TRUNCATIONS: [Mutant; 1] = [Mutant::KeepSnapshotsBeyondCut];
 
-    /// Bugs that the enumeration finds.
+    /// Bugs that the crash enumeration tests detect.
     pub const ALL: [Mutant; 21] = [
         Mutant::AcknowledgeBeforeSync,
         Mutant::AcknowledgePastGroup,
@@ -271,13 +269,12 @@ impl Mutant {
 }
 
 impl Settings {
-    /// How many segments may have unsynced bytes, which keeps their files open. More are synced before a checkpoint
-    /// asks.
+    /// The most segments with unsynced writes, each of which keeps a file open. Beyond it they are synced early.
     pub(crate) fn dirty_segments_max(&self) -> usize {
         self.open_segments_max / 5 * 4
     }
 
-    /// Whether this bug is planted. Never, in a build without the feature.
+    /// Whether this bug is planted. Always false in builds without the `mutants` feature.
     #[cfg(feature = "mutants")]
     pub(crate) fn has(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
@@ -288,7 +285,7 @@ impl Settings {
         false
     }
 
-    /// Notes that the engine is in this state. Does nothing in a build without the feature.
+    /// Counts that the engine reached a rare state. Does nothing in builds without the `mutants` feature.
     #[cfg(feature = "mutants")]
     pub(crate) fn reached(&self, rare: RareState) {
         self.reached.note(rare);

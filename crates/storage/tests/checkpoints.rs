@@ -1,4 +1,4 @@
-//! There are two checkpoints, and either may rot: the other one, with what it needs of the journal, has everything.
+//! Tests that either checkpoint file may be corrupted: the other one and the journal still restore everything.
 
 use env::Disk as _;
 use env::sim::{Chance, Disk};
@@ -6,12 +6,12 @@ use storage::Settings;
 
 use crate::harness::{self, Harness, append, batch, contents, settings};
 
-/// A journal without a file to spare: recycled files are written over at once.
+/// Settings with a journal so small that recycled files are overwritten at once.
 fn small_journal() -> Settings {
     Settings { journal_file_bytes: 32 << 10, journal_bytes_max: 96 << 10, checkpoint_bytes: 48 << 10, ..settings() }
 }
 
-/// Kills the engine at some moment, takes one of its checkpoints, and compares every log with what was appended.
+/// Kills the engine at a random point, corrupts one checkpoint, and compares each log with what was appended.
 fn lose_one_checkpoint(seed: u64, settings: &Settings) {
     let mut chance = Chance::new(seed);
     let test = Harness::new(settings.clone());
@@ -51,7 +51,7 @@ fn either_checkpoint_may_rot() {
     }
 }
 
-/// Shows that the test above finds a bug.
+/// Shows that `either_checkpoint_may_rot` detects the planted bugs.
 #[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_of_checkpoints_are_found() {

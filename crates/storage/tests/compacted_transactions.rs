@@ -1,4 +1,4 @@
-//! Transactions in a log that is compacted, read as Kafka's consumer reads them.
+//! Tests of transactions in a compacted log, read as a `read_committed` consumer would.
 
 use std::time::Duration;
 
@@ -20,15 +20,15 @@ fn quick() -> Settings {
 
 fn compact_at_random(seed: u64) -> Coverage {
     let mut chance = Chance::new(seed);
-    // With many snapshots a cut begins with a young one; with few it reads much of what was compacted.
+    // With frequent snapshots a truncation starts from a recent one. With few, it rereads compacted segments.
     let snapshot_bytes = *chance.pick(&[3 << 10, 60 << 10]);
     let version = if seed.is_multiple_of(3) { TransactionVersion::Legacy } else { TransactionVersion::V2 };
     let mut settings = Settings { snapshot_bytes, ..quick() };
-    // With little memory for keys a run ends within a segment.
+    // With a small offset map, a cleaner run stops in the middle of a segment.
     settings.compaction.key_bytes_max = *chance.pick(&[300, 1 << 20]);
     let mut model = Model::new(settings, version);
     for value in 0..1200 {
-        // New producers come, and old ones stay away.
+        // Over time new producers appear and old ones stop writing.
         let oldest = value as i64 / 150;
         let id = oldest + chance.index(4) as i64;
         if value % 150 == 0 && oldest > 0 {
@@ -57,16 +57,16 @@ fn readers_get_the_newest_committed_record_of_each_key_and_nothing_aborted() {
     let factor = std::env::var("OTTLA_ENUMERATION").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     let mut all = Coverage::default();
     for seed in 0..60 * factor {
-        println!("seed {seed}"); // The last seed printed is the one that fails.
+        println!("seed {seed}"); // If the test fails, the last seed printed is the failing one.
         all += compact_at_random(seed);
     }
     println!("{all:?}");
-    // If markers no longer go, or nothing happens to the log, the test proves less than it did.
+    // Guards the test's coverage: markers must get removed, and crashes, truncations and copies must occur.
     assert!(all.aborted_gone > all.aborted / 2 && all.markers_gone > all.markers / 2, "{all:?}");
     assert!([all.crashes, all.truncations, all.copies].iter().all(|count| *count > 100), "{all:?}");
 }
 
-/// Appends keys that come again and again, until everything from before is closed and compacted.
+/// Appends records with a few repeating keys, until all earlier data is in closed, compacted segments.
 fn fill(test: &Harness, log: &Log) {
     for key in 0..60_u8 {
         append(log, plain(Some(&[key % 4]), Some(&[0; 200])), CLIENT).unwrap();
@@ -82,7 +82,7 @@ fn an_aborted_transaction_loses_its_records_then_its_list_entry_then_its_marker(
     let log = test.create_with("t", LogConfig { producer_expiration_ms: i64::MAX, ..config() });
     append(&log, transactional(1, 0, 0, Some(b"k"), Some(b"aborted")), CLIENT).unwrap();
     append(&log, end(1, 1, false), MARKER).unwrap();
-    // The producer's epoch is in a later marker too.
+    // A later marker carries the producer's current epoch, so the first marker is not retained for that.
     append(&log, end(1, 2, false), MARKER).unwrap();
     let mut seen = Vec::new();
     for pass in 0..12 {
@@ -120,7 +120,7 @@ fn what_a_transaction_wrote_does_not_come_back_when_its_tombstone_goes() {
     }
 }
 
-/// A snapshot of the producers from inside the transaction would leave it open for ever.
+/// A producer snapshot taken inside the transaction would leave it open for ever once its marker is compacted away.
 #[test]
 fn a_truncation_finds_no_transaction_open_whose_marker_was_compacted() {
     let test = Harness::new(Settings { snapshot_bytes: 1 << 30, ..quick() });
@@ -134,7 +134,7 @@ fn a_truncation_finds_no_transaction_open_whose_marker_was_compacted() {
     append(&log, end(1, 1, true), MARKER).unwrap();
     for pass in 0..8 {
         test.process.set_wall_ms(NOW.0 + pass * DELETE_RETENTION_MS);
-        // One producer is always known, or else a truncation would have nothing to read.
+        // Keeps one producer active, since a truncation skips rebuilding an empty producer state.
         harness::append(&log, &idempotent_batch(0, 9, pass as i32)).unwrap();
         fill(&test, &log);
     }

@@ -1,5 +1,5 @@
-//! Compaction through the whole engine, on a simulated disk: what is left, what survives a crash, and that nobody who
-//! reads meanwhile sees anything but the newest record of every key.
+//! Tests of compaction through the whole engine on a simulated disk: what is retained, what survives a crash, and that
+//! concurrent readers always see the latest record of every key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ fn quick() -> Settings {
     settings
 }
 
-/// The offset and the value of the newest record of each key.
+/// The offset and value of the latest record of each key.
 type Newest = BTreeMap<String, (Offset, Option<Vec<u8>>)>;
 
 fn newest(bytes: &[u8]) -> Newest {
@@ -43,7 +43,7 @@ fn count(bytes: &[u8]) -> usize {
     Batches::new(bytes).count()
 }
 
-/// Appends a record for each tag, over ten keys, all below the high watermark.
+/// Appends one record per tag, cycling through ten keys, and moves the high watermark past them.
 fn fill(test: &Harness, log: &Log, tags: std::ops::Range<u64>) {
     for tag in tags {
         append(log, &keyed_batch(tag, &format!("key-{}", tag % 10), Some(100))).unwrap();
@@ -74,12 +74,12 @@ fn the_newest_of_every_key_is_left_and_survives_every_end() {
     let left = names(&test, &log);
     assert!(left.len() <= 5, "{left:?}");
     assert!(left.iter().all(|name| name != "00000000000000000000.log"), "{left:?}");
-    // A read may begin anywhere.
+    // A read may begin at any offset, including one that compaction has removed.
     for from in [0, 1, 7, 123, 400, 499] {
         let expected: Newest = newest(&after).into_iter().filter(|(_, (offset, _))| offset.0 >= from).collect();
         assert_eq!(newest(&contents_from(&log, Offset(from))), expected, "from {from}");
     }
-    // More records come, and the compacted part is compacted again.
+    // After more appends, the already compacted part is compacted again.
     fill(&test, &log, 500..900);
     test.run_for(Duration::from_secs(2));
     let after = contents(&log);
@@ -97,7 +97,7 @@ fn the_newest_of_every_key_is_left_and_survives_every_end() {
     assert!(contents(&again.log("a")) == after);
 }
 
-/// A replica that does not know where an epoch began takes what an old leader wrote behind it for committed records.
+/// A replica that misses the start of a leader epoch could mistake an old leader's divergent records for committed.
 #[test]
 fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
     let test = Harness::new(quick());
@@ -119,14 +119,14 @@ fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
     }
 }
 
-/// Stops a run when it has replaced its first segments, and truncates at offsets all over the log: at once, and after a
-/// crash. What is left must have the newest value that each key had at that offset, unless the log asks for a reset.
+/// Pauses a cleaner run after its first segment swap, and truncates at various offsets, with and without a crash.
+/// Unless the log demands a reset, it must still have each key's latest value as of the truncation offset.
 #[test]
 fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
     for (crashes, to) in [false, true].into_iter().flat_map(|crashes| [1, 5, 30, 100, 119].map(|to| (crashes, to))) {
         let mut test = Harness::new(quick());
         let mut log = test.create_with("a", config());
-        // The first keys come again only near the end.
+        // The first ten keys repeat only near the end of the log.
         for tag in 0..120 {
             let key = if tag < 10 || (100..110).contains(&tag) { tag % 10 } else { tag };
             append(&log, &keyed_batch(tag, &format!("key-{key}"), Some(200))).unwrap();
@@ -143,7 +143,7 @@ fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
             let below: Vec<_> = Batches::new(&all).take(to).flat_map(|batch| batch.unwrap().bytes().to_vec()).collect();
             newest(&below)
         };
-        // The checkpoints do not have this high watermark, so the crash forgets it.
+        // No checkpoint has this high watermark, so a crash loses it.
         log.learn_high_watermark(Offset(121));
         test.dir.compact();
         while log.rewrites() == 0 {
@@ -156,7 +156,7 @@ fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
             log = test.log("a");
             assert_eq!(log.high_watermark_learned(), Offset(0));
         }
-        // The policy may have changed since. That also ends the run.
+        // Disables compaction, which must not make the truncation unsafe. This also ends the cleaner run.
         log.configure(LogConfig { compacts: false, ..config() });
         assert_eq!(test.wait(log.truncate_to(Offset(121))), Ok(Offset(121)), "an uncommitted tail needs no reset");
         match test.wait(log.truncate_and_set_aside(Offset(to as i64))) {
@@ -167,7 +167,7 @@ fn a_truncation_during_a_compaction_leaves_every_key_or_asks_for_a_reset() {
     }
 }
 
-/// The leader has compacted, so this log's own segments do not show that older values are gone.
+/// Compaction happened on the leader, so the follower's own segments do not show that older values are gone.
 #[test]
 fn a_copy_of_a_compacted_log_is_reset_and_not_truncated_below_its_high_watermark() {
     let test = Harness::new(quick());
@@ -211,14 +211,14 @@ fn tombstones_go_when_their_time_is_over() {
     fill(&test, &log, 0..40);
     append(&log, &keyed_batch(40, "key-3", None)).unwrap();
     fill(&test, &log, 41..80);
-    // `key-3` has come again since its tombstone; `gone` does not.
+    // `key-3` was written again after its tombstone, but `gone` will not be.
     append(&log, &keyed_batch(80, "gone", Some(8))).unwrap();
     append(&log, &keyed_batch(81, "gone", None)).unwrap();
     fill(&test, &log, 82..160);
     test.run_for(Duration::from_secs(1));
     assert_eq!(newest(&contents(&log))["gone"], (Offset(81), None));
     test.process.set_wall_ms(NOW.0 + 1001);
-    // A compaction needs something dirty.
+    // The cleaner runs only if the log has dirty records.
     fill(&test, &log, 160..240);
     test.run_for(Duration::from_secs(1));
     let left = newest(&contents(&log));
@@ -237,7 +237,7 @@ fn what_a_crash_has_left_of_a_compaction_is_removed() {
     test.run_for(Duration::from_millis(20));
     let before = contents(&log);
     test.dir.compact();
-    // Runs until the new file is there.
+    // Steps the workers until the cleaned segment's file exists.
     let mut steps = 0;
     while !names(&test, &log).iter().any(|name| name.ends_with(".1.log")) {
         assert!(test.process.step_any() && steps < 1000);
@@ -247,7 +247,7 @@ fn what_a_crash_has_left_of_a_compaction_is_removed() {
     let log: Arc<Log> = test.log("a");
     assert!(names(&test, &log).iter().any(|name| name.ends_with(".1.log")), "left behind");
     assert!(contents(&log) == before);
-    // The ratio keeps the log from being compacted: only leftovers are removed.
+    // The dirty ratio prevents compaction, so the cleaner only removes the leftover files.
     log.configure(LogConfig { dirty_ratio_min: 1.0, ..config() });
     test.run_for(Duration::from_secs(1));
     assert!(names(&test, &log).iter().all(|name| !name.ends_with(".1.log")), "{:?}", names(&test, &log));
@@ -312,12 +312,12 @@ fn a_future_log_is_not_resumed_if_its_source_was_compacted_even_after_a_policy_c
         let source = test.create_with("source", LogConfig { compacts, ..config() });
         let copy = test.create_with("copy", LogConfig { compacts: false, ..config() });
         fill(&test, &source, 0..200);
-        fill(&test, &copy, 0..120); // The same records.
+        fill(&test, &copy, 0..120); // The future log gets a prefix of the source's records.
         test.run_for(Duration::from_secs(2));
         assert_eq!(count(&contents(&source)) < 200, compacts);
         source.configure(LogConfig { compacts: false, ..config() });
         assert_eq!(test.dir.adopt_copy(&copy, &source, Arc::new(NoListener)), !compacts);
-        // The answer is the same after a start, which knows only what is on the disk.
+        // The result is the same after a restart, when only the on-disk state is known.
         test.close();
         let again = Harness::on(test.disk.kill(), quick()).unwrap();
         let (source, copy) = (again.log("source"), again.log("copy"));
@@ -340,7 +340,7 @@ fn a_future_log_is_not_resumed_if_its_source_was_lost_and_written_again() {
         }
         test.run();
         assert_eq!(test.dir.adopt_copy(&copy, &source, Arc::new(NoListener)), epoch == 1);
-        // The answer is the same after a start.
+        // The result is the same after a restart.
         test.close();
         let again = Harness::on(test.disk.kill(), quick()).unwrap();
         assert_eq!(again.dir.adopt_copy(&again.log("copy"), &again.log("source"), Arc::new(NoListener)), epoch == 1);

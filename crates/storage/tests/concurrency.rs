@@ -1,7 +1,7 @@
-//! Runs the engine on real threads: appenders, readers, committer, flusher, syncers and reader at once, on a simulated
-//! disk whose images are taken in between. The enumeration steps workers one by one, in every order, but a step is
-//! whole there; only threads can show what happens between two locks of one step. (`shuttle` would order those too, and
-//! wants every lock, atomic and channel of the crate behind a switch.) Bounded by what is appended, not by time.
+//! Runs appenders, readers and all engine workers concurrently on real threads, while crash images of the simulated
+//! disk are checked. The crash enumeration treats a worker's step as atomic, so only this test finds races within a
+//! step. (`shuttle` could enumerate those, but would need every lock, atomic and channel behind a switch.) The test is
+//! bounded by the number of appends, not by time.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,7 @@ const APPENDERS: u64 = 3;
 const BATCHES: u64 = 250;
 const TOPICS: [&str; 3] = ["flush", "rolling", "relaxed"];
 
-/// The acknowledged end: it only grows, and never beyond what was appended.
+/// A listener that records the acknowledged end offset, and asserts that it only increases.
 #[derive(Default)]
 struct RecordingListener {
     acknowledged_end: AtomicI64,
@@ -57,7 +57,7 @@ fn small() -> Settings {
     }
 }
 
-/// The bytes that were appended, by offset: reads are held against them.
+/// The bytes that were appended, by offset. Reads are compared with them.
 type AppendedBatches = Mutex<BTreeMap<Offset, Vec<u8>>>;
 
 struct Workload {
@@ -82,7 +82,7 @@ fn append_all(workload: &Workload, appender: u64) {
         let index = chance.index(TOPICS.len());
         let bytes = harness::batch(appender << 32 | number, 1, 8 + chance.index(3000));
         let base = loop {
-            // The append and its entry in the truth must be one step, as under the partition's lock.
+            // The append and its bookkeeping must be atomic, as they would be under the partition lock.
             let mut truth = workload.truths[index].lock();
             match append(&workload.logs[index], &bytes) {
                 Ok(appended) => {
@@ -108,7 +108,7 @@ fn append_all(workload: &Workload, appender: u64) {
     }
 }
 
-/// Where the bytes begin that the log does not fill in: behind base offset, length and leader epoch.
+/// The size of the header fields that the log may set: base offset, length and leader epoch.
 const fn body_start() -> usize {
     16
 }
@@ -157,13 +157,13 @@ fn read_again_and_again(workload: &Workload, reader: u64) {
     }
 }
 
-/// Fails the power again and again: what was acknowledged before is there after it.
+/// Repeatedly recovers a power-loss image of the disk, and checks that acknowledged data survives.
 fn fail_again_and_again(workload: &Workload, disk: &Disk) {
     let mut chance = Chance::new(workload.seed * 1000 + 200);
     let mut images = 0;
     while !workload.is_over.load(Ordering::SeqCst) || images == 0 {
         std::thread::sleep(Duration::from_millis(5));
-        // A relaxed log may lose what was acknowledged, but not what is durable.
+        // A `durability=relaxed` log may lose acknowledged records, but not durable ones.
         let required = |(log, heard): (&Arc<Log>, &Arc<RecordingListener>)| match log.name().topic.as_ref() {
             "relaxed" => log.ends().durable_end.0,
             _ => heard.acknowledged_end.load(Ordering::SeqCst),
@@ -206,7 +206,7 @@ fn appenders_readers_committer_and_flusher_meet_and_nothing_is_lost() {
 
 fn meet(seed: u64) {
     let disk = Disk::new(seed);
-    // Reads find pages cold now and then, and go to the reader's thread.
+    // Some reads miss the page cache, and so go to the disk reader thread.
     disk.set_cold_probability(0.2);
     let runtime = env::real::Runtime::new(2).unwrap();
     let directory = open(&disk, &runtime);

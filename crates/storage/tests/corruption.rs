@@ -1,8 +1,8 @@
-//! Any bit is flipped and any file cut short: the engine starts and serves what was written, or says which range is
-//! lost and answers an error there. Never a wrong byte, never a log that is silently shorter.
+//! Flips bits in the files and truncates them. The engine must start, and either serve the original data or report the
+//! lost range. It must never return wrong bytes or silently shorten a log.
 //!
-//! Bounded so that it runs with every `cargo test`: a sample, drawn by `OTTLA_DAMAGE_SEED`. `OTTLA_DAMAGE=all` flips every
-//! bit of every file and cuts each at every length; `OTTLA_DAMAGE=3/8` does the third of eight parts of that.
+//! By default a sample is tested, seeded by `OTTLA_DAMAGE_SEED`. `OTTLA_DAMAGE=all` flips every bit and tries every
+//! length of every file; `OTTLA_DAMAGE=3/8` runs the third of eight parts of that.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -17,12 +17,12 @@ use storage::{AppendError, ReadError, Settings};
 use crate::corruption_harness::{self, Image, Outcome, OutcomeCounts};
 use crate::harness::{self, Harness, append, batch};
 
-/// One of this many bits is flipped, unless `OTTLA_DAMAGE` asks for more.
+/// One in this many bits is flipped, unless `OTTLA_DAMAGE` is set.
 const BITS_SAMPLED: u64 = 190;
-/// One of this many lengths is tried, unless `OTTLA_DAMAGE` asks for more.
+/// One in this many file lengths is tried, unless `OTTLA_DAMAGE` is set.
 const LENGTHS_SAMPLED: u64 = 80;
 
-/// The part that `OTTLA_DAMAGE` asks for, from 0, and the number of parts.
+/// Parses `OTTLA_DAMAGE` into a zero-based part and the number of parts.
 fn asked_part() -> Option<(u64, u64)> {
     let asked = std::env::var("OTTLA_DAMAGE").ok()?;
     let (part, parts) = if asked == "all" { ("1", "1") } else { asked.split_once('/').expect("all, or a part as 3/8") };
@@ -31,7 +31,7 @@ fn asked_part() -> Option<(u64, u64)> {
     Some((part - 1, parts))
 }
 
-/// Whether to try the damage with this number: one of `one_of`, unless `OTTLA_DAMAGE` asks for more.
+/// Whether to test this case: with a probability of 1 in `one_of`, or as `OTTLA_DAMAGE` selects.
 fn is_drawn(number: u64, chance: &mut Chance, one_of: u64) -> bool {
     match asked_part() {
         Some((part, parts)) => number % parts == part,
@@ -60,7 +60,7 @@ fn flip_bits(image: &Image) {
     counts.assert_marked();
 }
 
-/// `bit` is counted from the file's start.
+/// Flips one bit, counted from the start of the file, and checks recovery.
 fn flip_bit(image: &Image, counts: &mut OutcomeCounts, path: &str, bit: u64) {
     let (at, bit) = (bit / 8, bit % 8);
     let what = format!("{}: bit {bit} of byte {at} of {path}", image.name);
@@ -110,7 +110,7 @@ fn any_truncated_file_after_a_kill_is_survived_or_reported() {
     cut_files(&Image::killed());
 }
 
-/// If the checksum of a record fails, even the record's kind may be damaged: nothing is concluded from it.
+/// If a journal record fails its checksum, even its kind may be corrupt, so recovery must not rely on it.
 #[test]
 fn any_flipped_bit_in_the_kind_of_a_record_is_survived_or_reported() {
     const KIND_AT: u64 = 512 + 8;
@@ -124,7 +124,7 @@ fn any_flipped_bit_in_the_kind_of_a_record_is_survived_or_reported() {
     counts.assert_marked();
 }
 
-/// A flipped bit may turn a record's log id into that of a log that ends at the same offset.
+/// A flipped bit may turn a journal record's log id into that of another log with the same end offset.
 #[test]
 fn any_flipped_bit_in_a_commit_of_several_logs_is_survived_or_reported() {
     let image = Image::killed();
@@ -134,7 +134,7 @@ fn any_flipped_bit_in_a_commit_of_several_logs_is_survived_or_reported() {
     let commits: Vec<usize> = (0..content.len()).step_by(4096).filter(of_commit).collect();
     for commit in commits {
         let size = u64::from_be_bytes(content[commit + 32..commit + 40].try_into().unwrap()) as usize;
-        // Enough of the group to have the first of its many records.
+        // Covers enough of the commit batch to include its first few journal records.
         for bit in (commit + 512) * 8..(commit + size.min(1100)) * 8 {
             flip_bit(&image, &mut counts, &path, bit as u64);
         }
@@ -143,7 +143,7 @@ fn any_flipped_bit_in_a_commit_of_several_logs_is_survived_or_reported() {
     counts.assert_marked();
 }
 
-/// No checksum covers a leader epoch, and only the files know that of a relaxed log that was never synced.
+/// The CRC does not cover the leader epoch, and for an unsynced `durability=relaxed` log only the files have it.
 #[test]
 fn any_flipped_bit_in_the_first_leader_epoch_of_a_log_is_survived_or_reported() {
     let image = Image::killed();
@@ -172,8 +172,8 @@ fn any_missing_file_is_survived_or_reported() {
     }
 }
 
-/// No name of another file tells that the last file existed. It is made once while there is room in the file before,
-/// and once when that is full, since only one file is allowed until a group needs a second.
+/// Losing the last journal file leaves no gap in the file numbers, but must be detected. The two cases create that file
+/// ahead of time, and only when a commit batch needs it.
 #[test]
 fn the_last_file_of_the_journal_is_missed() {
     for (journal_bytes_max, value_bytes) in [(64 << 10, 5000), (32 << 10, 40_000)] {
@@ -212,8 +212,8 @@ fn the_last_file_of_the_journal_is_missed() {
     }
 }
 
-/// After a clean stop that leaves tails in the journal, the replay meets the cut again, while the mark is in the
-/// checkpoint.
+/// After a shutdown that leaves data in the journal, recovery replays the truncation again. That must not remove a
+/// faulty range that was found later and is in the checkpoint.
 #[test]
 fn a_faulty_range_found_after_a_truncation_survives_the_next_recovery() {
     let settings =
@@ -242,7 +242,7 @@ fn a_faulty_range_found_after_a_truncation_survives_the_next_recovery() {
     assert_eq!(test.log("a").faulty_ranges(), marks);
 }
 
-/// A replica learns of producers when it takes another's place. Nothing that it holds itself would tell it again.
+/// A future log inherits producer state when it replaces the current log. Its own batches cannot restore that state.
 #[test]
 fn what_a_log_was_told_of_producers_is_durable_when_either_checkpoint_has_it() {
     let source = Harness::new(corruption_harness::settings());
@@ -280,8 +280,7 @@ fn what_others_put_into_a_directory_does_no_harm() {
         for plant in corruption_harness::FOREIGN_FILES {
             let what = format!("{}: with {}", image.name, plant.path);
             let outcome = with_label(&what, || image.check_recovery(|disk| corruption_harness::plant(disk, plant)));
-            // A file with the name of a journal file could be one that was cut, and the next group could have been in
-            // it.
+            // A foreign file named like a journal file looks like a truncated one that may have held the next commit.
             let may_be_journal = plant.path.starts_with("lane/lane-") && !plant.path.ends_with(".new");
             assert!(outcome == Outcome::Intact || may_be_journal && outcome == Outcome::Marked, "{what}: {outcome:?}");
         }
@@ -320,7 +319,7 @@ fn verify_reports_a_flipped_bit_of_a_batch_with_file_and_range() {
     assert!(finding.is_damage() && finding.log.is_some() && finding.offsets.is_some(), "{finding:?}");
 }
 
-/// Names what was done to the directory when something panics.
+/// Runs `check_recovery`, and prints `what` if it panics.
 fn with_label(what: &str, check_recovery: impl FnOnce() -> Outcome) -> Outcome {
     match catch_unwind(AssertUnwindSafe(check_recovery)) {
         Ok(outcome) => outcome,
@@ -335,7 +334,7 @@ fn with_label(what: &str, check_recovery: impl FnOnce() -> Outcome) -> Outcome {
 fn a_log_that_may_have_lost_its_end_takes_nothing_until_somebody_accepts_that() {
     let image = Image::killed();
     let disk = image.copy();
-    // All journal files are cut to nothing, so nobody knows what the newest groups were.
+    // All journal files are emptied, so the latest commits are unknown.
     for (path, _) in image.files().iter().filter(|(path, _)| path.starts_with("lane/")) {
         corruption_harness::cut(&disk, path, 0);
     }

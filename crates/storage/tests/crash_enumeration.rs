@@ -1,9 +1,9 @@
-//! Holds the engine against every crash: sequences of operations x places where power fails or the process is killed x
-//! sets of unsynced effects that survive, with further crashes inside the recovery. What was acknowledged is there,
-//! what is there was appended, and what a recovery has published no later power loss takes away.
+//! Exhaustive crash tests. They combine sequences of operations, every point at which the process can be killed or lose
+//! power, the subsets of unsynced writes that survive, and further crashes during recovery. Acknowledged data must
+//! survive, nothing else may appear, and recovered data must survive a later power loss.
 //!
-//! Bounded so that it runs with every `cargo test`, where sequences of three are a sample; `OTTLA_ENUMERATION=10` makes ten
-//! times as much of it, and all sequences of three.
+//! By default sequences of three operations are sampled. `OTTLA_ENUMERATION=10` runs ten times as much, including all
+//! of them.
 
 use crate::crash_model::{self, Bounds, Op, Report, enumerate, sample};
 
@@ -49,7 +49,7 @@ fn sampled_sequences_of_four_and_five_operations_survive() {
     print("four and five", &report);
 }
 
-/// One sequence gets many more crashes than the samples do. `OTTLA_SEQUENCE` names another sequence.
+/// Tests one sequence with many more crashes than the sampled ones get. `OTTLA_SEQUENCE` selects another.
 #[test]
 fn one_sequence_survives_many_crashes() {
     let asked = std::env::var("OTTLA_SEQUENCE").unwrap_or_else(|_| "Append Roll Truncate".to_owned());

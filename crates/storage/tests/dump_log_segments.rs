@@ -1,6 +1,6 @@
-//! Kafka's own DumpLogSegments reads what `Segment` writes: every record of the log, and both indexes without a
-//! complaint. It needs Java and Kafka's tools (fetched by Maven into `target/cache` if they are not there); where they
-//! cannot be had the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
+//! Tests that Kafka's DumpLogSegments reads every record and both indexes of a segment that Ottla wrote. Needs Java and
+//! Kafka's tools, which Maven fetches into `target/cache`. Without them the test prints `not run: reason`, and fails if
+//! `OTTLA_TEST_COMPLETE` is 1.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ fn kafka_s_tool_reads_log_and_indexes() {
             records += record_count(&batch);
             append(&segment, batch);
         }
-        // Entries go to the files in several writes, as in a broker.
+        // Index entries are flushed in several writes, as in a running broker.
         if round % 20 == 19 {
             segment.write_indexes(segment.summary().end()).unwrap();
         }
@@ -54,9 +54,9 @@ fn kafka_s_tool_reads_log_and_indexes() {
     assert!(dumped.contains("endTxnMarker: COMMIT coordinatorEpoch: 9"), "{dumped}");
     assert!(dumped.contains("payload: value-59-3"), "{dumped}");
 
-    // Ottla's dump says the same, line by line.
+    // Ottla's dump must match Kafka's, line by line.
     let same = |kafka: &str, path: &Path| {
-        // All other lines are from the tool's logger.
+        // All other lines of Kafka's output come from its logger.
         let is_said =
             |line: &&str| ["baseOffset: ", "| ", "offset: ", "timestamp: "].iter().any(|it| line.starts_with(it));
         let kafka: Vec<&str> = kafka.lines().filter(is_said).collect();
@@ -89,7 +89,7 @@ fn kafka_s_tool_would_have_complained() {
     let segment = segment(&directory.0);
     (0..20).flat_map(batches).for_each(|batch| append(&segment, batch));
     segment.seal().unwrap();
-    // One entry of the offset index names another offset than the batch has that it points to.
+    // Corrupts one entry in each index, so that it no longer matches its batch.
     let index = segment.path(FileKind::OffsetIndex);
     let mut bytes = std::fs::read(&index).unwrap();
     bytes[19] ^= 1;
@@ -104,7 +104,7 @@ fn kafka_s_tool_would_have_complained() {
     }
 }
 
-/// One batch of each codec, one stamped by a broker, one of a transaction and its marker.
+/// Returns a batch for each codec, a LogAppendTime batch, and a transactional batch with its marker.
 fn batches(round: i64) -> Vec<Vec<u8>> {
     let now = 1_700_000_000_000 + round * 1000;
     let fill = |mut builder: BatchBuilder| {
@@ -162,7 +162,7 @@ fn our_dump(path: &Path) -> Vec<String> {
     lines
 }
 
-/// What the tool prints where index and log disagree.
+/// Whether the output of DumpLogSegments reports a mismatch between an index and the log.
 fn complains(output: &str) -> bool {
     ["Mismatches in", "out of order", "Non-consecutive", "not found in", "Index entry", "Found timestamp mismatch"]
         .iter()
@@ -179,7 +179,7 @@ fn dump(tools: &Path, options: &[&str], files: &[&Path]) -> String {
         .args(["--files", &files.join(",")])
         .output()
         .unwrap();
-    // Complaints go to stderr.
+    // DumpLogSegments prints mismatches to stderr.
     let text = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
     assert!(output.status.success(), "{text}");
     text

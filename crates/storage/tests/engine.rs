@@ -1,5 +1,5 @@
-//! The engine from outside, on a simulated disk: what was appended is read, acknowledged when it is durable, and there
-//! after every kind of end.
+//! Black-box tests of the storage engine on a simulated disk: appended data is readable, is acknowledged once durable,
+//! and survives a shutdown, a kill or a power loss.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use storage::{AppendError, Durability, LogConfig, LogListener, OpenError, ReadEr
 
 use crate::harness::{self, Harness, append, batch, contents, idempotent_batch, settings};
 
-// Linux's numbers of errors.
+// Linux errno values.
 const EBUSY: i32 = 16;
 const ENOTEMPTY: i32 = 39;
 const EDQUOT: i32 = 122;
@@ -199,7 +199,7 @@ fn a_truncation_ends_at_a_batch_boundary_and_is_durable() {
     assert_eq!(contents(&test.log("a")), before);
 }
 
-/// The group with the log start takes the ends from before the cut, and is durable after it.
+/// The commit batch with the new log start offset captures the end offset before the truncation, but syncs after it.
 #[test]
 fn a_log_start_that_is_asked_for_during_a_truncation_acknowledges_nothing_that_comes_later() {
     let test = Harness::new(settings());
@@ -268,7 +268,7 @@ fn a_relaxed_log_acknowledges_what_is_written_and_another_what_is_synced() {
     let test = Harness::new(settings());
     let relaxed = LogConfig { durability: Durability::Relaxed, ..LogConfig::default() };
     let log = test.create_with("a", relaxed.clone());
-    // One group has the log's creation and its first batch: it is written, then synced.
+    // One commit batch holds the log's creation and its first batch. It is written in one step, and synced in the next.
     append(&log, &batch(1, 1, 100)).unwrap();
     assert_eq!(log.acknowledged_end(), Offset(0));
     test.process.step_named("committer");
@@ -319,8 +319,7 @@ fn a_log_may_be_deleted_as_soon_as_recovery_has_repaired_it() {
     test.run_for(Duration::from_secs(2));
     append(&log, &batch(2, 1, 100)).unwrap();
     test.run();
-    // The log's second batch is in the journal alone; names that the start may have made are to be synced with its
-    // first piece.
+    // The second batch is only in the journal, so after recovery the flusher still has to sync the log's directory.
     let test = Harness::on(test.disk.fork().kill(), settings()).unwrap();
     let log = test.log("a");
     assert_eq!(test.wait(test.dir.delete_log(&log)), Ok(()));
@@ -437,7 +436,8 @@ fn a_full_disk_refuses_produces_and_takes_them_again_when_there_is_space() {
     test.run_for(Duration::from_secs(2));
     test.disk.set_free_bytes(32 << 10);
     for tag in 0..30 {
-        append(&log, &batch(tag, 1, 2000)).unwrap(); // The batch comes in before the lack of space is noticed.
+        // These batches are admitted before the flusher notices that the disk is full.
+        append(&log, &batch(tag, 1, 2000)).unwrap();
     }
     test.run_for(Duration::from_secs(5));
     assert!(!test.dir.admits(1) && test.dir.refuses_produce() && !test.dir.is_offline());
@@ -454,7 +454,7 @@ fn a_full_disk_refuses_produces_and_takes_them_again_when_there_is_space() {
 
 #[test]
 fn a_journal_that_finds_no_space_waits_for_it() {
-    // A file system that never overwrites in place needs new space even for files that were written in advance.
+    // A copy-on-write file system needs new space even for preallocated files.
     let test = Harness::new(settings());
     let log = test.create("a");
     append(&log, &batch(1, 1, 100)).unwrap();
@@ -517,7 +517,7 @@ fn a_stop_with_many_tails_leaves_them_in_the_journal() {
     test.disk.take_work();
     test.close();
     let syncs = test.disk.take_work().syncs;
-    // The syncs are those of the groups, a seal and the checkpoint.
+    // Only the commit batches, the journal's closing one and the checkpoint are synced, but no segment.
     assert!(syncs < 12, "{syncs}");
     assert_eq!(test.dir.counters().segment_syncs, syncs_before);
 
@@ -542,7 +542,7 @@ fn a_stop_that_cannot_write_its_files_in_time_leaves_them_in_the_journal() {
     let log = test.create("a");
     append(&log, &batch(1, 1, 500)).unwrap();
     let before = contents(&log);
-    // Pieces find no space and wait; the checkpoint's file exists already.
+    // Segment writes find the disk full and wait. The checkpoint succeeds, since its file already exists.
     test.disk.inject(Fault::no_space(Call::CreateDir).times(u64::MAX));
     test.close();
     let test = Harness::on(test.disk.power_loss(&mut Chance::new(4)), settings()).unwrap();

@@ -1,5 +1,5 @@
-//! What a follower asks of its log beside ordinary truncations: batches of a leader that may be damaged or cut off,
-//! cuts below the high watermark, and a new beginning elsewhere.
+//! Tests of the log operations that followers use: appending fetched batches that may be corrupt or partial, truncating
+//! below the high watermark, and resetting the log to a new offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use storage::{AppendError, Log, LogConfig, TruncateError};
 
 use crate::harness::{self, Harness, NOW, append, batch, contents, idempotent_batch, set_aside, settings};
 
-/// A log with small segments, so that a cut takes whole ones.
+/// Creates a log with small segments, so that a truncation removes whole segments.
 fn filled(test: &Harness, topic: &str, batches: u64) -> Arc<Log> {
     let log = test.create_with(topic, LogConfig { segment_bytes: 3000, ..LogConfig::default() });
     for tag in 0..batches {
@@ -67,7 +67,8 @@ fn truncated_committed_records_are_set_aside_and_the_high_watermark_falls() {
         assert!(set_aside(&test.disk) == cut, "truncated to {to}, written: {is_written}");
         assert_eq!(log.high_watermark_learned(), Offset(to));
 
-        // Batches that come to these offsets now are not committed yet, also for the next start.
+        // New batches at the truncated offsets are not committed, and a restart must not restore the old high
+        // watermark.
         append(&log, &batch(77, 1, 1000)).unwrap();
         test.run();
         let after = contents(&log);
@@ -154,7 +155,7 @@ fn a_reset_log_is_empty_and_begins_at_the_given_offset() {
             assert_eq!((log.latest_epoch(), log.active_producers().len(), contents(log).len()), (None, 0, 0));
         };
         is_empty_at(&log, start);
-        // Even committed records that the leader still has were taken: they are kept for people.
+        // If the reset removed any committed records, the whole log is backed up for the operator.
         assert!(set_aside(&test.disk) == if start < Offset(7) { before } else { Vec::new() }, "{start}");
         let crashed = Harness::on(test.disk.fork().power_loss(&mut Chance::new(2)), settings()).unwrap();
         is_empty_at(&crashed.log("a"), start);
@@ -169,7 +170,7 @@ fn a_reset_log_is_empty_and_begins_at_the_given_offset() {
     }
 }
 
-/// The rest would lack records that compaction has removed in favour of newer ones, which would go now.
+/// The remaining log could lack values that compaction removed in favour of the records being truncated.
 #[test]
 fn a_log_is_not_truncated_below_its_start() {
     let test = Harness::new(settings());
@@ -180,7 +181,7 @@ fn a_log_is_not_truncated_below_its_start() {
     assert_eq!(test.wait(log.reset_to(Offset(3))), Ok(Offset(3)));
 }
 
-/// A later log start may be on its way to the journal when the log is cut.
+/// A truncation may be requested while a higher log start offset is waiting to be journaled.
 #[test]
 fn a_log_does_not_end_before_its_start() {
     let test = Harness::new(settings());

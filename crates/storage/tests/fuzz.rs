@@ -1,5 +1,5 @@
-//! Puts any bytes in the place of the engine's files, and into a produce request: nothing panics, nothing is allocated
-//! that was not received, and what is taken is what it says it is.
+//! Fuzzes the engine's file formats and the batches of a produce request. Nothing may panic or allocate more than the
+//! input justifies, and accepted input must be valid.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
@@ -12,7 +12,7 @@ use record::{Batches, Decompressor, LeaderEpoch, Timestamp};
 use storage::inspect::{DumpDepth, Line, Value, dump};
 use storage::validate::{Origin, Rules, validate};
 
-/// What a dump says of a file of this name that holds these bytes.
+/// Returns the dump of a file with this name and content.
 fn dumped(name: &str, bytes: &[u8]) -> Vec<Line> {
     let disk = Disk::new(1);
     disk.create_dir(Path::new("/data")).unwrap();
@@ -37,14 +37,14 @@ fn number(line: &Line, name: &str) -> Option<i128> {
     })
 }
 
-/// A time behind those in the corpus, which lie in the year 2100.
+/// A time later than all timestamps in the fuzz corpus, which are in the year 2100.
 const NOW: Timestamp = Timestamp(4_200_000_000_000);
 
 const LENGTH_AT: usize = 8;
 const CRC_AT: usize = 17;
 const COVERED_FROM: usize = 21;
 
-/// Mends the checksum of each batch, and lengths that do not fit.
+/// Fixes the CRC of each batch, and any length that does not fit, so that the input reaches deeper code.
 fn fix_batches(bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(head) = bytes.get(at..at + record::HEADER_BYTES) {
@@ -59,7 +59,7 @@ fn fix_batches(bytes: &mut [u8]) {
     }
 }
 
-/// Mends the length, and the checksum at the end.
+/// Fixes the length and the checksum of a mutated checkpoint.
 fn fix_checkpoint(bytes: &mut [u8]) {
     if bytes.len() < 92 {
         return;
@@ -70,7 +70,7 @@ fn fix_checkpoint(bytes: &mut [u8]) {
     bytes[len - 4..].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Mends the checksums of every group's header and records.
+/// Fixes the checksums of all commit batch headers and records in a mutated journal file.
 fn fix_journal(bytes: &mut [u8]) {
     for at in (0..bytes.len().saturating_sub(511)).step_by(4096) {
         let block = &mut bytes[at..];
@@ -92,7 +92,7 @@ fn fix_journal(bytes: &mut [u8]) {
     }
 }
 
-/// Mends both lengths and both checksums.
+/// Fixes both lengths and both checksums of a mutated producer snapshot.
 fn fix_snapshot(bytes: &mut [u8]) {
     let len = bytes.len();
     if len < 60 {
@@ -133,7 +133,7 @@ fn any_bytes_as_batches_of_a_produce() {
         let one = bytes.slice(..first);
         match validate(&one, &Rules::default(), origin, NOW, &mut decompressor) {
             Ok(validated) => {
-                // Exactly one whole batch is stored.
+                // An accepted input must be stored as exactly one valid batch.
                 let header = validated.header_at(record::Offset(7), LeaderEpoch(3));
                 let stored = [header.as_bytes(), validated.body(&one)].concat();
                 let mut batches = Batches::new(&stored);

@@ -1,8 +1,7 @@
-//! Sends thousands of appends, good and bad, to Kafka 4.4's own `UnifiedLog` and to Ottla's checks: the same answer to
-//! each, in the same words where a client sees them, and the same bytes in the log. Producers repeat, skip, wrap and
-//! change epochs; batches lie about everything a header can lie about. Needs Java and the broker's jars (fetched by
-//! Maven where they are not in `target/cache`); else it prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is
-//! 1.
+//! Sends thousands of valid and invalid appends to Kafka 4.4's `UnifiedLog` and to Ottla's validation. Results,
+//! client-visible messages and stored bytes must match. Producers retry, skip and wrap sequences and change epochs, and
+//! every header field gets corrupted. Needs Java and the broker's jars, which Maven fetches into `target/cache`;
+//! without them the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +54,7 @@ fn kafka_s_log_gives_the_same_results() {
         compare_logs(&ottla.log, &kept, &format!("log {seed}, {properties}"));
     }
     println!("{seen:?}");
-    // If the generator no longer reaches one of these codes, the test proves less than it did.
+    // Guards the test's coverage: the generator must still produce each of these outcomes.
     for code in [
         "CORRUPT_MESSAGE",
         "INVALID_PRODUCER_EPOCH",
@@ -71,7 +70,7 @@ fn kafka_s_log_gives_the_same_results() {
     }
 }
 
-/// A topic's configuration, in Ottla's words and in Kafka's.
+/// Draws a random topic configuration, as Ottla's rules and as Kafka's properties.
 fn configuration(chance: &mut Chance) -> (Rules, String) {
     let mut rules = Rules::default();
     let mut lines = vec!["segment.bytes=1073741824".to_string()];
@@ -104,7 +103,7 @@ fn configuration(chance: &mut Chance) -> (Rules, String) {
     (rules, lines.join("\n"))
 }
 
-/// Three idempotent producers, and batches of none.
+/// Generates batches from three idempotent producers, and batches without a producer id.
 #[derive(Default)]
 struct Producers {
     next: [(i16, i32); 3],
@@ -114,7 +113,7 @@ struct Producers {
 impl Producers {
     fn batch(&mut self, chance: &mut Chance, now: i64) -> Vec<u8> {
         if !self.sent.is_empty() && chance.happens(0.12) {
-            // Repeats one of the last batches of any producer.
+            // Resends a recent batch, as a producer's retry would.
             let newest = self.sent.len().saturating_sub(20);
             return self.sent[newest + chance.index(self.sent.len() - newest)].clone();
         }
@@ -155,7 +154,7 @@ impl Producers {
         if chance.happens(0.3) { corrupted(bytes, chance) } else { bytes }
     }
 
-    /// The producer goes on from here.
+    /// Advances the producer's epoch and sequence after its batch was accepted.
     fn taken(&mut self, bytes: &[u8]) {
         let Ok(batch) = BatchView::parse(bytes) else { return };
         self.sent.push(bytes.to_vec());
@@ -165,7 +164,7 @@ impl Producers {
     }
 }
 
-/// Spoils a batch, mostly under a right checksum.
+/// Corrupts a batch, and in most cases recomputes its CRC.
 fn corrupted(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
     let mut put = |at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
     match chance.index(15) {
@@ -203,7 +202,7 @@ fn corrupted(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
             return bytes;
         }
         _ => {
-            // The checksum does not follow.
+            // Flips a bit without recomputing the CRC.
             let at = 21 + chance.index(bytes.len() - 21);
             bytes[at] ^= 1 << chance.index(8);
             return bytes;
@@ -214,7 +213,7 @@ fn corrupted(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
     bytes
 }
 
-/// The part of a leader's append that this crate's checks decide.
+/// A minimal leader log that applies only Ottla's batch validation and producer state checks.
 struct Ottla {
     rules: Rules,
     producers: ProducerState,
@@ -229,13 +228,13 @@ enum Response {
     Refused { code: &'static str, message: String, differs: Differs },
 }
 
-/// Which part of a refusal may differ from Kafka's.
+/// Which part of an error may differ from Kafka's.
 #[derive(Debug, Eq, PartialEq)]
 enum Differs {
     Nothing,
-    /// The words go to the broker's log only.
+    /// The message may differ, since clients never see it.
     Words,
-    /// A body whose codec fails in the middle: Kafka has then looked at the records before, and may say that first.
+    /// The code may differ too: if decompression fails midway, Kafka may report an error in an earlier record first.
     CodeAndWords,
 }
 
@@ -257,7 +256,7 @@ impl Ottla {
                 Ok(ProducerCheck::Append) => {}
                 Ok(ProducerCheck::Duplicate(original)) => {
                     let (first, last) = (original.first_offset().0, original.last_offset.0);
-                    // Kafka gives the original's timestamp; the response hides it on topics of CreateTime.
+                    // Kafka returns the original's timestamp here. For CreateTime topics the Produce response hides it.
                     return Response::Duplicate { first, last, append_time: original.timestamp.0 };
                 }
                 Err(error) => return producer_refused(&error, partition),
@@ -304,7 +303,7 @@ impl Response {
     }
 }
 
-/// The refusal of a batch, with the code that is named at the error's variant.
+/// Maps a validation error to the error code that is documented on its variant.
 fn refused(error: &ValidateError, partition: &TopicPartition) -> Response {
     let (code, differs) = match error {
         ValidateError::BaseOffset { .. }
@@ -317,7 +316,7 @@ fn refused(error: &ValidateError, partition: &TopicPartition) -> Response {
         | ValidateError::RecordCount { .. }
         | ValidateError::RecordTooLarge { .. }
         | ValidateError::Sequence { .. } => ("INVALID_RECORD", Differs::Nothing),
-        // These errors go to the log only, and name what Ottla's parser saw.
+        // These messages describe what Ottla's parser saw, and appear only in the broker's log.
         ValidateError::Record(_) => ("INVALID_RECORD", Differs::Words),
         ValidateError::Compression(CompressionError::TooLarge { .. }) => ("INVALID_RECORD", Differs::Words),
         ValidateError::Compression(_) => ("UNKNOWN_SERVER_ERROR", Differs::CodeAndWords),
@@ -353,14 +352,13 @@ fn producer_refused(error: &ProducerError, partition: &TopicPartition) -> Respon
         | ProducerError::WithoutState { .. } => "OUT_OF_ORDER_SEQUENCE_NUMBER",
         ProducerError::NotInTransaction { .. } | ProducerError::TransactionOpen { .. } => "INVALID_TXN_STATE",
     };
-    // Kafka prints the offset with a segment that it does not know yet.
+    // Kafka's message includes segment details with the offset, so the texts differ.
     let is_open = matches!(error, ProducerError::TransactionOpen { .. });
     let differs = if is_open { Differs::Words } else { Differs::Nothing };
     Response::Refused { code, message: error.message(partition), differs }
 }
 
-/// Compares two logs batch by batch: they must have the same header fields and the same records, and the same bytes
-/// where no codec wrote them anew.
+/// Compares two logs batch by batch. Headers and records must match, and so must the bytes unless recompressed.
 fn compare_logs(ours: &[u8], kafkas: &[u8], what: &str) {
     let (mut ours, mut kafkas) = (record::Batches::new(ours), record::Batches::new(kafkas));
     let (mut decompressor, mut other) = (Decompressor::new(), Decompressor::new());

@@ -1,9 +1,8 @@
-//! Sends the same appends to Kafka 4.4's own log and to Ottla's, then runs Kafka's `Cleaner` on the one and Ottla's
-//! compactor on the other, again and again: the same batches are left, with the same records, producers and delete
-//! horizons. Keys repeat, vanish and come back; producers are idempotent or not; time passes, so that tombstones go. In
-//! half of the logs transactions are committed and aborted: Ottla's log keeps at least the markers that Kafka's keeps.
-//! Needs Java and the broker's jars, as `kafka_append.rs` does; else it prints `not run: reason`, and fails if
-//! `OTTLA_TEST_COMPLETE` is 1.
+//! Sends the same appends to Kafka 4.4's log and to Ottla's, and repeatedly runs both cleaners. They must retain the
+//! same batches, records, producer fields and delete horizons. The data has repeated keys, expiring tombstones and
+//! idempotent producers. Half of the logs have transactions, where Ottla must keep at least the markers that Kafka
+//! keeps. Needs Java and the broker's jars, as `kafka_append.rs` does; without them the test prints `not run: reason`,
+//! and fails if `OTTLA_TEST_COMPLETE` is 1.
 
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use crate::harness::{Harness, contents, settings};
 use crate::java::{self, Directory, LEADER_EPOCH, Oracle, sized};
 
 const NOW: i64 = 1_700_000_000_000;
-/// How many logs have no transactions, and how many have some.
+/// The test runs this many logs without transactions, and as many with transactions.
 const LOGS: u64 = 12;
 const ROUNDS: usize = 4;
 const DELETE_RETENTION_MS: i64 = 1000;
@@ -46,7 +45,7 @@ fn kafka_s_cleaner_leaves_the_same() {
                 }
                 both.append(&mut chance);
             }
-            // Only closed segments are cleaned, and all of their transactions are decided.
+            // Only closed segments are cleaned, so their transactions are ended and a new segment is rolled.
             both.end_transactions(&mut chance);
             both.roll();
             both.append(&mut chance);
@@ -63,13 +62,13 @@ fn kafka_s_cleaner_leaves_the_same() {
         }
     }
     println!("{seen:?}");
-    // If the generator no longer reaches one of these, the test proves less than it did.
+    // Guards the test's coverage: the generator must still produce each of these kinds of batch.
     let BatchCounts { empty, with_horizon, with_gaps, tombstones, batches, markers, markers_more } = seen;
     assert!(markers > 50 && markers_more < markers / 2, "{markers_more} of {markers} markers are too many");
     assert!([empty, with_horizon, with_gaps, tombstones].iter().all(|count| *count >= 10), "{batches} batches");
 }
 
-/// How many batches and records of each kind were left.
+/// How many batches and records of each kind compaction retained.
 #[derive(Debug, Default)]
 struct BatchCounts {
     batches: usize,
@@ -78,7 +77,7 @@ struct BatchCounts {
     with_gaps: usize,
     tombstones: usize,
     markers: usize,
-    /// Markers that Kafka no longer has.
+    /// Markers that Ottla retained but Kafka removed.
     markers_more: usize,
 }
 
@@ -100,7 +99,7 @@ impl BatchCounts {
     }
 }
 
-/// A transaction of a producer, each with an epoch of its own.
+/// The current transaction of a producer. Each transaction has its own epoch.
 #[derive(Clone, Copy, Default)]
 struct Transaction {
     epoch: i16,
@@ -147,7 +146,7 @@ impl<'a> LogPair<'a> {
     }
 
     fn roll(&mut self) {
-        // Kafka's log does nothing on a roll of an empty segment; Ottla's rolls with the next append.
+        // Kafka ignores a roll of an empty segment, and Ottla rolls only with the next append.
         if !self.rolls {
             self.kafka.request(b"R");
             self.rolls = true;
@@ -221,7 +220,7 @@ impl<'a> LogPair<'a> {
         let asked = [b"C", &self.first_dirty.to_be_bytes()[..], &self.now.to_be_bytes()].concat();
         self.first_dirty = self.kafka.request_text(&asked).parse().unwrap();
         self.test.process.set_wall_ms(self.now);
-        // Both checkpoints know the whole log first, so that one run does what Kafka's does.
+        // Two checkpoints must cover the whole log first, so that one run cleans as much as Kafka's does.
         for _ in 0..2 {
             self.test.run_for(Duration::from_secs(2));
             self.test.dir.checkpoint();
@@ -247,7 +246,7 @@ fn config(compacts: bool) -> LogConfig {
     }
 }
 
-/// Describes batches with data, and markers: everything but how the codec has packed them.
+/// Describes the data batches and the markers as text, including everything except the compressed bytes.
 fn described(bytes: &[u8]) -> [Vec<String>; 2] {
     let mut all = [Vec::new(), Vec::new()];
     for batch in Batches::new(bytes) {

@@ -1,6 +1,6 @@
-//! The integration tests of `storage`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `storage`. They form one binary, so that shared helpers are compiled and linked once.
 
-// Helpers.
+// Shared test helpers.
 mod consumer;
 mod corruption_harness;
 mod crash_model;
@@ -8,7 +8,7 @@ mod harness;
 mod java;
 mod transaction_model;
 
-// Tests.
+// The test modules.
 mod checkpoints;
 mod compacted_transactions;
 mod compaction;

@@ -1,5 +1,5 @@
-//! Planted bugs: the enumeration finds each of them, or it tests nothing. Prints after how many sequences.
-//! `OTTLA_MUTANT=RetrySyncAfterError` looks for one alone.
+//! Mutation tests: the crash enumeration must detect each planted bug, and prints how many sequences that took.
+//! `OTTLA_MUTANT=RetrySyncAfterError` tests only that bug.
 #![cfg(feature = "mutants")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,9 +10,9 @@ use storage::Mutant;
 
 use crate::crash_model::{Bounds, Op, Report, enumerate, sample, set_mutant};
 
-/// How many sequences of each length are tried.
+/// Pairs of a sequence length and the number of random operation sequences of that length to try.
 const SAMPLES: [(usize, u64); 3] = [(3, 400), (4, 300), (5, 200)];
-/// How many more are tried for a bug that is still not found.
+/// Further samples for a bug that the first ones did not detect.
 const SAMPLES_MORE: [(usize, u64); 2] = [(5, 1500), (4, 2500)];
 
 #[test]
@@ -22,7 +22,7 @@ fn the_search_for_planted_bugs_finds_nothing_without_one() {
     println!("nothing planted: {report}, nothing found");
 }
 
-/// This is the longest test of CI, so it uses every core. A planted bug holds for one thread.
+/// This is the longest test in CI, so it uses every core. Each thread plants its own bug.
 #[test]
 fn every_planted_bug_is_found() {
     let asked = std::env::var("OTTLA_MUTANT").ok();
@@ -51,7 +51,7 @@ fn is_found(mutant: Mutant) -> bool {
     found.is_some()
 }
 
-/// Looks for a planted bug. Returns the judge's words if it is found.
+/// Runs crash tests until one fails. Returns the failure message, or `None` if all pass.
 fn find(report: &mut Report, samples: &[(usize, u64)]) -> Option<String> {
     let bounds = Bounds { outcomes_max: 6, second_crashes: 1, seed: 11 };
     for length in 1..=2 {

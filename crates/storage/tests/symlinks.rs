@@ -1,5 +1,5 @@
-//! Symbolic links that somebody has put into a log directory. When a log is deleted, a link goes as a file does, and what
-//! it names stays. The simulated disk has no links, so this runs on the real one.
+//! Tests that deleting a log removes symbolic links in its directory without following them. The simulated disk has no
+//! links, so these tests use the real disk.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,7 +15,7 @@ use crate::java::Directory;
 const TOPIC: &str = "flights";
 const GONE_WITHIN: Duration = Duration::from_secs(60);
 
-/// A log directory on the real disk, and a directory of somebody else beside it.
+/// A log directory on the real disk, and an unrelated directory beside it that links point to.
 struct TestDirs {
     home: Directory,
     runtime: env::real::Runtime,
@@ -43,13 +43,14 @@ impl TestDirs {
         LogDir::open(&self.runtime.env(), &self.root(), &harness::identity(), settings).unwrap()
     }
 
-    /// Makes a log, lets `plant` change its directory, and deletes it. Returns the path where its directory was.
+    /// Creates a log, lets `plant` modify its directory, and deletes the log. Returns the directory's path.
     fn delete_a_log(&self, directory: &LogDir, plant: impl Fn(&Path)) -> PathBuf {
         let log = directory
             .create_log(TopicPartition::new(TOPIC, 0), harness::topic_id(TOPIC), LogConfig::default(), None)
             .unwrap();
         harness::append(&log, &harness::batch(1, 1, 100)).unwrap();
-        directory.checkpoint(); // Its bytes move from the journal to a file.
+        // The checkpoint flushes the batch from the journal to a segment, which creates the log's directory.
+        directory.checkpoint();
         let path = self.wait_for(|| self.directory_of_the_log());
         plant(&path);
         self.runtime.block_on(directory.delete_log(&log)).unwrap().unwrap();

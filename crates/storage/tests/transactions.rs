@@ -1,5 +1,5 @@
-//! What a reader of committed data gets, read as Kafka's consumer reads: exactly the records of transactions that were
-//! committed and those without one, whatever was cut, deleted or restarted in between.
+//! Tests that a `read_committed` consumer gets exactly the committed and non-transactional records, across truncations,
+//! DeleteRecords and restarts. Also tests transaction verification (KIP-890).
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ struct Producer {
     open: Vec<(Offset, u64)>,
 }
 
-/// What was decided up to some end of the log.
+/// The expected producers and committed records as of some log end offset.
 #[derive(Clone, Default)]
 struct History {
     producers: BTreeMap<i64, Producer>,
@@ -62,7 +62,7 @@ fn read_at_random(seed: u64, settings: &Settings) {
                 }
                 assert_eq!(test.wait(log.truncate_to(to)), Ok(to), "seed {seed}");
                 history.truncate(history.len() - back);
-                // The coordinator does not know that its markers were in the log, and writes them again.
+                // The coordinator writes the markers again that the truncation removed.
                 now = history.last().unwrap().1.clone();
                 for (&id, &epoch) in &epochs {
                     if now.producers.get(&id).is_none_or(|producer| producer.epoch < epoch) {
@@ -167,12 +167,12 @@ fn a_transaction_begins_only_with_the_guard_that_still_holds() {
     let first = log.begin_verification(&batch_of(1, 0, 0), true).unwrap();
     assert!(first.is_some());
     append(&log, data(1, 0, 0, 1, 0), verified(first)).unwrap();
-    // The transaction is open now: nothing is asked, and the repetition of its first batch is known.
+    // Once the transaction is open, no verification is needed, and a retry of its first batch is a duplicate.
     assert_eq!(log.begin_verification(&batch_of(1, 0, 1), true).unwrap(), None);
     append(&log, data(1, 0, 1, 2, 0), verified(None)).unwrap();
     assert!(append(&log, data(1, 0, 0, 1, 0), verified(None)).unwrap().is_duplicate);
 
-    // A marker comes in before the coordinator's answer, which then says nothing of the next transaction.
+    // A marker arrives before the coordinator's response, which makes that verification stale.
     append(&log, end(1, 1, false), MARKER).unwrap();
     let late = log.begin_verification(&batch_of(1, 1, 0), true).unwrap();
     append(&log, end(1, 2, false), MARKER).unwrap();
@@ -180,7 +180,7 @@ fn a_transaction_begins_only_with_the_guard_that_still_holds() {
     assert!(matches!(stale, ProducerError::Epoch { .. }), "{stale:?}");
     assert_eq!(refused(append(&log, data(1, 2, 0, 3, 0), verified(late))), not_in_transaction(4));
 
-    // A marker of the epoch that is being verified has ended the transaction before.
+    // A marker with the epoch being verified ends the previous transaction, so the guard stays valid.
     let next = log.begin_verification(&batch_of(1, 3, 0), true).unwrap();
     append(&log, end(1, 3, true), MARKER).unwrap();
     append(&log, data(1, 3, 0, 4, 0), verified(next)).unwrap();
@@ -198,7 +198,7 @@ fn the_first_batch_of_a_transaction_is_the_one_with_the_lowest_sequence() {
     append(&log, data(1, 0, 1, 2, 0), verified(guard)).unwrap();
 }
 
-/// Offsets that are committed in a transaction have no sequences, so those of two transactions look alike.
+/// Transactional offset commits have no sequence numbers, so those of two transactions look like duplicates.
 #[test]
 fn offsets_are_verified_in_each_transaction_of_an_epoch() {
     let test = Harness::new(settings());
@@ -212,7 +212,7 @@ fn offsets_are_verified_in_each_transaction_of_an_epoch() {
     }
 }
 
-/// The producer may not know yet that the transaction is over, and the coordinator must say so.
+/// The producer may not know that its transaction has ended, so the coordinator must be asked again.
 #[test]
 fn a_repetition_after_the_end_of_its_transaction_is_verified_like_any_other_batch() {
     let test = Harness::new(settings());
@@ -223,7 +223,7 @@ fn a_repetition_after_the_end_of_its_transaction_is_verified_like_any_other_batc
     assert!(log.begin_verification(&batch_of(1, 0, 0), false).unwrap().is_some());
 }
 
-/// The batch that is being verified comes again, and must still find its place.
+/// The batch under verification will be retried, and its sequence number must still be accepted then.
 #[test]
 fn a_batch_outside_of_transactions_does_not_overtake_one_that_is_being_verified() {
     let test = Harness::new(settings());

@@ -1,4 +1,4 @@
-//! Truncations as a follower needs them: cheap, and exact in what is left of the producers, also for the next start.
+//! Tests that truncation is cheap and restores the exact producer state, also across restarts.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ fn small_snapshots() -> Settings {
     Settings { snapshot_bytes: 4 << 10, ..settings() }
 }
 
-/// What the log says of its producers.
+/// Describes the log's producer state as text.
 fn producers(log: &Log) -> Vec<String> {
     log.active_producers().iter().map(|(id, entry)| format!("{id}: {:?}", entry.batches())).collect()
 }
 
-/// Appends of three producers, truncations and crashes in any order: after each the log says of the producers what it said
-/// when it last ended there.
+/// Randomly interleaves appends of three producers, truncations and crashes. After each step, the producer state must
+/// be what it was when the log last had that end offset.
 fn truncate_at_random(seed: u64, settings: &Settings) {
     let mut chance = Chance::new(seed);
     let snapshot_bytes = [0, 3 << 10, 1 << 30][chance.index(3)];
@@ -28,7 +28,7 @@ fn truncate_at_random(seed: u64, settings: &Settings) {
     let config = LogConfig { segment_bytes: 8 << 10, ..LogConfig::default() };
     test.create_with("cut", config.clone());
     let mut sequences = [0; 3];
-    // After each batch, what the log says of its producers, and their next sequences.
+    // The producer state and the next sequence numbers after each batch.
     let mut history = vec![(producers(&test.log("cut")), sequences)];
     for tag in 0..120 {
         let log = test.log("cut");
@@ -71,7 +71,7 @@ fn what_is_left_of_the_producers_is_what_they_were() {
     }
 }
 
-/// Shows that the test above finds a bug.
+/// Shows that the randomized truncation test detects the planted bugs.
 #[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_of_truncations_are_found() {
@@ -82,7 +82,7 @@ fn planted_bugs_of_truncations_are_found() {
     }
 }
 
-/// The beginning of the log is damaged on the disk: whoever read it again would know less, and report the damage.
+/// The start of the log is corrupted on disk, so reading it again would lose producer state and report damage.
 #[test]
 fn neither_a_truncation_nor_the_start_after_it_reads_the_log_from_its_beginning() {
     let test = Harness::new(small_snapshots());
@@ -97,7 +97,7 @@ fn neither_a_truncation_nor_the_start_after_it_reads_the_log_from_its_beginning(
     assert_eq!(test.wait(log.truncate_to(Offset(95))), Ok(Offset(95)));
     let left = producers(&log);
     assert!(left[0].starts_with("1:") && left[1].contains("last_sequence: Sequence(93)"), "{left:?}");
-    // No checkpoint knows of the cut.
+    // No checkpoint includes the truncation, so recovery must replay it.
     let test = Harness::on(test.disk.kill(), small_snapshots()).unwrap();
     assert_eq!(producers(&test.log("a")), left);
     assert_eq!(test.dir.faulty_ranges(), 0, "the damaged start was not read");

@@ -1,9 +1,8 @@
-//! Walks batches that lie one behind the other, as in a segment, a tail or a fetch response. Stops at the first thing
-//! that is no whole batch, and says why.
+//! Iterates over consecutive record batches, as in a segment or a fetch response.
 
 use super::{BatchError, BatchView};
 
-/// Yields batches until the bytes end (`None`) or something else than a whole batch comes (`Some(Err)`, once).
+/// Yields batches until the bytes end, or yields one error at the first incomplete or invalid batch header.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     bytes: &'a [u8],
@@ -16,7 +15,7 @@ impl<'a> Batches<'a> {
         Batches { bytes, position: 0, failed: false }
     }
 
-    /// Where the next batch begins; after an error, where the bytes stopped being batches.
+    /// The position of the next batch or, after an error, of the invalid data.
     pub fn position(&self) -> usize {
         self.position
     }

@@ -1,9 +1,9 @@
-//! The few header fields that a broker writes into a batch that it otherwise keeps verbatim.
-//! Base offset and leader epoch lie outside the CRC; timestamps lie inside and cost a new one.
+//! Writes batch headers, and patches the few fields that a broker sets in a batch that it otherwise stores verbatim.
+//! The base offset and leader epoch are outside the CRC; changing a timestamp requires a new CRC.
 
 use super::*;
 
-/// A whole batch that may be patched in place.
+/// A complete batch whose header can be patched in place.
 #[derive(Debug)]
 pub struct BatchMut<'a> {
     bytes: &'a mut [u8],
@@ -27,7 +27,7 @@ impl<'a> BatchMut<'a> {
         put(self.bytes, LEADER_EPOCH, epoch.0.to_be_bytes());
     }
 
-    /// Recomputes the CRC if anything changed.
+    /// Sets the timestamp type and max timestamp, and recomputes the CRC if either changed.
     pub fn set_max_timestamp(&mut self, timestamp_type: TimestampType, timestamp: Timestamp) {
         let (header, body) = self.bytes.split_at_mut(HEADER_BYTES);
         stamp(header, body, timestamp_type, timestamp);
@@ -39,7 +39,7 @@ impl<'a> BatchMut<'a> {
     }
 }
 
-/// The header of a batch apart from its body, so that a body in a shared buffer need not be copied to be stamped.
+/// A copy of a batch header, which can be patched without copying a body that is in a shared buffer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct BatchHeader([u8; HEADER_BYTES]);
 
@@ -48,8 +48,7 @@ impl BatchHeader {
         BatchHeader(field(batch.bytes, 0))
     }
 
-    /// The header at the front of `bytes`. The rest of the batch need not be there: a walk through a file reads no
-    /// bodies. `Truncated` only if the header itself is cut off.
+    /// Parses the header at the start of `bytes`. The body may be missing: only an incomplete header is `Truncated`.
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         match batch_bytes(bytes) {
             Ok(_) => {}
@@ -59,9 +58,9 @@ impl BatchHeader {
         Ok(BatchHeader(field(bytes, 0)))
     }
 
-    /// Header and records, as the length field says.
+    /// The size of the whole batch according to its length field.
     pub fn size_bytes(&self) -> usize {
-        // `parse` and `of` have checked the sign.
+        // `parse` and `of` have checked that the length is not negative.
         LOG_OVERHEAD_BYTES + i32::from_be_bytes(field(&self.0, LENGTH)) as usize
     }
 
@@ -89,19 +88,19 @@ impl BatchHeader {
         &self.0
     }
 
-    /// Sets what a leader assigns. No CRC covers it.
+    /// Sets the base offset and leader epoch, which the CRC does not cover.
     pub fn assign(&mut self, base_offset: Offset, epoch: LeaderEpoch) {
         put(&mut self.0, 0, base_offset.0.to_be_bytes());
         put(&mut self.0, LEADER_EPOCH, epoch.0.to_be_bytes());
     }
 
-    /// Recomputes the CRC over the new header and `body` if anything changed.
+    /// Sets the timestamp type and max timestamp, and recomputes the CRC over header and `body` if either changed.
     pub fn set_max_timestamp(&mut self, body: &[u8], timestamp_type: TimestampType, timestamp: Timestamp) {
         stamp(&mut self.0, body, timestamp_type, timestamp);
     }
 }
 
-/// As `DefaultRecordBatch.setMaxTimestamp` does, this drops the attribute bits that have no meaning yet.
+/// Like `DefaultRecordBatch.setMaxTimestamp`, this also clears the unused attribute bits.
 fn stamp(header: &mut [u8], body: &[u8], timestamp_type: TimestampType, timestamp: Timestamp) {
     let attributes = i16::from_be_bytes(field(header, ATTRIBUTES));
     let log_append_time = match timestamp_type {
@@ -123,7 +122,7 @@ fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) {
     bytes[at..at + N].copy_from_slice(&value);
 }
 
-/// The fields of a new header, in the order of the wire.
+/// The fields of a new batch header, in wire order.
 pub(crate) struct Header {
     pub base_offset: Offset,
     pub partition_leader_epoch: LeaderEpoch,
@@ -138,7 +137,7 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// Appends the header with room for the length and the CRC, which `finish` fills in.
+    /// Appends the header with placeholders for the length and the CRC, which `finish` fills in.
     pub fn put(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.base_offset.0.to_be_bytes());
         out.extend_from_slice(&[0; 4]);
@@ -156,7 +155,7 @@ impl Header {
     }
 }
 
-/// Completes the batch that fills `bytes` to its end: length and CRC.
+/// Fills in the length and the CRC of the batch that occupies all of `bytes`.
 pub(crate) fn finish(bytes: &mut [u8]) {
     let length = i32::try_from(bytes.len() - LOG_OVERHEAD_BYTES).expect("a batch is smaller than 2 GiB");
     bytes[LENGTH..LENGTH + 4].copy_from_slice(&length.to_be_bytes());

@@ -1,5 +1,5 @@
-//! One record batch of magic 2 as it lies on the wire and in a segment: a checked view of its 61-byte header.
-//! Never allocates and never looks into the records; `record` and `compression` do that.
+//! A view of one record batch of magic 2, as it appears on the wire and in segments, with accessors for its 61-byte
+//! header. It does not allocate or parse records; `record` and `compression` do that.
 
 mod batches;
 mod header_patch;
@@ -13,11 +13,11 @@ pub(crate) use header_patch::{Header, finish};
 use crate::compression::{Compression, UnknownCompression};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType};
 
-/// Everything of a batch before its records (`DefaultRecordBatch.RECORD_BATCH_OVERHEAD`).
+/// The size of the batch header (`DefaultRecordBatch.RECORD_BATCH_OVERHEAD`).
 pub const HEADER_BYTES: usize = 61;
-/// Base offset and length: what comes before the bytes that the length counts (`Records.LOG_OVERHEAD`).
+/// The size of the base offset and length fields, which the length does not count (`Records.LOG_OVERHEAD`).
 pub const LOG_OVERHEAD_BYTES: usize = 12;
-/// The only magic that is written since Kafka 4.0 (KIP-724).
+/// The only magic that Kafka writes since version 4.0 (KIP-724).
 pub const MAGIC: i8 = 2;
 
 const LENGTH: usize = 8;
@@ -39,25 +39,25 @@ pub(crate) const TRANSACTIONAL: i16 = 0x10;
 pub(crate) const CONTROL: i16 = 0x20;
 pub(crate) const DELETE_HORIZON: i16 = 0x40;
 
-/// A whole batch, and nothing after it: `bytes.len()` is 12 + its length field and at least 61.
+/// Exactly one complete batch: `bytes.len()` is 12 plus its length field, and at least 61.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub struct BatchView<'a> {
     bytes: &'a [u8],
 }
 
-/// Why bytes do not begin with a batch.
+/// Why a byte slice does not begin with a record batch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum BatchError {
-    /// The length field says less than a header needs.
+    /// The length field is smaller than a batch header.
     TooSmall { length: i32 },
-    /// The bytes end before the batch does; a segment's torn tail, or a fetch response's last batch.
+    /// The bytes end within the batch, as after a torn write or at the end of a fetch response.
     Truncated { have: usize, needed: usize },
-    /// 0 and 1 were Kafka's formats before 0.11, anything else never was one.
+    /// The magic is not 2. Magics 0 and 1 were Kafka's formats before 0.11, and others never existed.
     UnsupportedMagic { magic: i8 },
 }
 
 impl<'a> BatchView<'a> {
-    /// The batch at the front of `bytes`; what follows it is not looked at. Checks sizes and magic, not the CRC.
+    /// Parses the batch at the start of `bytes` and ignores the rest. Checks the length and magic, but not the CRC.
     pub fn parse(bytes: &'a [u8]) -> Result<BatchView<'a>, BatchError> {
         let size = batch_bytes(bytes)?;
         Ok(BatchView { bytes: &bytes[..size] })
@@ -67,12 +67,12 @@ impl<'a> BatchView<'a> {
         self.bytes
     }
 
-    /// Header and records.
+    /// The size of the batch, including its header.
     pub fn size_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The records as stored: compressed if `compression` says so.
+    /// The records as stored, which may be compressed.
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_BYTES..]
     }
@@ -85,7 +85,7 @@ impl<'a> BatchView<'a> {
         self.base_offset() + i64::from(self.last_offset_delta())
     }
 
-    /// Where the batch after this one begins.
+    /// The offset after this batch's last offset.
     pub fn next_offset(&self) -> Offset {
         self.last_offset().next()
     }
@@ -98,7 +98,7 @@ impl<'a> BatchView<'a> {
         u32::from_be_bytes(self.field(CRC))
     }
 
-    /// CRC-32C from the attributes to the end, so that base offset and leader epoch can be patched freely.
+    /// Computes the CRC-32C from the attributes to the end. The base offset and leader epoch are not covered.
     pub fn computed_crc(&self) -> u32 {
         crc32c::crc32c(&self.bytes[ATTRIBUTES..])
     }
@@ -130,8 +130,7 @@ impl<'a> BatchView<'a> {
         self.attributes() & CONTROL != 0
     }
 
-    /// When compaction may drop the tombstones and markers of this batch. The time has the place of the base timestamp
-    /// (KIP-534).
+    /// When compaction may drop this batch's tombstones and markers. It is stored as the base timestamp (KIP-534).
     pub fn delete_horizon(&self) -> Option<Timestamp> {
         (self.attributes() & DELETE_HORIZON != 0).then(|| self.base_timestamp())
     }
@@ -208,8 +207,8 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes[at..at + N].try_into().expect("the slice is N long")
 }
 
-/// The size of the batch at the front of `bytes`, once all of it is there. The order of the checks is that of
-/// `ByteBufferLogInputStream`: a bad length or magic is told even where the rest is missing.
+/// Returns the size of the batch at the start of `bytes`, if it is complete. As in `ByteBufferLogInputStream`, an
+/// invalid length or magic is reported even if the batch is incomplete.
 fn batch_bytes(bytes: &[u8]) -> Result<usize, BatchError> {
     let truncated = |needed| BatchError::Truncated { have: bytes.len(), needed };
     if bytes.len() < LOG_OVERHEAD_BYTES {
@@ -233,7 +232,7 @@ fn batch_bytes(bytes: &[u8]) -> Result<usize, BatchError> {
     if bytes.len() < size { Err(truncated(size)) } else { Ok(size) }
 }
 
-/// The smallest record of magic 0 (`LegacyRecord.RECORD_OVERHEAD_V0`): below it the magic is not even looked at.
+/// The size of the smallest magic 0 record (`LegacyRecord.RECORD_OVERHEAD_V0`). It is checked before the magic.
 const LENGTH_MIN: i32 = 14;
 
 #[cfg(test)]

@@ -87,10 +87,10 @@ fn the_crc_finds_every_single_flipped_bit_that_it_covers() {
         bytes[bit / 8] ^= 1 << (bit % 8);
         let covered = bit / 8 >= CRC;
         match BatchView::parse(&bytes) {
-            // A shorter length leaves another batch, whose CRC is wrong.
+            // A smaller length yields a shorter batch, whose CRC does not match.
             Ok(view) if (LENGTH..LEADER_EPOCH).contains(&(bit / 8)) => assert!(!view.crc_is_valid(), "bit {bit}"),
             Ok(view) => assert_eq!(view.crc_is_valid(), !covered, "bit {bit}"),
-            // Only length and magic can make it unreadable.
+            // Only a flipped bit in the length or the magic can make the batch unparsable.
             Err(_) => assert!((LENGTH * 8..LEADER_EPOCH * 8).contains(&bit) || bit / 8 == MAGIC_AT, "bit {bit}"),
         }
     }

@@ -1,4 +1,4 @@
-//! One function each way for every codec, over the crates that implement them.
+//! Dispatches compression and chunked decompression to the library of each codec.
 
 use std::cell::RefCell;
 use std::io::Cursor;
@@ -10,20 +10,20 @@ use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation, OutBuffer};
 
 use super::{Compression, CompressionError, gzip, lz4, snappy};
 
-/// gzip and zstd give about this much at once. The blocks of lz4 and snappy are as large as their writer made them.
+/// The approximate output of one gzip or zstd step. For lz4 and snappy, a step is one block of the writer's size.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
-/// `zstd`'s own limit for a decoder that was not told otherwise, and so Kafka's.
+/// The default window limit of a zstd decoder, which Kafka also uses.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-/// What a decoder may keep from one body to the next.
+/// Decoders that are reused from one batch to the next.
 #[derive(Default)]
 pub(super) struct Decoders {
     snappy: snap::raw::Decoder,
     zstd: Option<Decoder<'static>>,
 }
 
-/// Where the codec stands in one body.
+/// The decompression state within one batch body.
 pub(super) enum DecoderState<'a> {
     None(&'a [u8]),
     Gzip(Box<gzip::Members<'a>>),
@@ -32,9 +32,9 @@ pub(super) enum DecoderState<'a> {
     Zstd { bytes: &'a [u8], read: usize },
 }
 
-/// What one call has read.
+/// The result of decompressing one chunk.
 pub(super) struct Chunk {
-    /// How many of the compressed bytes were read.
+    /// How many compressed bytes were consumed.
     pub read_bytes: usize,
     pub is_last: bool,
 }
@@ -57,8 +57,8 @@ impl Decoders {
         })
     }
 
-    /// Appends the next piece to `out`: a block, or about `PIECE_BYTES`; it may be empty. `left_bytes_max` is what
-    /// the caller would still take: a block that claims more is not even begun.
+    /// Appends the next decompressed chunk to `out`: one block, or about `CHUNK_BYTES`, or nothing. A block that
+    /// declares more than `left_bytes_max` is rejected before it is decompressed.
     pub(super) fn more(
         &mut self,
         source: &mut DecoderState<'_>,
@@ -91,20 +91,20 @@ impl Decoders {
 
     fn zstd(&mut self, bytes: &[u8], read: &mut usize, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         if bytes.is_empty() {
-            return Ok(Chunk { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is whole.
+            return Ok(Chunk { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is valid.
         }
         let decoder = self.zstd.as_mut().expect("the body was begun");
         out.reserve(CHUNK_BYTES);
         let written = out.len();
         let mut input = InBuffer::around(&bytes[*read..]);
-        // The buffer appends to the vector's spare capacity and sets its length.
+        // `OutBuffer` writes into the vector's spare capacity and updates its length.
         let mut output = OutBuffer::around_pos(out, written);
         let more = decoder.run(&mut input, &mut output).map_err(|error| corrupt(Compression::Zstd, error))?;
         let read_bytes = input.pos();
         *read += read_bytes;
         let is_last = more == 0 && *read == bytes.len();
         if !is_last && read_bytes == 0 && out.len() == written {
-            // The decoder wants bytes that are not there.
+            // The decoder made no progress, so the input is incomplete.
             let reason = "the frame is cut off".to_string();
             return Err(CompressionError::Corrupt { compression: Compression::Zstd, reason });
         }
@@ -123,15 +123,15 @@ pub(super) fn compress(compression: Compression, level: Option<i32>, bytes: &[u8
 }
 
 thread_local! {
-    // The last compressors of this thread, with their levels: making one costs as much as compressing some kilobytes.
+    // This thread's cached compressors and their levels. Creating one costs as much as compressing a few kilobytes.
     static DEFLATE: RefCell<Option<(flate2::Compression, Compress)>> = const { RefCell::new(None) };
     static ZSTD: RefCell<Option<(i32, Compressor<'static>)>> = const { RefCell::new(None) };
 }
 
-/// zstd's tables are as large as what is compressed. Tables for more than this are not kept.
+/// A zstd compressor is cached only for inputs up to this size, since its tables grow with the input.
 const ZSTD_KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// One frame. It says how large its content is, so that a reader makes room for no more.
+/// Writes one zstd frame. It includes the content size, so that readers can allocate exactly.
 fn zstd(level: i32, bytes: &[u8], out: &mut Vec<u8>) {
     let new = || Compressor::new(level).expect("the level is in zstd's range");
     let compress = |compressor: &mut Compressor<'_>| {
@@ -153,10 +153,10 @@ fn zstd(level: i32, bytes: &[u8], out: &mut Vec<u8>) {
     });
 }
 
-/// The widest window that there is, which is Java's too.
+/// The largest deflate window, which Java also uses.
 const WINDOW_BITS: u8 = 15;
 
-/// One gzip member.
+/// Writes one gzip member.
 fn deflate(level: flate2::Compression, bytes: &[u8], out: &mut Vec<u8>) {
     DEFLATE.with_borrow_mut(|kept| {
         let (_, deflate) = match kept {

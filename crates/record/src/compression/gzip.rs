@@ -1,5 +1,5 @@
-//! gzip as Java's `GZIPInputStream` reads it: one member after the other. Bytes behind a member that do not begin like
-//! another one are ignored. The content of a member is given out before its checksum is checked.
+//! Decompresses gzip as Java's `GZIPInputStream` does: member by member, ignoring trailing bytes that are not a valid
+//! member header. A member's content is returned before its checksum is verified.
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 
@@ -8,20 +8,20 @@ use super::{Compression, CompressionError};
 
 const MAGIC: [u8; 2] = [0x1f, 0x8b];
 const DEFLATED: u8 = 8;
-/// Flags of a header. Java ignores the three that are reserved.
+/// Flag bits of the gzip header. Java ignores the three reserved ones.
 const HAS_CHECKSUM: u8 = 1 << 1;
 const HAS_EXTRA: u8 = 1 << 2;
 const HAS_NAME: u8 = 1 << 3;
 const HAS_COMMENT: u8 = 1 << 4;
-/// The size of a header and a trailer. Unless more bytes than this follow a member, they are ignored.
+/// The size of a gzip header plus trailer. Up to this many trailing bytes after a member are ignored.
 const MEMBER_BYTES_MIN: usize = 18;
 
-/// The member that is being read, and those behind it.
+/// A reader over the members of a gzip stream.
 pub(super) struct Members<'a> {
     rest: &'a [u8],
     inflate: Decompress,
     checksum: Crc,
-    /// Only the member's trailer is still to come.
+    /// Whether the current member has been inflated, so that only its trailer remains.
     is_read: bool,
 }
 
@@ -31,7 +31,7 @@ impl<'a> Members<'a> {
         Ok(Members { rest, inflate: Decompress::new(false), checksum: Crc::new(), is_read: false })
     }
 
-    /// Appends what comes next to `out`: about `PIECE_BYTES`, or nothing at the end of a member.
+    /// Appends about `CHUNK_BYTES` of decompressed data to `out`, or nothing at the end of a member.
     pub(super) fn more(&mut self, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         if self.is_read {
             return self.next_member();
@@ -68,7 +68,7 @@ impl<'a> Members<'a> {
     }
 }
 
-/// The bytes behind the header that `bytes` begin with.
+/// Validates the gzip header at the start of `bytes`, and returns the bytes after it.
 fn header(bytes: &[u8]) -> Result<&[u8], CompressionError> {
     let (fixed, mut rest) = bytes.split_first_chunk::<10>().ok_or_else(cut_off)?;
     let [magic @ .., method, flags, _, _, _, _, _, _] = fixed;

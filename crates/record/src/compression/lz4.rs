@@ -1,6 +1,6 @@
-//! The lz4 frame as Kafka reads and writes it (`Lz4BlockInputStream`): independent blocks only, header and block
-//! checksums verified, the content's checksum wanted and skipped, an end mark required, whatever follows it ignored.
-//! Blocks go straight into the caller's buffer; the frame reader of the crate would hold two more per batch.
+//! The lz4 frame format as Kafka's `Lz4BlockInputStream` reads it: blocks must be independent, header and block
+//! checksums are verified, the content checksum is skipped, the end mark is required, and trailing bytes are ignored.
+//! Blocks are decompressed straight into the caller's buffer; the library's frame reader would allocate two more.
 
 use std::io::Write;
 
@@ -12,12 +12,12 @@ use super::{Compression, CompressionError};
 
 const MAGIC: u32 = 0x184d_2204;
 const BLOCK_IS_RAW: u32 = 1 << 31;
-/// lz4 spends at least a byte on 255 of output.
+/// The maximum compression ratio of lz4.
 const GROWTH_MAX: usize = 255;
 const GROWTH_MOSTLY: usize = 8;
 const FEW_BYTES: usize = 2 << 10;
 
-/// A frame, with the blocks that were not read yet.
+/// A reader over the remaining blocks of an lz4 frame.
 pub(super) struct Frame<'a> {
     rest: &'a [u8],
     block_bytes_max: usize,
@@ -26,7 +26,7 @@ pub(super) struct Frame<'a> {
 }
 
 pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
-    // Kafka's writer makes blocks of 64 KiB, and its reader takes independent ones only.
+    // Kafka writes blocks of 64 KiB, and reads only independent blocks.
     let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(info, out);
     encoder.write_all(bytes).expect("a vector takes every write");
@@ -34,11 +34,11 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 impl<'a> Frame<'a> {
-    /// Appends the next block to `out`.
+    /// Appends the next decompressed block to `out`.
     pub(super) fn more(&mut self, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
         let left_before = self.rest.len();
         let header = take_u32(&mut self.rest)?;
-        // A raw block of no byte ends the frame too.
+        // An empty uncompressed block also ends the frame.
         let is_last = header & !BLOCK_IS_RAW == 0;
         if !is_last {
             self.block(header, out)?;
@@ -61,7 +61,7 @@ impl<'a> Frame<'a> {
             out.extend_from_slice(block);
             return Ok(());
         }
-        // Most blocks grow little. To zero room for the largest possible one would cost more than the block itself.
+        // A small buffer is tried first, since zeroing one for the worst case would cost more than decompressing.
         let start = out.len();
         let room_max = self.block_bytes_max.min(size * GROWTH_MAX);
         let mut room = room_max.min(GROWTH_MOSTLY * size + FEW_BYTES);
@@ -99,7 +99,7 @@ impl<'a> Frame<'a> {
             return Err(corrupt(&format!("Block size value must be between 4 and 7, not {size}")));
         }
         if flags & 0x08 != 0 {
-            take(bytes, 8)?; // The content's size is only a hint.
+            take(bytes, 8)?; // Skips the content size, which is only a hint.
         }
         let checked = &descriptor[..descriptor.len() - bytes.len()];
         if take(bytes, 1)?[0] != (xxh32(checked) >> 8) as u8 {
@@ -128,7 +128,7 @@ fn corrupt(reason: &str) -> CompressionError {
     CompressionError::Corrupt { compression: Compression::Lz4, reason: reason.to_string() }
 }
 
-/// XXH32 with seed 0, the checksum of the frame format.
+/// XXH32 with seed 0, the checksum of the lz4 frame format.
 fn xxh32(bytes: &[u8]) -> u32 {
     const PRIMES: [u32; 5] = [0x9e37_79b1, 0x85eb_ca77, 0xc2b2_ae3d, 0x27d4_eb2f, 0x1656_67b1];
     let [p1, p2, p3, p4, p5] = PRIMES;
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn the_checksum_is_xxh32() {
-        // Published vectors of xxHash with seed 0.
+        // These are published test vectors of xxHash with seed 0.
         assert_eq!(xxh32(b""), 0x02cc_5d05);
         assert_eq!(xxh32(b"abc"), 0x32d1_53ff);
         assert_eq!(xxh32(b"Nobody inspects the spammish repetition"), 0xe229_3b2f);
@@ -192,7 +192,7 @@ mod tests {
         while !blocks.more(&mut out).unwrap().is_last {}
         assert_eq!(out, bytes);
 
-        // The last byte of the only block's checksum, before the end mark and the content's checksum.
+        // Corrupts the last byte of the block's checksum, which precedes the end mark and the content checksum.
         let at = frame.len() - 9;
         frame[at] ^= 1;
         let refused = Frame::new(&frame).unwrap().more(&mut Vec::new()).err();

@@ -1,5 +1,5 @@
-//! The codecs of a batch's body: which there are, and how to get through them within bounds.
-//! Writes what Kafka's clients read, reads what any Kafka client writes; knows nothing of records.
+//! The compression codecs of record batches, with decompression in bounded memory. The output is readable by Kafka's
+//! clients, and the output of any Kafka client is accepted.
 
 mod codec;
 mod gzip;
@@ -24,7 +24,7 @@ pub enum Compression {
     Zstd,
 }
 
-/// Attributes that name no codec (5 to 7).
+/// The attributes have a codec id that is not defined (5 to 7).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct UnknownCompression {
     pub id: i8,
@@ -32,26 +32,26 @@ pub struct UnknownCompression {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum CompressionError {
-    /// The codec cannot read the body.
+    /// The compressed data is invalid.
     Corrupt {
         compression: Compression,
         reason: String,
     },
-    /// The body would grow beyond the caller's bound: a bomb, or a batch beyond what this broker takes.
+    /// The decompressed size would exceed the caller's limit, as with a decompression bomb.
     TooLarge {
         size_bytes_max: usize,
     },
     Unknown(UnknownCompression),
 }
 
-/// Decompresses one body after the other into a buffer that it keeps.
+/// Decompresses batch bodies into a reusable buffer.
 #[derive(Default)]
 pub struct Decompressor {
     buffer: Vec<u8>,
     codecs: codec::Decoders,
 }
 
-/// A buffer above this is given back before the next batch, so that one large batch does not stay for ever.
+/// The buffer is shrunk to this size before each batch, so that one large batch does not pin its memory.
 const RETAINED_BYTES_MAX: usize = 1 << 20;
 
 impl Compression {
@@ -66,7 +66,7 @@ impl Compression {
         usize::try_from(id).ok().and_then(|at| Compression::ALL.get(at).copied()).ok_or(UnknownCompression { id })
     }
 
-    /// As configurations and tools write it.
+    /// The codec's name, as used in configs and tools.
     pub const fn name(self) -> &'static str {
         match self {
             Compression::None => "none",
@@ -91,8 +91,8 @@ impl Compression {
         }
     }
 
-    /// Appends `bytes`, compressed, to `out`. A level outside `levels` counts as the codec's default (gzip 6,
-    /// zstd 3). lz4 has one speed here: its levels change how long the writer searches, not what it writes.
+    /// Appends the compressed `bytes` to `out`. A level outside `levels` means the codec's default (gzip 6, zstd 3).
+    /// The lz4 level is ignored: it affects only the compression effort, not the format.
     pub fn compress(self, level: Option<i32>, bytes: &[u8], out: &mut Vec<u8>) {
         let level = level.filter(|level| self.levels().is_some_and(|levels| levels.contains(level)));
         codec::compress(self, level, bytes, out);
@@ -109,7 +109,7 @@ impl Decompressor {
         self.buffer.capacity()
     }
 
-    /// The records of `batch`: borrowed from the batch if it is not compressed, else from this decompressor.
+    /// Returns the batch's uncompressed records, borrowed from the batch or from this decompressor's buffer.
     pub fn body<'a>(&'a mut self, batch: &BatchView<'a>, size_bytes_max: usize) -> Result<&'a [u8], CompressionError> {
         match batch.compression().map_err(CompressionError::Unknown)? {
             Compression::None => Ok(batch.body()),
@@ -117,8 +117,8 @@ impl Decompressor {
         }
     }
 
-    /// Memory follows what was really produced, whatever lengths the input claims: at most twice that, a chunk,
-    /// and the codec's window (zstd: as large as its frame asks, up to 128 MiB, of which only used pages count).
+    /// Decompresses `bytes`. Memory use follows the actual output, not declared lengths: at most twice the output, plus
+    /// one chunk and the codec's window (for zstd up to 128 MiB, of which only the touched pages count).
     pub fn decompress(
         &mut self,
         compression: Compression,

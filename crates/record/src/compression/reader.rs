@@ -1,5 +1,4 @@
-//! Reads a body through its codec piece by piece, so that a piece is held and not the body. Knows what was taken and
-//! what comes next. The caller knows what the bytes mean, and where a record ends.
+//! A streaming reader that decompresses a batch body chunk by chunk, so that the whole body need not be in memory.
 
 use super::codec::DecoderState;
 use super::{Compression, CompressionError, Decompressor, RETAINED_BYTES_MAX};
@@ -8,18 +7,17 @@ use crate::batch::BatchView;
 pub struct BodyReader<'a> {
     decompressor: &'a mut Decompressor,
     source: DecoderState<'a>,
-    /// Bytes that were taken stay in the buffer, too.
+    /// Whether consumed bytes stay in the buffer.
     keeps_all: bool,
     is_complete: bool,
-    // taken_bytes <= the buffer's length, or the body's if it is not compressed
+    // How many bytes of the buffer, or of an uncompressed body, have been consumed.
     taken_bytes: usize,
     left_bytes_max: usize,
     size_bytes_max: usize,
 }
 
 impl<'a> BodyReader<'a> {
-    /// The body of `batch`, refused where it grows beyond `size_bytes_max`. Bytes that are not compressed are not
-    /// copied.
+    /// Reads the body of `batch`, and fails if it exceeds `size_bytes_max`. An uncompressed body is not copied.
     pub fn new(
         decompressor: &'a mut Decompressor,
         batch: &BatchView<'a>,
@@ -46,12 +44,12 @@ impl<'a> BodyReader<'a> {
         Ok(BodyReader { decompressor, source, keeps_all, is_complete, taken_bytes, left_bytes_max, size_bytes_max })
     }
 
-    /// The bytes that are there and not taken.
+    /// The decompressed bytes that have not been consumed yet.
     pub fn window(&self) -> &[u8] {
         &self.kept()[self.taken_bytes..]
     }
 
-    /// The bytes that are there: all that ever were, if this reader keeps all.
+    /// All buffered bytes. With `keeps_all`, this is everything decompressed so far.
     pub fn kept(&self) -> &[u8] {
         match &self.source {
             DecoderState::None(bytes) if !bytes.is_empty() => bytes,
@@ -59,19 +57,19 @@ impl<'a> BodyReader<'a> {
         }
     }
 
-    /// Whether nothing comes behind the window.
+    /// Whether the whole body has been decompressed.
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    /// Takes from the front of the window.
+    /// Consumes bytes from the front of the window.
     pub fn take(&mut self, size_bytes: usize) {
         assert!(size_bytes <= self.window().len(), "more is taken than is there");
         self.taken_bytes += size_bytes;
     }
 
-    /// Reads the next piece, which may be empty. Returns how much work that was: bytes read or written, whichever is
-    /// more. An error is final.
+    /// Decompresses the next chunk, which may be empty. Returns the bytes read or written, whichever is more, as a
+    /// measure of the work done. Must not be called again after an error.
     pub fn more(&mut self) -> Result<usize, CompressionError> {
         let Decompressor { buffer, codecs } = &mut *self.decompressor;
         if !self.keeps_all {
@@ -90,7 +88,7 @@ impl<'a> BodyReader<'a> {
         Ok(chunk.read_bytes.max(written_bytes))
     }
 
-    /// Gives up the body. The bytes in the decompressor are then of no use.
+    /// Abandons the body and returns the decompressor for reuse.
     pub fn into_decompressor(self) -> &'a mut Decompressor {
         self.decompressor
     }

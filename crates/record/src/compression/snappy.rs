@@ -1,5 +1,5 @@
-//! Snappy as Kafka has it: blocks in the framing of xerial's snappy-java, which is not the framing of the
-//! snappy project. Some clients (librdkafka) write one bare block instead; both are read, the framing is written.
+//! Snappy in the framing of xerial's snappy-java, which Kafka uses and which differs from the snappy project's. Some
+//! clients (librdkafka) write one unframed block instead. Both are read, and the framed form is written.
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
@@ -7,11 +7,11 @@ use super::codec::Chunk;
 use super::{Compression, CompressionError};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// Magic, version, and the oldest version that reads the stream. Neither Kafka nor this reader looks at the versions.
+/// The size of the header: magic, version and minimum compatible version. Like Kafka, this ignores the versions.
 const HEADER_BYTES: usize = 16;
-/// How much snappy-java puts into a block.
+/// The uncompressed block size that snappy-java uses.
 const BLOCK_BYTES: usize = 32 << 10;
-/// A three-byte copy yields 64 bytes: no snappy block grows more.
+/// The maximum compression ratio of snappy: a three-byte copy instruction yields 64 bytes.
 const GROWTH_MAX: usize = 22;
 
 pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
@@ -29,7 +29,7 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The blocks that were not read yet.
+/// A reader over the remaining blocks of a snappy stream.
 pub(super) struct Stream<'a> {
     rest: &'a [u8],
     is_framed: bool,
@@ -41,7 +41,7 @@ impl<'a> Stream<'a> {
         Ok(Stream { rest: if is_framed { header(bytes)? } else { bytes }, is_framed })
     }
 
-    /// Appends the next block to `out`.
+    /// Appends the next decompressed block to `out`.
     pub(super) fn more(
         &mut self,
         decoder: &mut Decoder,
@@ -52,7 +52,7 @@ impl<'a> Stream<'a> {
         if !self.is_framed {
             block(decoder, std::mem::take(&mut self.rest), left_bytes_max, out)?;
         } else if self.rest.starts_with(&MAGIC) {
-            // Streams may follow one another, each with its header.
+            // Several streams may be concatenated, each with its own header.
             self.rest = header(self.rest)?;
         } else if let Some((length, after)) = self.rest.split_first_chunk() {
             let length =
@@ -61,7 +61,7 @@ impl<'a> Stream<'a> {
             block(decoder, compressed, left_bytes_max, out)?;
             self.rest = after;
         } else {
-            // Fewer bytes than a length has are passed over, as snappy-java does.
+            // Trailing bytes too short for a block length are ignored, as in snappy-java.
             self.rest = &[];
         }
         Ok(Chunk { read_bytes: left_before - self.rest.len(), is_last: self.rest.is_empty() })

@@ -8,7 +8,7 @@ fn compressed(compression: Compression, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Neither constant nor random: what records look like.
+/// Returns moderately compressible bytes, like typical records.
 fn text(size: usize) -> Vec<u8> {
     let mut state = 7u32;
     let mut next = || {
@@ -73,7 +73,7 @@ fn a_bound_that_is_just_met_is_no_error_and_one_byte_less_is() {
 
 #[test]
 fn a_snappy_block_that_claims_gigabytes_allocates_nothing() {
-    // The varint 0xffffffff as the length, then one literal.
+    // The block declares the length 0xffffffff as a varint, followed by one literal.
     let lie = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00, b'a'];
     let mut decompressor = Decompressor::new();
     assert!(decompressor.decompress(Compression::Snappy, &lie, usize::MAX).is_err());
@@ -138,12 +138,12 @@ fn truncated_and_damaged_bodies_are_errors_or_other_bytes_but_never_panics() {
             damaged[bit / 8] ^= 1 << (bit % 8);
             let _ = decompressor.decompress(compression, &damaged, PLENTY);
         }
-        // A decoder that has failed must not fail the next body.
+        // A decoder must still work after it has failed on an earlier body.
         assert_eq!(decompressor.decompress(compression, &packed, PLENTY), Ok(&bytes[..]), "{compression}");
     }
 }
 
-/// The memory for bodies is used again, for those of other topics too.
+/// The decompression buffer is reused across topics, so a corrupt batch must not expose its old content.
 #[test]
 fn nothing_of_an_earlier_body_is_in_a_damaged_one() {
     const SECRET: &[u8] = b"SECRET";
@@ -195,7 +195,7 @@ fn gzip_reads_member_after_member_and_ignores_what_is_none() {
     assert_eq!(read(&more), Err(CompressionError::TooLarge { size_bytes_max: 100 }));
 }
 
-/// A member whose header has these flags, and after it what they announce.
+/// Builds a gzip member with these header flags, followed by the optional header fields in `announced`.
 fn gzip_member(flags: u8, announced: &[u8], bytes: &[u8]) -> Vec<u8> {
     let plain = compressed(Compression::Gzip, bytes);
     [&plain[..3], &[flags], &plain[4..10], announced, &plain[10..]].concat()

@@ -1,5 +1,4 @@
-//! The nouns of a log as types of their own, so that an offset cannot be passed for an epoch.
-//! Only the numbers and their arithmetic; where they come from is not known here.
+//! Newtypes for offsets, epochs, ids and timestamps, so that one cannot be passed in place of another.
 
 mod topic_id;
 
@@ -16,7 +15,7 @@ macro_rules! number {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// Kafka's "there is none" on the wire and in batches.
+            /// The value -1, which Kafka uses for "none" in requests and batches.
             pub const NONE: $name = $name(-1);
 
             pub const fn value(self) -> $inner {
@@ -49,23 +48,23 @@ macro_rules! number {
 }
 
 number!(
-    /// The place of a record in its partition.
+    /// The position of a record in its partition.
     Offset(i64)
 );
 number!(
-    /// How often a partition has changed its leader.
+    /// A partition's leader epoch, which increases with each leader change.
     LeaderEpoch(i32)
 );
 number!(
-    /// An idempotent producer, unique in the cluster.
+    /// The id of an idempotent or transactional producer, unique in the cluster.
     ProducerId(i64)
 );
 number!(
-    /// Fences older instances of one producer.
+    /// The epoch of a producer id, which fences older instances of the producer.
     ProducerEpoch(i16)
 );
 number!(
-    /// A producer's own count of its records in one partition and epoch.
+    /// The sequence number of a record, counted per producer epoch and partition.
     Sequence(i32)
 );
 number!(
@@ -73,12 +72,12 @@ number!(
     Timestamp(i64)
 );
 number!(
-    /// A node of the cluster.
+    /// The id of a broker or controller node.
     BrokerId(i32)
 );
 
-/// How far a log is held: everything below `offset`, whose last batch is of `epoch` (Kafka's `OffsetAndEpoch`, where an end
-/// is exclusive). A greater one is a longer log of the same history.
+/// A log end offset (exclusive) and the leader epoch of the last batch, like Kafka's `OffsetAndEpoch`. A greater value
+/// means a more up-to-date log.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct OffsetAndEpoch {
     pub epoch: LeaderEpoch,
@@ -95,7 +94,7 @@ impl Default for OffsetAndEpoch {
 impl Offset {
     pub const ZERO: Offset = Offset(0);
 
-    /// The offset after this one. Saturates: an offset read from a damaged file must not panic.
+    /// The next offset. The addition saturates, so that an offset from a damaged file cannot cause a panic.
     pub const fn next(self) -> Offset {
         Offset(self.0.saturating_add(1))
     }
@@ -115,7 +114,7 @@ impl AddAssign<i64> for Offset {
     }
 }
 
-/// How many records lie between two offsets.
+/// The number of offsets between two offsets.
 impl Sub<Offset> for Offset {
     type Output = i64;
 
@@ -133,17 +132,17 @@ impl Sub<i64> for Offset {
 }
 
 impl Sequence {
-    /// `records` further on. After `i32::MAX` comes 0 (Kafka's `DefaultRecordBatch.incrementSequence`).
-    /// Both must be non-negative; anything else is returned unchanged, since such a batch never passes validation.
+    /// Advances by `records`, wrapping from `i32::MAX` to 0 (`DefaultRecordBatch.incrementSequence`). If either number
+    /// is negative, the sequence is returned unchanged; such a batch never passes validation.
     pub const fn advance(self, records: i32) -> Sequence {
         if self.0 < 0 || records < 0 {
             return self;
         }
-        // The sequence space has 2^31 members, so its arithmetic is that of the lower 31 bits.
+        // Sequence numbers wrap modulo 2^31.
         Sequence(((self.0 as i64 + records as i64) & i32::MAX as i64) as i32)
     }
 
-    /// `records` back, the inverse of `advance` (Kafka's `decrementSequence`).
+    /// Goes back by `records`: the inverse of `advance` (Kafka's `decrementSequence`).
     pub const fn retreat(self, records: i32) -> Sequence {
         if self.0 < 0 || records < 0 {
             return self;
@@ -158,13 +157,13 @@ impl Sequence {
 }
 
 impl Timestamp {
-    /// Milliseconds from `earlier` to `self`, saturating: clients may send any number as their timestamp.
+    /// Milliseconds from `earlier` to `self`. The subtraction saturates, since clients may send any timestamp.
     pub const fn since(self, earlier: Timestamp) -> i64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// Who set the timestamps of a batch.
+/// Whether the producer or the broker set a batch's timestamps.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub enum TimestampType {
     #[default]
@@ -172,7 +171,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// A partition by name. Cloning shares the name.
+/// A topic name and partition number. Clones share the name.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TopicPartition {
     pub topic: Arc<str>,
@@ -185,7 +184,7 @@ impl TopicPartition {
     }
 }
 
-/// `topic-3`, as Kafka names directories and writes error messages.
+/// Formats as `topic-3`, like Kafka's directory names and error messages.
 impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)

@@ -1,5 +1,4 @@
-//! A topic's identity across deletion and re-creation (KIP-516), written as Kafka's `Uuid` writes it.
-//! Chance is not known here: who makes a topic brings 16 random bytes.
+//! Topic ids (KIP-516), with the text form of Kafka's `Uuid`. The caller supplies the random bytes for a new id.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,24 +6,24 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TopicId(pub [u8; 16]);
 
-/// The text is not 16 bytes in base64url.
+/// The text is not the base64url encoding of 16 bytes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct InvalidTopicId;
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 impl TopicId {
-    /// "No id" on the wire.
+    /// The zero id, which means "no topic id" in requests.
     pub const ZERO: TopicId = TopicId([0; 16]);
-    /// `Uuid.METADATA_TOPIC_ID`, the topic of KRaft's own log.
+    /// The id of the KRaft metadata topic (`Uuid.METADATA_TOPIC_ID`).
     pub const METADATA: TopicId = TopicId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
     pub const fn is_zero(&self) -> bool {
         u128::from_be_bytes(self.0) == 0
     }
 
-    /// A version 4 UUID from 16 random bytes, or `None` where `Uuid.randomUuid` would draw again: the reserved
-    /// ids, and those whose text begins with a dash, which command lines would take for an option.
+    /// Makes a version 4 UUID from 16 random bytes. Returns `None` where `Uuid.randomUuid` would retry: for reserved
+    /// ids, and for ids whose text begins with a dash, which would look like a command-line option.
     pub const fn from_random(mut bytes: [u8; 16]) -> Option<TopicId> {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -38,7 +37,7 @@ impl fmt::Display for TopicId {
         let bits = u128::from_be_bytes(self.0);
         let mut text = [0u8; 22];
         for (index, letter) in text.iter_mut().enumerate() {
-            // 128 bits make 21 letters of six and one of the last two, filled up with zeroes.
+            // 128 bits make 21 characters of six bits, and a last one of two bits padded with zeros.
             let shift = 122 - 6 * index as i32;
             let value = if shift >= 0 { bits >> shift } else { bits << -shift };
             *letter = ALPHABET[(value & 63) as usize];
@@ -56,7 +55,7 @@ impl fmt::Debug for TopicId {
 impl FromStr for TopicId {
     type Err = InvalidTopicId;
 
-    /// With or without the two padding signs, as Java's decoder takes it.
+    /// Accepts the text with or without `==` padding, as Java's decoder does.
     fn from_str(text: &str) -> Result<TopicId, InvalidTopicId> {
         let letters = text.strip_suffix("==").unwrap_or(text).as_bytes();
         if letters.len() != 22 {
@@ -65,7 +64,7 @@ impl FromStr for TopicId {
         let mut bits = 0u128;
         for (index, letter) in letters.iter().enumerate() {
             let value = ALPHABET.iter().position(|known| known == letter).ok_or(InvalidTopicId)? as u128;
-            // Of the last letter only two bits count.
+            // Only the top two bits of the last character are used.
             bits = if index == 21 { bits << 2 | value >> 4 } else { bits << 6 | value };
         }
         Ok(TopicId(bits.to_be_bytes()))
@@ -86,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_text_of_an_id_is_that_of_kafka_s_uuid() {
-        // From java: new Uuid(0x0123456789abcdefL, 0xfedcba9876543210L) and the named constants.
+        // The expected texts come from Java: `new Uuid(0x0123456789abcdefL, 0xfedcba9876543210L)` and the constants.
         let id = TopicId(0x0123456789abcdef_fedcba9876543210u128.to_be_bytes());
         assert_eq!(id.to_string(), "ASNFZ4mrze_-3LqYdlQyEA");
         assert_eq!(TopicId::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");

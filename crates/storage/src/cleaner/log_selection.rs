@@ -1,4 +1,4 @@
-//! Which log is compacted next, and which of its segments: `LogCleanerManager.grabFilthiestCompactedLog`.
+//! Selects the next log to compact and its segments, like `LogCleanerManager.grabFilthiestCompactedLog`.
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,7 @@ use crate::log::state::{AppendGate, LogState};
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
-/// After this many checkpoints in a row both files cover every closed segment.
+/// After this many consecutive checkpoints, both checkpoint files cover every closed segment.
 const CHECKPOINTS: u32 = 3;
 
 impl LogCleaner {
@@ -38,7 +38,7 @@ impl LogCleaner {
         if self.shared.is_full() {
             return Next::Again;
         }
-        // Compaction both obeys delete horizons and sets them, so it waits while the cluster time is unknown.
+        // Compaction reads and sets delete horizons, so it waits until the cluster has agreed on the wall-clock time.
         let Some(now) = self.shared.env.clock.expiry_ms().map(Timestamp) else { return Next::Again };
         let mut awaits_checkpoint = false;
         let mut filthiest: Option<(CleanableRange, &Arc<Log>)> = None;
@@ -54,8 +54,8 @@ impl LogCleaner {
             let run = self.begin(log, &choice, now);
             self.stage = CleanerStage::Cleaning { log: log.clone(), run: Box::new(run) };
         } else if awaits_checkpoint {
-            // The due segments may be replaced after two checkpoints. If they may not even then, something else is in
-            // the way, and the compactor must not cause further checkpoints.
+            // The due segments become replaceable after two checkpoints. If they do not, something else blocks them,
+            // and the cleaner must stop requesting checkpoints.
             self.blocked_checks += 1;
             self.shared.compaction_waits.store(self.blocked_checks < CHECKPOINTS, Ordering::Release);
             self.shared.want_checkpoint();
@@ -84,7 +84,7 @@ impl LogCleaner {
         let config = state.config().clone();
         drop(state);
         let forgets = self.shared.settings.has(Mutant::ForgetTombstonesEarly);
-        // `now` is the earliest time that may be right. A new delete horizon must count from the latest one.
+        // `now` is the lower bound of the true time. A new delete horizon must count from the upper bound.
         let uncertainty_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
         let rules = CompactionRules {
             delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(uncertainty_ms) },
@@ -97,9 +97,9 @@ impl LogCleaner {
     }
 }
 
-/// `None` if the log is not to be compacted, or not now.
+/// Returns the log's cleanable range, or `None` if the log must not be compacted now.
 fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange> {
-    // The damaged range may have held the newest record of any key.
+    // A damaged range may have held the latest record of any key, so the log is not compacted.
     if !state.faulty.is_empty() {
         return None;
     }

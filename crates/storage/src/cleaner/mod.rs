@@ -1,6 +1,6 @@
-//! The thread that compacts. It looks for the filthiest log, lets a run write new segments beside the old ones, makes
-//! their names durable, has the journal record them, and goes on with the next group of segments only when the old ones
-//! are replaced. A step makes at most one write or one sync. The flusher removes the old segments.
+//! The log cleaner thread. It picks the dirtiest log, writes cleaned segments beside the old ones, syncs their
+//! directory, and records the swap in the journal. It goes on to the next group of segments once the swap is durable.
+//! Each step does at most one write or sync. The flusher removes the old segments.
 mod log_selection;
 mod orphan_files;
 
@@ -26,17 +26,17 @@ pub(crate) struct LogCleaner {
     shared: Arc<LogDirContext>,
     registry: Arc<LogRegistry>,
     stage: CleanerStage,
-    /// When the backoff before the next look began. `None` if the compactor is to look at once.
+    /// When the current `log.cleaner.backoff.ms` began. `None` if the cleaner should check the logs at once.
     backoff_since: Option<Instant>,
-    /// Logs whose directories have been looked through for what a crash has left.
+    /// Ids of the logs whose directories were already searched for files left by a crash during compaction.
     swept: BTreeSet<u64>,
-    /// Logs that cannot be compacted as they are: not tried again before the next start, as in Kafka.
+    /// Ids of the logs whose compaction failed. As in Kafka, they are not retried until the next restart.
     uncleanable_logs: BTreeSet<u64>,
-    /// Where a log ended when it last forgot an aborted transaction, or when this process first compacted it. A checkpoint or
-    /// a snapshot of producers from before may still list the transaction. Nothing begins with one of these any more once
-    /// everything up to here has been compacted: both checkpoints are younger then, and no truncation goes back so far.
+    /// By log id: the log end offset when an aborted transaction was last forgotten, or at the first compaction since
+    /// startup. Older checkpoints and producer snapshots may still list that transaction. They are out of use once the
+    /// log is compacted up to here: both checkpoints are then newer, and no truncation goes back so far.
     forgotten_at: BTreeMap<u64, Offset>,
-    /// How many looks in a row found segments that were due and that no checkpoint had covered.
+    /// How many consecutive checks found segments that were due but not yet covered by a checkpoint.
     blocked_checks: u32,
 }
 
@@ -86,7 +86,7 @@ impl LogCleaner {
                     self.stage = CleanerStage::Cleaning { log, run };
                     Next::Again
                 }
-                // The log is gone, and all of its files with it.
+                // The log was deleted, with all its files.
                 Err(TryRecvError::Closed) => Next::Again,
             },
             CleanerStage::Discard { segment } => {
@@ -113,7 +113,7 @@ impl LogCleaner {
         self.after(io_bytes)
     }
 
-    /// Syncs the names of the new files, and has the journal record the replacement.
+    /// Syncs the directory with the new files, then asks the committer to journal the segment replacement.
     fn sync_names(&mut self, log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment) -> Next {
         if let Some(marker) = finished.findings.dropped_marker
             && let Err(error) = self.remove_snapshots(&log, marker)
@@ -138,12 +138,12 @@ impl LogCleaner {
                 self.stage = CleanerStage::Replacing { log, run, ticket };
                 Next::Again
             }
-            // Retention was faster, or the log is being cut: the compaction is tried another time.
+            // Retention removed the segments first, or the log is being truncated. The compaction is retried later.
             None => self.discard(Some(target)),
         }
     }
 
-    /// Removes snapshots of producers from before this marker, which the log is about to lose: whoever began with one
+    /// Removes the producer snapshots older than a marker that compaction drops. A state rebuilt from such a snapshot
     /// would never see the end of the transaction.
     fn remove_snapshots(&self, log: &Log, marker: Offset) -> io::Result<()> {
         let disk = &*self.shared.env.disk;
@@ -152,8 +152,8 @@ impl LogCleaner {
         older.try_for_each(|end| producer_snapshots::remove(disk, &log.directory(), end))
     }
 
-    /// Forgets aborted transactions of which only the markers are left. The markers stay for now: a start may bring
-    /// back an older list.
+    /// Forgets aborted transactions of which only the markers remain. The markers stay for now, since recovery may
+    /// restore an older list.
     fn forget_aborted(&mut self, log: &Log, findings: &TransactionFindings) {
         if !findings.marker_only.is_empty() {
             let mut state = log.state();
@@ -175,7 +175,7 @@ impl LogCleaner {
             CompactionError::Segment(error) if error.is_out_of_space() => {
                 tracing::warn!(log = %log.name(), "no space for a compaction");
             }
-            // The flusher has removed an old segment that nobody had open: it was below a new log start.
+            // An old segment fell below a new log start offset, and the flusher has removed it.
             CompactionError::Segment(error) if error.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
             CompactionError::Segment(error) if !error.is_damage() => {
                 self.shared.go_offline("a compaction failed", error);
@@ -189,7 +189,7 @@ impl LogCleaner {
         self.discard(run.unfinished().cloned())
     }
 
-    /// Pauses, so that compaction is no faster than allowed.
+    /// Throttles the cleaner to `log.cleaner.io.max.bytes.per.second`.
     fn after(&self, io_bytes: u64) -> Next {
         let seconds = (io_bytes as f64 / self.settings().bytes_per_second_max).max(0.0);
         let pause = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);

@@ -1,5 +1,5 @@
-//! Removes what a crash has left of a compaction: new files that no record speaks of, and old ones that were replaced.
-//! Only compaction makes names with a generation, and where a compacted segment stands nobody makes another.
+//! Removes files left by a crash during compaction: cleaned segments that were never swapped in, and old segments that
+//! were replaced. Only compaction creates files with a generation number, or in the range of a compacted segment.
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -22,8 +22,7 @@ impl LogCleaner {
 
     pub(super) fn begin_sweep(&mut self, log: &Arc<Log>) -> Next {
         self.swept.insert(log.log_id());
-        // The directory is read before the list of segments, so that no file that is made meanwhile looks like an
-        // orphan.
+        // The directory is listed before the segments, so that a file created meanwhile does not look like an orphan.
         let Ok(entries) = self.shared.env.disk.read_dir(&log.directory()) else { return Next::Again };
         let (listed, compacted) = {
             let state = log.state();
@@ -37,7 +36,7 @@ impl LogCleaner {
         let is_orphan = |name: &str| {
             let Some((base, generation, kind)) = parse_file_name(name) else { return false };
             if kind == FileKind::ProducerSnapshot {
-                return false; // This file is no segment's.
+                return false; // Producer snapshots do not belong to any segment.
             }
             let is_made_here = generation > 0 || compacted.iter().any(|range| range.contains(&base));
             is_made_here && !listed.contains(&(base, generation))

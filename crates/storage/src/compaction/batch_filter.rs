@@ -1,4 +1,4 @@
-//! One batch as compaction leaves it: `Cleaner.shouldRetainRecord` and `MemoryRecords.filterTo`.
+//! Filters the records of one batch during compaction: `Cleaner.shouldRetainRecord` and `MemoryRecords.filterTo`.
 
 use std::fmt;
 
@@ -8,41 +8,39 @@ use record::{
 
 use super::{LastBatches, OffsetMap};
 
-/// What has become of a batch. All but `Dropped` keep its last offset.
+/// What compaction did to a batch. Unless it was dropped, the batch keeps its last offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FilterResult {
-    /// Nothing of it is left.
     Dropped,
-    /// Only the header is left: the producer's sequence, the beginning of a leader epoch or the end of the segment must
-    /// stay known.
+    /// Only the header is retained, to preserve a producer's sequence, a leader epoch's start, or the segment's end.
     Emptied,
-    /// The batch is as it was.
+    /// The batch is unchanged.
     Kept,
-    /// Some records are gone, or the batch now has the time from which its tombstones may go.
+    /// Some records were removed, or the batch was given a delete horizon.
     Changed,
 }
 
-/// The batch cannot be read; it was validated once, so this is damage.
+/// The batch cannot be parsed. It was validated when it was appended, so it is corrupt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RewriteError {
     pub error: RecordError,
 }
 
-/// What decides whether records and batches survive.
+/// The inputs that decide which records and batches compaction retains.
 pub struct RetainRules<'a> {
     pub keys: &'a OffsetMap,
     pub last_batches: &'a LastBatches,
-    /// Where the log's leader epochs begin. The batch at each of these offsets stays, if only as a header: whoever
-    /// copies the log learns the epochs from its batches, and would take the records of an old leader for committed
-    /// ones if an epoch seemed to reach over the next. Kafka's cleaner drops these batches.
+    /// The start offsets of the log's leader epochs. At least the header of each of these batches is retained:
+    /// followers learn epochs from batches, and a missing epoch could make an old leader's records look committed.
+    /// Kafka's cleaner drops these batches.
     pub epoch_starts: &'a [Offset],
-    /// Where the run ends: its last batch stays, if only as a header.
+    /// The end offset of the cleaner run. At least the header of its last batch is retained.
     pub end: Offset,
     pub delete_retention_ms: i64,
     pub now: Timestamp,
 }
 
-/// Appends to `out` what is left of `batch`, whose decompressed records are `body`.
+/// Appends to `out` what compaction retains of `batch`, whose decompressed records are `body`.
 pub fn rewrite(
     batch: &BatchView<'_>,
     body: &[u8],
@@ -61,7 +59,7 @@ pub fn rewrite(
     if kept == 0 {
         return Ok(clear(batch, retain, out));
     }
-    // A tombstone's time runs from the first compaction that meets it.
+    // A tombstone gets its delete horizon from the first compaction that sees it.
     let horizon = match (batch.delete_horizon(), has_tombstone) {
         (None, true) => Some(retain.horizon()),
         (horizon, _) => horizon,
@@ -87,7 +85,7 @@ pub fn rewrite(
     Ok(FilterResult::Changed)
 }
 
-/// Appends to `out` what is left of a batch without records.
+/// Handles a batch whose records are all removed: appends its header to `out` if that must be retained.
 pub fn clear(batch: &BatchView<'_>, retain: &RetainRules<'_>, out: &mut Vec<u8>) -> FilterResult {
     if !retain.keeps_empty(batch) {
         return FilterResult::Dropped;
@@ -97,12 +95,12 @@ pub fn clear(batch: &BatchView<'_>, retain: &RetainRules<'_>, out: &mut Vec<u8>)
 }
 
 impl RetainRules<'_> {
-    /// Until when tombstones and markers stay if their time begins now.
+    /// The delete horizon for tombstones and markers that do not have one yet.
     pub fn horizon(&self) -> Timestamp {
         Timestamp(self.now.0.saturating_add(self.delete_retention_ms))
     }
 
-    /// Whether the record stays. In the compacted part no record without a key does.
+    /// Whether the record is retained. In the range of the offset map, records without a key are removed.
     fn keeps(&self, batch: &BatchView<'_>, record: &Record<'_>) -> bool {
         if record.offset >= self.keys.end() {
             return true;
@@ -116,7 +114,7 @@ impl RetainRules<'_> {
         let last = self.last_batches.get(&batch.producer_id()).filter(|_| batch.has_producer_id());
         let is_last = last.is_some_and(|(offset, epoch)| match offset {
             Some(offset) => *offset == batch.last_offset(),
-            // A marker has begun the epoch, and nothing has come since.
+            // The producer's current epoch consists only of a transaction marker.
             None => batch.is_control() && *epoch == batch.producer_epoch(),
         });
         let next_epoch = self.epoch_starts.partition_point(|start| *start < batch.base_offset());
@@ -129,7 +127,7 @@ fn records<'a>(batch: &BatchView<'_>, body: &'a [u8]) -> Result<Records<'a>, Rew
     Records::new(batch, body).map_err(|error| RewriteError { error })
 }
 
-/// A builder with everything of the batch but its records, which will keep their offsets.
+/// Returns a builder with the batch's header fields and no records.
 pub(super) fn builder(batch: &BatchView<'_>, compression: Compression) -> BatchBuilder {
     let mut builder = BatchBuilder::new(compression).with_producer(
         batch.producer_id(),
@@ -142,7 +140,7 @@ pub(super) fn builder(batch: &BatchView<'_>, compression: Compression) -> BatchB
     builder
 }
 
-/// As `DefaultRecordBatch.writeEmptyHeader` writes it: no records, no codec, the greatest timestamp it had.
+/// Writes an empty batch like `DefaultRecordBatch.writeEmptyHeader`: uncompressed, with the same max timestamp.
 fn put_empty(batch: &BatchView<'_>, out: &mut Vec<u8>) {
     let mut builder = builder(batch, Compression::None);
     builder.skip_to(batch.last_offset_delta() + 1);

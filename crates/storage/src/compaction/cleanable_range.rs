@@ -1,5 +1,5 @@
-//! Which part of a log may be compacted, and whether it is due: `LogCleanerManager.cleanableOffsets`,
-//! `calculateCleanableBytes` and `maxCompactionDelay`. Pure.
+//! Computes which part of a log may be compacted and whether compaction is due, like Kafka's
+//! `LogCleanerManager.cleanableOffsets`, `calculateCleanableBytes` and `maxCompactionDelay`. Does no I/O.
 
 use std::cmp::Ordering;
 
@@ -7,17 +7,17 @@ use record::{Offset, Timestamp};
 
 use crate::segment::SegmentSummary;
 
-/// A log, as far as its compaction depends on it.
+/// The facts about a log that decide whether it is compacted.
 pub struct LogToClean<'a> {
-    /// The oldest first; the last one is the active one, and is never compacted.
+    /// Oldest first. The last is the active segment, which is never compacted.
     pub segments: &'a [SegmentSummary],
     pub log_start: Offset,
     pub log_end: Offset,
-    /// Everything below was compacted before.
+    /// Everything below this offset has already been compacted.
     pub compacted_end: Offset,
-    /// Everything below lies below the high watermark, and its transactions are decided.
+    /// The last stable offset: everything below is under the high watermark, and its transactions are decided.
     pub last_stable: Offset,
-    /// Segments that begin here or behind may not be replaced yet: a checkpoint has not covered them.
+    /// Segments from this offset on may not be replaced yet, because the checkpoints do not cover them.
     pub replaceable_below: Offset,
 }
 
@@ -33,21 +33,21 @@ pub struct CleanableRules {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanableRange {
-    /// A run looks for newer records from here on.
+    /// The first dirty offset, from which the cleaner builds its offset map.
     pub first_dirty: Offset,
-    /// A run ends here, where a segment begins.
+    /// Where cleaning stops. This is the base offset of a segment.
     pub end: Offset,
-    /// The share of the bytes below `end` that was not compacted yet.
+    /// The fraction of the bytes below `end` that has not been compacted yet.
     pub dirty_ratio: f64,
-    /// `max.compaction.lag.ms` is over for some of the part.
+    /// Whether some dirty records are older than `max.compaction.lag.ms`.
     pub is_overdue: bool,
     pub is_due: bool,
-    /// The part would be due if checkpoints covered more segments.
+    /// Whether compaction would be due if the checkpoints covered more segments.
     pub awaits_checkpoint: bool,
 }
 
 pub fn find_cleanable(log: &LogToClean<'_>, rules: &CleanableRules, now: Timestamp) -> CleanableRange {
-    // If the compacted end lies outside the log, the log was reset or cut: all of it is dirty again.
+    // If the compacted end lies outside the log, the log was reset or truncated, and all of it is dirty again.
     let is_known = (log.log_start..=log.log_end).contains(&log.compacted_end);
     let first_dirty = if is_known { log.compacted_end } else { log.log_start };
     let active = log.segments.last().map_or(log.log_start, |active| active.base_offset);
@@ -56,7 +56,7 @@ pub fn find_cleanable(log: &LogToClean<'_>, rules: &CleanableRules, now: Timesta
         .find(|segment| rules.lag_ms_min > 0 && segment.largest_timestamp().0 > now.0.saturating_sub(rules.lag_ms_min));
     let lag = young.map_or(active, |segment| segment.base_offset);
     let uncleanable = first_dirty.max(log.last_stable.min(active).min(lag));
-    // Only whole segments are compacted: the first that reaches over `uncleanable` is out.
+    // Only whole segments are compacted, so the segment that contains `uncleanable` is excluded.
     let end = inactive_from(log.segments, uncleanable).next().map_or(active, |segment| segment.base_offset);
     let is_overdue = is_overdue(dirty(), rules, now);
     let replaceable = log.segments.iter().rev().map(|segment| segment.base_offset);
@@ -66,7 +66,6 @@ pub fn find_cleanable(log: &LogToClean<'_>, rules: &CleanableRules, now: Timesta
     CleanableRange { awaits_checkpoint: by_kafka.is_due && !choice.is_due, ..choice }
 }
 
-/// Orders two choices by their dirt.
 pub fn by_dirty_ratio(one: &CleanableRange, other: &CleanableRange) -> Ordering {
     one.dirty_ratio.total_cmp(&other.dirty_ratio)
 }
@@ -88,7 +87,7 @@ fn due(
     CleanableRange { first_dirty, end, dirty_ratio, is_overdue, is_due, awaits_checkpoint: false }
 }
 
-/// From the segment that holds this offset on, without the active one (`LogSegments.nonActiveLogSegmentsFrom`).
+/// The non-active segments from the one containing `offset` on (`LogSegments.nonActiveLogSegmentsFrom`).
 fn inactive_from(segments: &[SegmentSummary], offset: Offset) -> impl Iterator<Item = &SegmentSummary> {
     let inactive = &segments[..segments.len().saturating_sub(1)];
     let is_active = segments.last().is_none_or(|active| offset >= active.base_offset);

@@ -1,4 +1,4 @@
-//! A compaction from the first read to the last sync, one step at a time.
+//! One compaction of one log, from building the offset map to syncing the new segments, as a sequence of steps.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,31 +16,31 @@ use super::{CompactionRules, LastBatches, OffsetMap};
 use crate::producer_state::AbortedTransaction;
 use crate::segment::{BatchPosition, Fault, FilePosition, Segment, SegmentError, SegmentSummary};
 
-/// The part of a log that a run is about.
+/// The part of a log that a cleaner run compacts.
 pub struct CleanerInput {
-    /// The segments from the log's beginning on, one behind the other.
+    /// Consecutive segments, from the start of the log.
     pub segments: Vec<Arc<Segment>>,
-    /// The run looks for newer records from here on.
+    /// The offset map is built from this offset on.
     pub first_dirty: Offset,
-    /// Where the part ends, and the segment behind it begins.
+    /// The base offset of the first segment that is not compacted.
     pub end: Offset,
     pub last_batches: LastBatches,
-    /// Where the log's leader epochs begin, in order, but for one that begins with the log.
+    /// The start offsets of the log's leader epochs, in order, except for one at the log start offset.
     pub epoch_starts: Vec<Offset>,
-    /// The log's list of aborted transactions, as far as it is about the part.
+    /// The aborted transactions that begin below `end`.
     pub aborted: Vec<AbortedTransaction>,
-    /// No start would bring back an aborted transaction that the list no longer has. Until that is so, abort markers
-    /// stay, and the list forgets no more transactions, so that the waiting comes to an end.
+    /// Whether recovery can no longer restore an aborted transaction that was removed from `aborted`. Until then, abort
+    /// markers are retained and no further entries are removed, so that the condition is eventually met.
     pub is_aborted_list_durable: bool,
 }
 
-/// Makes the empty segment that is to be written.
+/// Creates an empty segment for the cleaner to write.
 pub type SegmentFactory = Box<dyn FnMut(SegmentSummary) -> Arc<Segment> + Send>;
 
-/// Looks at the next batch of an old segment, and says whether to go on.
+/// Called with each batch of an old segment. Returns whether to continue.
 type Visit<'a> = dyn FnMut(&BatchView<'_>, BatchPosition) -> Result<ControlFlow<()>, CompactionError> + 'a;
 
-/// Where the reading has come to.
+/// The read position within the old segments.
 #[derive(Clone, Copy)]
 struct ReadCursor {
     source: usize,
@@ -48,9 +48,9 @@ struct ReadCursor {
 }
 
 enum CleanerPhase {
-    /// Learning which records are the newest.
+    /// Building the offset map.
     Keys(ReadCursor),
-    /// Writing what is left of them.
+    /// Copying the retained records to the new segment.
     Rewrite(ReadCursor),
     /// Writing the indexes of the new segment.
     Seal,
@@ -58,32 +58,31 @@ enum CleanerPhase {
     Done,
 }
 
-/// One run over some segments of a log.
 pub struct CleanerRun {
     part: CleanerInput,
     make: SegmentFactory,
     keys: OffsetMap,
     transactions: CleanedTransactions,
     rules: CompactionRules,
-    /// What the horizon of tombstones is reckoned from: one moment for the whole run.
+    /// The time from which delete horizons are computed, fixed for the whole run.
     now: Timestamp,
     phase: CleanerPhase,
-    /// Ranges of indexes into the part's segments. Each is still to become one segment.
+    /// The groups of segments that are still to be cleaned, as index ranges. Each becomes one new segment.
     groups: VecDeque<Range<usize>>,
     target: Option<Arc<Segment>>,
     decompressor: Decompressor,
-    // The batches that the present step writes into the new segment.
+    // The batches that the current step writes to the new segment.
     out: Vec<u8>,
-    // Where these batches will lie.
+    // The positions of those batches in the new segment.
     places: Vec<BatchPosition>,
     io_bytes: u64,
 }
 
-/// A new segment, complete and synced. Its name is not synced yet.
+/// A cleaned segment whose file is complete and synced. Its directory has not been synced yet.
 pub struct CleanedSegment {
     pub sources: Vec<Arc<Segment>>,
     pub target: Arc<Segment>,
-    /// Only the last segment of a run has it: everything below is compacted when that segment is in its place.
+    /// Set only for the last segment of a run: the log is compacted up to here once that segment is swapped in.
     pub compacted_end: Option<Offset>,
     pub findings: TransactionFindings,
 }
@@ -94,14 +93,14 @@ pub enum CleanerProgress {
     Done,
 }
 
-/// Why a run has failed. The old segments are untouched, and the new file is to be removed.
+/// Why a cleaner run failed. The old segments are untouched, and the caller must remove the new file.
 #[derive(Debug)]
 pub enum CompactionError {
     Compression {
         offset: Offset,
         error: CompressionError,
     },
-    /// The new segment would outgrow 31 bits.
+    /// The new segment would exceed 2 GiB.
     Full,
     Rewrite {
         offset: Offset,
@@ -116,10 +115,10 @@ pub enum CompactionError {
     },
 }
 
-/// How much one step reads.
+/// How many bytes one step reads.
 const STEP_BYTES: u32 = 1 << 20;
-/// A batch that is larger when decompressed stays as it is, and supersedes nothing: a few bytes may stand for
-/// gigabytes.
+/// A batch that decompresses to more than this is retained unchanged and supersedes nothing. This guards against
+/// decompression bombs.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 impl CleanerRun {
@@ -147,7 +146,7 @@ impl CleanerRun {
         }
     }
 
-    /// Takes the next step, with at most one write or sync. After an error there is no next step.
+    /// Takes the next step, with at most one write or sync. Must not be called again after an error.
     pub fn step(&mut self) -> Result<CleanerProgress, CompactionError> {
         match self.phase {
             CleanerPhase::Keys(cursor) => self.phase = self.read_keys(cursor)?,
@@ -165,12 +164,12 @@ impl CleanerRun {
         Ok(CleanerProgress::More)
     }
 
-    /// How much was read and written since the last call.
+    /// Returns the bytes read and written since the last call.
     pub fn take_io_bytes(&mut self) -> u64 {
         std::mem::take(&mut self.io_bytes)
     }
 
-    /// The new segment that is not finished, to be removed after an error.
+    /// The unfinished new segment, which the caller removes after an error.
     pub fn unfinished(&self) -> Option<&Arc<Segment>> {
         self.target.as_ref()
     }
@@ -194,7 +193,7 @@ impl CleanerRun {
         let summaries = || sources.iter().map(|source| source.summary());
         let (first, last) = (&sources[0], sources.last().expect("a group has segments"));
         let generation = summaries().map(|summary| summary.generation).max().unwrap_or(0) + 1;
-        // If no record has a timestamp, retention goes by the time of creation.
+        // The creation time is inherited, because retention uses it if no record has a timestamp.
         let summary =
             SegmentSummary { generation, ..SegmentSummary::empty(first.base_offset(), last.summary().created) };
         self.target = Some((self.make)(summary));
@@ -258,7 +257,7 @@ impl CleanerRun {
         let end = part.segments.get(cursor.source + 1).map_or(part.end, |next| next.base_offset());
         cursor.scan(&part.segments[..group.end], io_bytes, &mut |batch, place| {
             if batch.next_offset() > end {
-                // No checksum covers the base offset of a batch.
+                // The CRC does not cover a batch's base offset, so corruption there shows only as a wrong offset.
                 let (base, last) = (batch.base_offset(), batch.last_offset());
                 let fault = Fault::Offsets { expected_min: source, base, last };
                 return Err(CompactionError::Source { base_offset: source, position: place.position, fault });
@@ -287,7 +286,7 @@ impl CleanerRun {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        // The file is made even if no record is left, since a segment is looked for by its name.
+        // The file is created even if no record is retained, since every segment must have one.
         target.open_or_create().map_err(CompactionError::Segment)?;
         if !out.is_empty() {
             *io_bytes += out.len() as u64;
@@ -303,7 +302,7 @@ impl CleanerRun {
 }
 
 impl ReadCursor {
-    /// Reads on from here, and stops after a step's worth, at the end of the segment, or when the visitor says so.
+    /// Visits further batches, until `STEP_BYTES` were read, the segment ends, or the visitor stops.
     fn scan(
         &mut self,
         sources: &[Arc<Segment>],
@@ -338,17 +337,17 @@ impl ReadCursor {
         }
     }
 
-    /// What the next step reads, at most; a batch that is larger comes whole.
+    /// The most that the next step reads, unless a single batch is larger.
     fn step_bytes(&self, sources: &[Arc<Segment>]) -> u32 {
         sources[self.source].summary().size_bytes.saturating_sub(self.written.position).min(STEP_BYTES)
     }
 
-    /// The segment's index, if the segment is read to its end.
+    /// Returns the index of the current segment if it has been read to its end.
     fn read_through(&self, sources: &[Arc<Segment>]) -> Option<usize> {
         (self.written.position >= sources[self.source].summary().size_bytes).then_some(self.source)
     }
 
-    /// Moves to the next segment. False if there is none.
+    /// Moves to the next segment. Returns false if there is none.
     fn advance(&mut self, sources: &[Arc<Segment>]) -> bool {
         let Some(next) = sources.get(self.source + 1) else { return false };
         *self = ReadCursor { source: self.source + 1, written: start_of(next) };
@@ -365,7 +364,7 @@ fn position_after(start: u32, bytes: usize) -> Result<u32, CompactionError> {
     if position > i32::MAX as usize { Err(CompactionError::Full) } else { Ok(position as u32) }
 }
 
-/// The batch's decompressed records. `None` if they are too large.
+/// Returns the batch's decompressed records, or `None` if they are too large.
 fn body<'a>(decompressor: &'a mut Decompressor, batch: &BatchView<'a>) -> Result<Option<&'a [u8]>, CompactionError> {
     match decompressor.body(batch, BODY_BYTES_MAX) {
         Ok(body) => Ok(Some(body)),

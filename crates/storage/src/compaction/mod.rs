@@ -1,12 +1,12 @@
-//! Keeps the last value of each key: Kafka's `Cleaner`, and the part of its `LogCleanerManager` that tells what is due.
+//! Log compaction: Kafka's `Cleaner`, and the part of `LogCleanerManager` that decides what is due.
 //!
-//! A run reads the dirty part of a log for the newest offset of each key, then writes what is left of the log into new
-//! segments, group by group. It goes step by step, each with at most one write or sync, and changes nothing but its own
-//! new files: the compactor puts them in the place of the old ones. Offsets never change.
+//! A cleaner run builds an offset map from the dirty part of a log, then copies the retained records into new segments,
+//! one group of segments at a time. Each step does at most one write or sync. A run changes only its own new files; the
+//! cleaner thread swaps them in. Offsets never change.
 //!
-//! Records of aborted transactions go, and supersede nothing; those of committed ones are like all others. An end
-//! marker goes when nothing else is left of its transaction: no batch, and no entry in the log's list of aborted
-//! transactions, nor in an older list that a start may bring back.
+//! Records of aborted transactions are removed and supersede nothing. A transaction marker is removed when nothing else
+//! remains of its transaction: no batch, and no entry in the log's list of aborted transactions or in an older list
+//! that recovery could restore.
 
 mod batch_filter;
 mod cleanable_range;
@@ -26,18 +26,18 @@ pub use offset_map::OffsetMap;
 use record::{Offset, ProducerEpoch, ProducerId};
 pub use transactions::TransactionFindings;
 
-/// What the configuration says of a compaction.
+/// The configuration of one cleaner run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct CompactionRules {
-    /// `delete.retention.ms`: how long a reader from the beginning may take before tombstones vanish under it.
+    /// `delete.retention.ms`: how long tombstones are retained for consumers that read from the beginning.
     pub delete_retention_ms: i64,
-    /// `log.cleaner.dedupe.buffer.size`: memory for keys and their offsets.
+    /// `log.cleaner.dedupe.buffer.size`: memory for the offset map.
     pub key_bytes_max: usize,
-    /// `segment.bytes`: old segments that together have no more become one.
+    /// `segment.bytes`: old segments are merged up to this size.
     pub segment_bytes_max: u32,
 }
 
-/// The last batch of each producer that is still known: it stays, if only as a header, so that the sequence is not
-/// forgotten (`UnifiedLog.lastRecordsOfActiveProducers`). Without an offset, only the epoch is known that a marker has begun,
-/// and that marker stays.
+/// The last offset and epoch of each active producer (`UnifiedLog.lastRecordsOfActiveProducers`). At least the header
+/// of that batch is retained, to preserve the sequence number. A producer without an offset has only a marker in its
+/// current epoch, and that marker is retained.
 pub type LastBatches = BTreeMap<ProducerId, (Option<Offset>, ProducerEpoch)>;

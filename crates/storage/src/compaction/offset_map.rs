@@ -1,32 +1,32 @@
-//! The newest offset of each key, for as much of a log's dirty part as fits (`Cleaner.buildOffsetMap`).
+//! The cleaner's offset map: the latest offset of each key in the dirty part of a log (`Cleaner.buildOffsetMap`).
 
 use std::collections::BTreeMap;
 
 use record::{BatchView, Offset, RecordError, Records};
 
-/// Keys are whole, not hashed: clients choose them, and if two were taken for one a record would be lost.
+/// Stores whole keys, not hashes: clients choose the keys, and a hash collision would lose a record.
 #[derive(Debug)]
 pub struct OffsetMap {
     newest: BTreeMap<Box<[u8]>, Offset>,
     bytes: usize,
     bytes_max: usize,
     start: Offset,
-    /// All records from `start` up to here have been seen.
+    /// All records from `start` up to this offset have been added.
     end: Offset,
 }
 
-/// What an entry costs beside its key, roughly.
+/// The approximate memory overhead of a map entry, in addition to its key.
 const ENTRY_BYTES: usize = 64;
 
 impl OffsetMap {
-    /// Records below `start` are ignored: no older record of their keys is left.
+    /// Records below `start` are ignored, since they are already compacted.
     pub fn new(start: Offset, bytes_max: usize) -> OffsetMap {
         OffsetMap { newest: BTreeMap::new(), bytes: 0, bytes_max, start, end: start }
     }
 
-    /// Takes note of the next batch. False if it did not fit: then nothing of it is known, and nothing must follow.
-    /// The first batch always fits, so that every run gets on. Markers and the records of aborted transactions supersede
-    /// nothing, and never come here.
+    /// Adds the keys of the next batch. Returns false, adding nothing, if they do not fit; no later batch may then be
+    /// added. The first batch always fits, so that cleaning makes progress. Transaction markers and aborted records
+    /// supersede nothing and must not be passed in.
     pub fn add(&mut self, batch: &BatchView<'_>, body: &[u8]) -> Result<bool, RecordError> {
         let mut added = 0;
         for record in Records::new(batch, body)? {
@@ -50,17 +50,17 @@ impl OffsetMap {
         Ok(true)
     }
 
-    /// No further record lies below `end`.
+    /// Extends the map's range to `end` without adding keys.
     pub fn reach(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// Whether no newer record of this key has been seen.
+    /// Whether the map has no later record with this key.
     pub fn is_newest(&self, key: &[u8], offset: Offset) -> bool {
         self.newest.get(key).is_none_or(|newest| offset >= *newest)
     }
 
-    /// Records from this offset on were not looked at, and are kept.
+    /// Records from this offset on are not in the map, and the cleaner retains them.
     pub fn end(&self) -> Offset {
         self.end
     }

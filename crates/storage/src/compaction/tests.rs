@@ -1,4 +1,4 @@
-//! What is left after a compaction, against a map.
+//! Unit tests of compaction, which compare the retained records with a map of the latest value per key.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -42,7 +42,7 @@ fn keys_of(batches: &[&[u8]]) -> OffsetMap {
     keys
 }
 
-/// `end` is where the run ends.
+/// Filters one batch as a cleaner run that ends at offset `end` would.
 fn rewritten_up_to(
     bytes: &[u8],
     keys: &OffsetMap,
@@ -64,7 +64,7 @@ fn rewritten(bytes: &[u8], keys: &OffsetMap, now: Timestamp) -> (FilterResult, V
     rewritten_up_to(bytes, keys, &LastBatches::new(), i64::MAX, now)
 }
 
-/// Offset, key and value of each record, whatever the codec.
+/// Returns the offset, key and value of each record, decompressing if necessary.
 fn contents(bytes: &[u8]) -> Vec<(i64, String, Option<String>)> {
     let view = BatchView::parse(bytes).unwrap();
     assert!(view.crc_is_valid());
@@ -109,7 +109,7 @@ fn a_batch_of_which_nothing_is_left_goes_unless_it_is_the_last_of_its_producer_o
     assert!(view.crc_is_valid());
     assert_eq!((view.base_offset(), view.last_offset(), view.record_count()), (Offset(0), Offset(1), 0));
     assert_eq!(view.max_timestamp(), Timestamp(101));
-    // Compacting the header again changes nothing, until another batch is the last.
+    // The empty batch is retained for as long as it is the last batch of the cleaned range.
     assert_eq!(rewritten_up_to(&out, &keys, &nobody, 2, NOW), (FilterResult::Emptied, out.clone()));
     assert_eq!(rewritten_up_to(&out, &keys, &nobody, 4, NOW), (FilterResult::Dropped, Vec::new()));
 
@@ -149,7 +149,7 @@ fn a_tombstone_stays_until_its_horizon() {
     let horizon = Timestamp(NOW.0 + 500);
     assert_eq!(BatchView::parse(&first).unwrap().delete_horizon(), Some(horizon));
     assert_eq!(contents(&first), contents(&bytes));
-    // The tombstone's time does not begin anew.
+    // A second compaction does not move the delete horizon.
     assert_eq!(rewritten(&first, &keys, Timestamp(horizon.0 - 1)), (FilterResult::Kept, first.clone()));
     let (outcome, second) = rewritten(&first, &keys, horizon);
     assert_eq!(outcome, FilterResult::Changed);
@@ -176,7 +176,7 @@ fn a_full_map_ends_before_a_batch_and_knows_nothing_of_it() {
     assert!(keys.is_newest(b"a", Offset(0)));
 }
 
-/// Closed segments of 100 records, and behind them the active one; the oldest first.
+/// Returns segments of 100 records each with these sizes, oldest first. The last is the active segment.
 fn closed(sizes: &[u32]) -> Vec<SegmentSummary> {
     let summary = |base: i64, size_bytes: u32| SegmentSummary {
         end_offset: Offset(base + 100),
@@ -215,29 +215,29 @@ fn what_is_due_goes_by_dirt_and_by_age() {
     assert_eq!(of(&log(200), &rules), (200, 400, 1200, true, false));
     assert_eq!(of(&log(300), &rules), (300, 400, 900, false, false));
     assert_eq!(of(&log(400), &rules), (400, 400, 0, false, false));
-    // The log was cut below its compacted end: all of it is dirty again.
+    // The log was truncated below its compacted end, so all of it is dirty again.
     assert_eq!(of(&log(421), &rules).0, 0);
-    // Overdue, whatever the ratio.
+    // `max.compaction.lag.ms` makes the log due, whatever its dirty ratio.
     let overdue = CleanableRules { lag_ms_max: 6998, ..rules };
     assert!(find_cleanable(&log(300), &overdue, now).is_due);
     assert!(!find_cleanable(&log(300), &CleanableRules { lag_ms_max: 6999, ..rules }, now).is_due);
     assert!(!find_cleanable(&log(400), &overdue, now).is_due, "nothing there");
-    // Too young: segments from 200 on have records of 3000 ms.
+    // `min.compaction.lag.ms` excludes the segments from offset 200 on, whose timestamps reach 3000 ms.
     let young = CleanableRules { lag_ms_min: 7001, ..rules };
     assert_eq!(of(&log(0), &young), (0, 200, 2100, true, false));
-    // Not stable: the whole segment is out.
+    // A segment that contains the last stable offset is excluded as a whole.
     assert_eq!(of(&LogToClean { last_stable: Offset(399), ..log(0) }, &rules).1, 300);
     assert!(!find_cleanable(&LogToClean { last_stable: Offset(50), ..log(0) }, &rules, now).is_due);
-    // What a checkpoint has not covered waits for one, unless there is enough without it.
+    // Segments that no checkpoint covers are left out. If the rest is not due, the log awaits a checkpoint.
     assert_eq!(of(&LogToClean { replaceable_below: Offset(350), ..log(0) }, &rules), (0, 300, 2100, true, false));
     assert_eq!(of(&LogToClean { replaceable_below: Offset(250), ..log(200) }, &rules), (200, 200, 0, false, true));
 }
 
-/// A log of closed segments on a simulated disk, and what was written to it.
+/// A log of closed segments on a simulated disk, with the records that were written to it.
 struct Fixture {
     disk: Disk,
     segments: Vec<Arc<Segment>>,
-    /// Key to offset and value of its newest record.
+    /// The offset and value of the latest record of each key.
     newest: BTreeMap<String, (i64, Option<String>)>,
 }
 
@@ -323,7 +323,7 @@ fn run_over(
     CleanerRun::new(part, make, rules, now)
 }
 
-/// The new segments, and up to where keys were compared.
+/// Runs the cleaner to its end. Returns the new segments and the offset up to which the log is compacted.
 fn finish(mut run: CleanerRun) -> (Vec<Arc<Segment>>, Offset) {
     let (mut targets, mut end) = (Vec::new(), None);
     for _ in 0..10_000 {
@@ -341,7 +341,7 @@ fn finish(mut run: CleanerRun) -> (Vec<Arc<Segment>>, Offset) {
     panic!("a compaction without end");
 }
 
-/// All records of these segments, each batch checked.
+/// Reads all records of these segments, and validates each batch.
 fn read(segments: &[impl std::borrow::Borrow<Segment>]) -> Vec<(i64, String, Option<String>)> {
     let mut records = Vec::new();
     for segment in segments {
@@ -386,7 +386,7 @@ fn a_run_leaves_the_newest_of_every_key_and_the_end_of_the_last_segment() {
         let bytes = |segments: &[Arc<Segment>]| -> u32 { segments.iter().map(|it| it.summary().size_bytes).sum() };
         assert!(bytes(&targets) * 5 < bytes(&fixture.segments));
 
-        // The tombstones that are left go when their time has come, and all fit into one segment.
+        // After their delete horizon the tombstones are removed, and the rest fits into one segment.
         let (targets, _) = finish(run_over(&fixture.disk, targets, fixture.end(), RULES, Timestamp(NOW.0 + 500)));
         let living: Vec<_> = expected.into_iter().filter(|(_, _, value)| value.is_some()).collect();
         assert_eq!(read(&targets), living);
@@ -424,7 +424,7 @@ fn a_step_makes_at_most_one_write_or_sync() {
     fixture.disk.take_work();
     while !matches!(run.step().unwrap(), CleanerProgress::Done) {
         let work = fixture.disk.take_work();
-        // Sealing writes the two index files, which nobody waits for and no crash can hurt.
+        // One step may write both index files: nothing waits for them, and they can be rebuilt after a crash.
         assert!(work.writes + work.syncs <= 2, "{work:?}");
     }
 }
@@ -449,7 +449,7 @@ fn damage_and_a_full_disk_end_the_run_and_leave_the_old_segments() {
     assert_eq!(read(&fixture.segments), before);
 }
 
-/// No checksum covers the base offset of a batch. The new segment would reach into the next one.
+/// The CRC does not cover a batch's base offset. If it were trusted, the cleaned segment would overlap the next.
 #[test]
 fn a_batch_that_claims_offsets_of_the_next_segment_ends_the_run() {
     let fixture = Fixture::new(5);

@@ -1,5 +1,5 @@
-//! One end marker as compaction leaves it: it outlives its transaction by the time that a reader may take, as a tombstone
-//! outlives what it has deleted.
+//! Compaction of transaction markers. Like a tombstone, a marker is retained for `delete.retention.ms` after the last
+//! batch of its transaction is gone.
 
 use record::control::EndTxnMarker;
 use record::{BatchView, Compression, Records, Timestamp, TimestampType};
@@ -7,14 +7,14 @@ use record::{BatchView, Compression, Records, Timestamp, TimestampType};
 use super::batch_filter::{FilterResult, RetainRules, RewriteError, builder};
 use super::transactions::{CleanedTransactions, TransactionRemains};
 
-/// Where a batch has its attributes.
+/// The position of the attributes in a batch header.
 const ATTRIBUTES: usize = 21;
-/// Where a batch has its checksum.
+/// The position of the CRC in a batch header.
 const CRC: usize = 17;
-/// The attribute of control batches.
+/// The attribute bit of control batches.
 const CONTROL: i16 = 0x20;
 
-/// Appends to `out` what is left of a control batch.
+/// Appends to `out` what compaction retains of a control batch.
 pub fn rewrite_marker(
     marker: &BatchView<'_>,
     transactions: &mut CleanedTransactions,
@@ -25,14 +25,14 @@ pub fn rewrite_marker(
     let record = Records::new(marker, marker.body()).map_err(fail)?.next().transpose().map_err(fail)?;
     let rest = match record.as_ref().map(EndTxnMarker::parse) {
         Some(Ok(end)) => transactions.on_marker(marker, end.committed),
-        // This is a control record of another kind, of whose use nothing is known.
+        // This control record is not a transaction marker, so it is retained.
         Some(Err(_)) => TransactionRemains::Batches,
-        // Kafka's cleaner leaves such headers, and this log may be a copy of one of Kafka's.
+        // Kafka's cleaner leaves empty control batches, and this log may have been replicated from Kafka.
         None => TransactionRemains::Nothing,
     };
     let is_over = record.is_none() || marker.delete_horizon().is_some_and(|horizon| horizon <= retain.now);
-    // Kafka keeps only the header of a marker that is needed for something else. Whoever reads that header learns
-    // neither the producer's epoch nor that a transaction has ended, so here the marker stays whole.
+    // Kafka retains only the header of a marker that is still needed. A header alone conveys neither the producer epoch
+    // nor the end of the transaction, so Ottla retains the whole marker.
     if rest == TransactionRemains::Nothing && is_over && !retain.keeps_empty(marker) {
         transactions.on_marker_dropped(marker);
         return Ok(FilterResult::Dropped);
@@ -57,7 +57,7 @@ fn put_with_horizon(marker: &BatchView<'_>, horizon: Timestamp, out: &mut Vec<u8
     }
     let start = out.len();
     builder.build_into(out);
-    // The builder has no control batches of producers.
+    // `BatchBuilder` cannot build control batches for producers, so the control bit is set afterwards.
     let attributes = BatchView::parse(&out[start..]).expect("a batch that was just built").attributes() | CONTROL;
     out[start + ATTRIBUTES..start + ATTRIBUTES + 2].copy_from_slice(&attributes.to_be_bytes());
     let crc = BatchView::parse(&out[start..]).expect("only its attributes have changed").computed_crc();
@@ -148,7 +148,7 @@ mod tests {
         let mut listed = CleanedTransactions::new([aborted()], true);
         assert_eq!(rewritten(&waiting, &mut listed, &nobody, LATER), (FilterResult::Kept, waiting.clone()));
         assert_eq!(listed.take_findings().marker_only, [aborted()], "fetches need not list it any more");
-        // A start may tell them again.
+        // Recovery may restore an older list of aborted transactions, so the marker must stay.
         for listed in [vec![], vec![aborted()]] {
             let mut transactions = CleanedTransactions::new(listed, false);
             assert_eq!(rewritten(&waiting, &mut transactions, &nobody, LATER), (FilterResult::Kept, waiting.clone()));

@@ -1,5 +1,5 @@
-//! Which batches belong to aborted transactions, and which end markers have outlived theirs: Kafka's
-//! `CleanedTransactionMetadata`. A run ends below the last stable offset, so every transaction that it meets is decided.
+//! Tracks during compaction which batches were aborted and which markers are obsolete, like Kafka's
+//! `CleanedTransactionMetadata`. Cleaning stops below the last stable offset, so every transaction is decided.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,36 +7,34 @@ use record::{BatchView, Offset, ProducerId};
 
 use crate::producer_state::AbortedTransaction;
 
-/// What a run knows of transactions. It must meet all batches from the log's beginning on, in their order.
+/// The cleaner's transaction state. It must see every batch from the start of the log, in order.
 pub struct CleanedTransactions {
-    /// Aborted transactions by producer and marker. The transactions of a producer follow one another, so only the next
-    /// marker behind a batch can have aborted it.
+    /// Aborted transactions by producer id and marker offset. A producer's transactions do not overlap, so only the
+    /// next marker after a batch can have aborted it.
     aborted: BTreeMap<(ProducerId, Offset), AbortedTransaction>,
-    /// As in [`super::Part`].
+    /// See [`super::CleanerInput::is_aborted_list_durable`].
     is_aborted_list_durable: bool,
-    /// Producers of which a transactional batch was met, and no marker behind it.
+    /// Producers with a transactional batch that no marker has followed yet.
     unfinished: BTreeSet<ProducerId>,
     findings: TransactionFindings,
 }
 
-/// What a part of a run has found out about transactions, and the compactor must know.
+/// What cleaning found out about transactions, for the cleaner thread to apply to the log.
 #[derive(Debug, Default)]
 pub struct TransactionFindings {
-    /// Aborted transactions of which the log holds nothing but the marker, by their markers: readers need not be told of them.
+    /// Aborted transactions of which only the marker remains, in marker order. Fetch responses need not list them.
     pub marker_only: Vec<AbortedTransaction>,
-    /// The newest marker that is not written again. An older state of the log's producers no longer fits the log: its
-    /// open transactions would never end.
+    /// The offset of the last marker that was dropped. Older producer snapshots are now invalid, since their open
+    /// transactions would never end.
     pub dropped_marker: Option<Offset>,
 }
 
-/// What there is of a transaction besides its marker.
+/// What remains of a transaction besides its marker.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TransactionRemains {
-    /// Batches are left, if only their headers: without the marker the transaction would be open for whoever reads
-    /// them.
+    /// Some batches remain, if only as headers. Without the marker, readers would see an open transaction.
     Batches,
-    /// Readers are told that the transaction was aborted, or may be after a start: they skip the producer's records up
-    /// to the marker.
+    /// The transaction is listed as aborted, or may be after recovery. Consumers skip records until its marker.
     Listed,
     Nothing,
 }
@@ -55,7 +53,7 @@ impl CleanedTransactions {
         }
     }
 
-    /// Whether the records of this batch are of a transaction that was aborted.
+    /// Whether this batch belongs to an aborted transaction.
     pub fn is_aborted(&self, batch: &BatchView<'_>) -> bool {
         let id = batch.producer_id();
         let next = self.aborted.range((id, batch.last_offset())..=(id, Offset(i64::MAX))).next();
@@ -64,14 +62,14 @@ impl CleanedTransactions {
             && next.is_some_and(|(_, aborted)| aborted.first_offset <= batch.last_offset())
     }
 
-    /// A batch of data was met, whatever becomes of it.
+    /// Records a data batch, whether or not compaction retains it.
     pub fn on_batch(&mut self, batch: &BatchView<'_>) {
         if batch.is_transactional() {
             self.unfinished.insert(batch.producer_id());
         }
     }
 
-    /// An end marker was met.
+    /// Records a transaction marker, and returns what remains of its transaction.
     pub fn on_marker(&mut self, marker: &BatchView<'_>, committed: bool) -> TransactionRemains {
         if self.unfinished.remove(&marker.producer_id()) {
             return TransactionRemains::Batches;
@@ -84,12 +82,11 @@ impl CleanedTransactions {
         if listed.is_some() { TransactionRemains::Listed } else { TransactionRemains::Nothing }
     }
 
-    /// This marker is not written again.
     pub fn on_marker_dropped(&mut self, marker: &BatchView<'_>) {
         self.findings.dropped_marker = Some(marker.last_offset());
     }
 
-    /// What was found out since the last call.
+    /// Returns the findings since the last call.
     pub fn take_findings(&mut self) -> TransactionFindings {
         std::mem::take(&mut self.findings)
     }

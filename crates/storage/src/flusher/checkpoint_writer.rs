@@ -1,6 +1,6 @@
-//! Checkpoints. What the journal held when a checkpoint began is brought into synced segments, each log's entry is
-//! captured, and the older of the two checkpoint files is overwritten. Journal files that neither checkpoint needs are
-//! then free.
+//! Writes checkpoints. The flusher first syncs to segments everything that the journal held when the checkpoint began,
+//! then captures the state of each log, and overwrites the older checkpoint file. Journal files that neither checkpoint
+//! needs can then be reused.
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::path::Path;
@@ -23,15 +23,15 @@ use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentSummary};
 use crate::settings::Mutant;
 
-/// The two checkpoint files, and what each holds.
+/// The two checkpoint files, and where journal replay would begin for each.
 pub(crate) struct Checkpoints {
     pub files: [Arc<dyn File>; 2],
-    /// The first group that each file needs; 0 if the file holds nothing sound.
+    /// The first journal commit that each checkpoint needs, or 0 if the checkpoint is invalid.
     pub starts: [u64; 2],
     /// The index of the older file, which is overwritten next.
     pub older: usize,
     pub sequence: u64,
-    /// Where a replay from the newer checkpoint begins.
+    /// Where journal replay begins for the newer checkpoint.
     pub start: JournalCursor,
 }
 
@@ -41,15 +41,15 @@ pub(super) struct PendingCheckpoint {
 }
 
 struct CheckpointPlan {
-    /// Where a replay from this checkpoint begins.
+    /// Where journal replay begins for this checkpoint.
     start: JournalCursor,
-    /// The newest group that is durable.
+    /// The newest durable journal commit.
     durable_commit: u64,
     is_clean: bool,
 }
 
 enum CheckpointStage {
-    /// Writes the tails that had something durable when the checkpoint began.
+    /// Flushes the in-memory tails that held durable data when the checkpoint began.
     WriteOut {
         logs: VecDeque<Weak<Log>>,
     },
@@ -59,7 +59,7 @@ enum CheckpointStage {
     SyncNames {
         directories: Vec<Arc<Path>>,
     },
-    /// Takes the entries log by log. The entries of the logs in `waits` have ends that are not durable yet.
+    /// Captures the state of each log. The logs in `waits` were captured with end offsets that are not yet durable.
     Capture {
         after: Option<u64>,
         builder: CheckpointBuilder,
@@ -75,19 +75,19 @@ enum CheckpointStage {
     SyncFile,
 }
 
-/// A segment to be synced, its log, and its key: the log's identity and the segment's base offset.
+/// A segment to be synced: its key (log id and base offset), its log, and the segment.
 type DirtySegment = ((u64, Offset), Weak<Log>, Arc<Segment>);
 
-/// What the sync of a segment makes durable of its log.
+/// A segment sync in progress, and the log position that it will make durable.
 pub(super) struct SegmentSync {
     log: Arc<Log>,
     segment: Offset,
     written: LogPosition,
 }
 
-/// Files that a step gives to the syncers. Nothing else is done until they are synced, so it is about two for each thread.
+/// The most files handed to the sync threads at once, about two per thread. The flusher waits for all of them.
 const SYNCS_MAX: usize = 16;
-/// Entries captured in one step.
+/// The most logs captured for a checkpoint in one step.
 const CAPTURED_MAX: usize = 512;
 const WAIT: Duration = Duration::from_micros(500);
 
@@ -127,7 +127,7 @@ impl Flusher {
             }
             journal.published
         };
-        // Every log with something durable and unwritten is in one of these queues or being written.
+        // Every log with durable data that is not yet in a segment is in one of these queues, or is being written.
         let mut logs: VecDeque<Weak<Log>> = self.writing.iter().map(Arc::downgrade).collect();
         {
             let work = self.shared.work.lock();
@@ -140,8 +140,8 @@ impl Flusher {
             Some(PendingCheckpoint { plan: CheckpointPlan { start, durable_commit, is_clean }, stage });
     }
 
-    /// Begins the checkpoint of a clean stop; the journal is sealed. If tails stay in the journal, a replay begins
-    /// where the checkpoint before has it begin.
+    /// Begins the final checkpoint of a clean shutdown. If unflushed data stays in the journal, the checkpoint keeps
+    /// the replay position of the previous one.
     pub(super) fn begin_last_checkpoint(&mut self) {
         if !self.leaves_tails() {
             self.begin_checkpoint(true);
@@ -153,8 +153,8 @@ impl Flusher {
         self.checkpointing = Some(PendingCheckpoint { plan, stage });
     }
 
-    /// Gives up a checkpoint for whose syncs there is no time. False if there is none, if it has begun to capture logs,
-    /// or if the journal needs it.
+    /// Abandons the current checkpoint to speed up a shutdown. Returns false if there is none, if it has begun to
+    /// capture logs, or if the journal needs it to free space.
     pub(super) fn abandon_checkpoint(&mut self) -> bool {
         let is_early = |checkpointing: &PendingCheckpoint| {
             matches!(
@@ -266,19 +266,19 @@ impl Flusher {
         self.dirty.iter().take(max).map(entry).collect()
     }
 
-    /// Begins the syncs of some segments without a checkpoint, since an unsynced segment keeps its file open.
+    /// Syncs some segments ahead of the next checkpoint, since each unsynced segment keeps a file open.
     pub(super) fn sync_some_segments(&mut self) {
         let mut segments = self.segments_to_sync(SYNCS_MAX);
         self.sync_segments(&mut segments);
     }
 
-    /// Begins the syncs of the next segments. A sync covers what was written before it began.
+    /// Starts syncing the next segments. A sync covers only what was written before it began.
     fn sync_segments(&mut self, segments: &mut VecDeque<DirtySegment>) {
         while self.covered.len() < SYNCS_MAX
             && let Some((key, log, segment)) = segments.pop_front()
         {
             if self.dirty.remove(&key).is_none() {
-                continue; // The segment was cut, dropped or deleted meanwhile.
+                continue; // The segment was truncated, dropped or deleted meanwhile.
             }
             let Some(log) = log.upgrade().filter(|log| log.log_id() == key.0) else { continue };
             let written = log.state().ends().written;
@@ -300,12 +300,12 @@ impl Flusher {
         let mut done = after;
         for log in logs {
             let mut state = log.state();
-            // The truncation is durable but not yet applied in memory: the log is captured later.
+            // A truncation is durable but not yet applied in memory, so the log is captured later.
             if state.is_truncating() {
                 return CaptureProgress::Not { after: done };
             }
             done = Some(log.log_id());
-            // The record of the deletion may lie before the place where a replay would begin.
+            // A deleted log must be left out, since replay may begin after the journal record of its deletion.
             if state.is_gone() {
                 continue;
             }
@@ -369,7 +369,7 @@ impl Flusher {
         if self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
             self.shared.remove_marker_file(layout::ACCEPT_LOSS);
         }
-        // The older checkpoint keeps its groups, in case the newer file rots.
+        // The journal keeps what the older checkpoint needs, in case the newer checkpoint file gets corrupted.
         let [one, other] = checkpoints.starts;
         let is_careless = self.shared.settings.has(Mutant::RecycleAfterOneCheckpoint);
         let oldest = if is_careless { one.max(other) } else { one.min(other) };
@@ -389,14 +389,14 @@ impl Flusher {
         }
     }
 
-    /// Whether the entries wait for groups: the journal may have to grow for these.
+    /// Whether the checkpoint is waiting for journal commits. The journal may then have to exceed its size limit.
     pub(super) fn checkpoint_waits_for_commits(&self) -> bool {
         matches!(&self.checkpointing, Some(PendingCheckpoint { stage: CheckpointStage::Wait { .. }, .. }))
     }
 }
 
 impl SegmentSync {
-    /// Notes that the sync has returned.
+    /// Advances the log's recovery point after the sync has returned.
     pub(super) fn note(&self) {
         self.log.state().segment_is_synced(self.segment, self.written);
     }
@@ -414,7 +414,7 @@ fn is_durable(log: &Weak<Log>, end: Offset) -> bool {
     if state.gate() == AppendGate::Deleted && !state.is_gone() && state.ends().durable_end < end {
         log.shared.settings.reached(RareState::DeletionDuringCheckpoint);
     }
-    // If the log was cut or deleted since, a replay finds the record behind this entry. A deletion that is only asked
-    // for may lose its record, and then the journal must bring the log to the entry's end.
+    // If the log was truncated or deleted since its capture, replay finds that record. A deletion that is not yet
+    // durable does not count: its record may be lost, and the journal must then reach the captured end offset.
     state.ends().durable_end >= end || state.ends().log_end < end || state.is_gone()
 }

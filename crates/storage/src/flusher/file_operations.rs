@@ -1,6 +1,6 @@
-//! Changes of names and files: removes segments below the log start, replaced segments and deleted logs, and names
-//! segments for direct pieces. Nothing goes before its record is durable (invariant 3); each call of the disk is a step
-//! of its own.
+//! The flusher's file operations: it removes deleted and replaced segments and deleted logs, and creates segment files
+//! for direct writes. Nothing is removed before its journal record is durable (invariant 3). Each disk call is one
+//! step.
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::rare_states::RareState;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
-/// A change of files that is under way.
+/// A multi-step file operation in progress.
 pub(super) enum FileOperation {
     Truncation(Truncation),
     CreateFile { log: Arc<Log>, stage: CreateFileStage },
@@ -24,16 +24,16 @@ pub(super) enum FileOperation {
     Remove { log: Arc<Log>, stage: RemoveStage },
 }
 
-/// Segments that were dropped at one time, and the checkpoint after which their files may go.
+/// Segments dropped below the log start offset, and the checkpoint after which their files may be deleted.
 pub(super) struct Unlink {
     log: Arc<Log>,
-    /// The dropped segments begin below this offset. What is dropped later waits for a later checkpoint.
+    /// Covers the dropped segments that begin below this offset. Later drops wait for a later checkpoint.
     below: Offset,
     sequence: u64,
 }
 
 impl Unlink {
-    /// Covers everything that is dropped now.
+    /// Covers all segments that the log has dropped so far.
     pub fn new(log: Arc<Log>, sequence: u64) -> Self {
         let below = log.state().files().segments[0].base_offset();
         Self { log, below, sequence }
@@ -47,13 +47,13 @@ pub(super) enum CreateFileStage {
 }
 
 pub(super) enum RemoveStage {
-    /// The files that are still to be removed. `None` before the directory was read.
+    /// The files still to be removed, or `None` before the directory has been listed.
     Files(Option<VecDeque<String>>),
     Directory,
 }
 
 const REPLACE_WAIT: Duration = Duration::from_micros(500);
-/// How long dropped segments wait for a checkpoint before they ask for one.
+/// How long dropped segments wait for a checkpoint before the flusher starts one for them.
 const UNLINK_WAIT: Duration = Duration::from_millis(500);
 
 impl Flusher {
@@ -64,7 +64,7 @@ impl Flusher {
         let job = self.shared.work.lock().jobs.pop_front();
         let Some(job) = job else { return self.begin_unlink() };
         match job {
-            // Something that counts on the segments is under way: the job is tried again soon.
+            // A truncation or a segment replacement still needs the segments, so the job is retried shortly.
             job @ (FlusherJob::DropSegments { .. } | FlusherJob::PlanTruncation { .. })
                 if self.must_wait(job.log()) =>
             {
@@ -90,7 +90,7 @@ impl Flusher {
         Ok(Work::Done)
     }
 
-    /// Whether the log's segments are to stay as they are.
+    /// Whether a truncation or a segment replacement in progress needs the log's segments unchanged.
     fn must_wait(&self, log: &Log) -> bool {
         log.state().compaction.is_replacing() || self.is_planning(log)
     }
@@ -106,13 +106,13 @@ impl Flusher {
         for segment in &dropped {
             self.dirty.remove(&(log.log_id(), segment.base_offset()));
         }
-        // A checkpoint that is under way may have captured the log before.
+        // A checkpoint in progress may have captured the log before the drop, so it does not count.
         let under_way = u64::from(self.checkpointing.is_some());
         self.unlinks.push_back(Unlink::new(log, self.checkpoints.sequence + under_way + 2));
         self.unlink_checkpoint_at.get_or_insert(self.shared.env.clock.now() + UNLINK_WAIT);
     }
 
-    /// Begins to remove the files of dropped segments whose producers both checkpoints know.
+    /// Starts deleting the files of dropped segments, once both checkpoints contain their producer state.
     fn begin_unlink(&mut self) -> StepResult {
         if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
             let Unlink { log, below, .. } = self.unlinks.pop_front().expect("checked above");
@@ -123,7 +123,7 @@ impl Flusher {
         if self.unlinks.is_empty() {
             self.unlink_checkpoint_at = None;
         }
-        // The files take space, and no other reason for a checkpoint may come for long.
+        // Forces a checkpoint, since the files use disk space and the next regular checkpoint may be far off.
         match self.unlink_checkpoint_at {
             _ if self.closing.is_some() => Ok(Work::Idle),
             Some(at) if self.now() >= at && self.checkpointing.is_none() => {
@@ -169,7 +169,7 @@ impl Flusher {
                 Some(FileOperation::Remove { log, stage })
             }
             FileOperation::Remove { log, stage: RemoveStage::Directory } => {
-                // Files that others have put there go too, as in Kafka.
+                // Foreign files in the log's directory are removed too, as in Kafka.
                 match env::disk::remove_dir_all(&*self.shared.env.disk, &log.directory()) {
                     Err(error) if is_in_use(&error) => self.leave_behind(&error),
                     Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -235,7 +235,7 @@ impl Flusher {
         Ok(Some(FileOperation::CreateFile { log, stage }))
     }
 
-    /// Removes one file. Returns the names that are left, or `None` after the last.
+    /// Removes one file. Returns the remaining file names, or `None` when there are no more.
     fn remove_one_file(
         &mut self,
         log: &Log,
@@ -261,7 +261,7 @@ impl Flusher {
         Ok(Some(names))
     }
 
-    /// Warns once that a file could not be removed. The file costs space and nothing else.
+    /// Warns once that a file could not be removed. The file only wastes space.
     fn leave_behind(&mut self, error: &dyn std::fmt::Display) {
         if !std::mem::replace(&mut self.has_left_behind, true) {
             let directory = self.shared.path.display();

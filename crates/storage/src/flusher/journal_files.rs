@@ -1,5 +1,5 @@
-//! New journal files. Each is written whole and synced, its name too, before it is used. One is kept ready, so that the
-//! committer hardly ever waits.
+//! Preallocates journal files. Each is filled with zeros and synced, with its directory, before it is used. One spare
+//! file is kept ready, so that the committer rarely waits.
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl Flusher {
             let wanted = journal.wanted_bytes.unwrap_or(0).next_multiple_of(BLOCK as u64);
             let size_bytes = settings.journal_file_bytes.max(wanted);
             let is_bounded = journal.total_bytes + size_bytes <= settings.journal_bytes_max;
-            // The journal also grows for a group larger than any file, which would wait for ever.
+            // The journal also exceeds its size limit for a commit batch that is larger than any file.
             let is_needed = journal.wanted_bytes.is_some() && (may_exceed || wanted > settings.journal_file_bytes);
             let fits = journal.free.iter().any(|slot| slot.size_bytes >= wanted);
             let is_enough = fits && journal.gaps.is_empty();

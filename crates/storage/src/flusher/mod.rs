@@ -1,6 +1,6 @@
-//! The flusher: writes tails to segments in pieces, cuts and removes files, makes journal files, and takes checkpoints.
-//! It is one thread that does one thing after the other, at most one write or sync in a step, so its parts need no lock
-//! against each other.
+//! The flusher thread. It writes the in-memory tails of logs to their segments, truncates and removes files, creates
+//! journal files, and takes checkpoints. It does one thing at a time, with at most one write or sync per step, so its
+//! parts need no locks between them.
 mod checkpoint_writer;
 mod file_operations;
 mod journal_files;
@@ -32,33 +32,32 @@ use journal_files::NewJournalFile;
 use shutdown::Shutdown;
 pub(crate) use truncation::{TruncationSender, TruncationTarget};
 
-/// What the flusher is asked to do.
+/// The flusher's work queues.
 #[derive(Default)]
 pub(crate) struct FlusherWork {
-    /// Logs whose tails have enough for a piece, each at most once.
+    /// Logs whose in-memory tails are due to be written to their segments. Each appears at most once.
     pub ready: VecDeque<Weak<Log>>,
-    /// Logs whose tails have less to write, each at most once, and when they are to be written.
+    /// Logs with little unwritten data, and the time at which it is written anyway. Each appears at most once.
     pub aging: VecDeque<(Instant, Weak<Log>)>,
     pub jobs: VecDeque<FlusherJob>,
-    /// Somebody asks for a checkpoint now.
+    /// Whether an immediate checkpoint was requested.
     pub wants_checkpoint: bool,
     pub closing: Option<TicketSender<Result<(), Offline>>>,
 }
 
 pub(crate) enum FlusherJob {
-    /// The record of a truncation or a reset is durable.
+    /// Apply a truncation or reset whose journal record is durable.
     Truncation {
         log: Arc<Log>,
     },
     DropSegments {
         log: Arc<Log>,
     },
-    /// Make the active segment's file, and its name durable.
+    /// Create the active segment's file and sync its directory.
     CreateFile {
         log: Arc<Log>,
     },
-    /// Find out what a truncation or a reset leaves, set committed records aside if `keeps` says so, and have the
-    /// journal record the change.
+    /// Prepare a truncation or reset, back up the removed records if `sets_aside` is true, and journal the change.
     PlanTruncation {
         log: Arc<Log>,
         goal: TruncationTarget,
@@ -103,54 +102,54 @@ impl LogDirContext {
 pub(crate) struct Flusher {
     shared: Arc<LogDirContext>,
     registry: Arc<LogRegistry>,
-    /// The log whose pieces are being written.
+    /// The log whose in-memory tail is being written to its segments.
     writing: Option<Arc<Log>>,
     change: Option<FileOperation>,
-    /// Truncations that are being planned.
+    /// Truncations that are being prepared.
     plans: VecDeque<truncation::TruncationPlan>,
-    /// Truncations that wait for their record, by the log's identity.
+    /// Truncations that are waiting for their journal record to become durable, by log id.
     planned: BTreeMap<u64, truncation::PlannedTruncation>,
     unlinks: VecDeque<file_operations::Unlink>,
     unlink_checkpoint_at: Option<Instant>,
     journal_file: Option<NewJournalFile>,
     checkpoints: Checkpoints,
     checkpointing: Option<PendingCheckpoint>,
-    /// What the syncs that are under way make durable.
+    /// The segment syncs in progress.
     covered: Vec<SegmentSync>,
-    /// Segments with bytes that no sync has covered.
+    /// Segments with unsynced data, by log id and base offset.
     dirty: BTreeMap<(u64, Offset), Arc<Segment>>,
-    /// Directories that got or lost names since their last sync.
+    /// Directories in which files were created or removed since their last sync.
     dirty_directories: BTreeSet<Arc<Path>>,
-    /// A write has found no space: writes are tried again at this time.
+    /// Set when a write has found the disk full: writes are retried at this time.
     full_until: Option<Instant>,
-    /// When the free space is looked at again.
+    /// When the free disk space is next checked.
     space_at: Instant,
     retention_at: Instant,
     producer_expiration_at: Instant,
-    /// When the directories that are set aside are counted again.
+    /// When the backups in `set-aside/` are next counted.
     set_aside_at: Instant,
-    /// A checkpoint's step and a piece take turns.
+    /// Flips with each step, so that checkpoints and segment writes get priority alternately.
     turn: bool,
     closing: Option<Shutdown>,
-    /// The warning about deleted files that could not be removed was logged.
+    /// Whether the warning about files that could not be removed has been logged.
     has_left_behind: bool,
 }
 
-/// What a part of the flusher has done in its turn.
+/// Whether one of the flusher's tasks did any work when it was polled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Work {
     Done,
     Idle,
-    /// Nothing now, but there is something to do at this time.
+    /// The task is idle now, but has work at this time.
     Later(Instant),
 }
 
-/// Why the flusher cannot go on with something.
+/// Why one of the flusher's tasks cannot continue.
 #[derive(Debug)]
 enum FlushError {
-    /// A write found no space, or a file no descriptor: the work is tried again later.
+    /// Disk space or file descriptors ran out. The work is retried later.
     Full,
-    /// The directory cannot keep its promises any more.
+    /// Durability can no longer be guaranteed, so the log directory goes offline.
     Fatal { what: &'static str, error: String },
 }
 
@@ -174,13 +173,13 @@ impl Flusher {
         let mut dirty = BTreeMap::new();
         let mut dirty_directories = BTreeSet::new();
         for log in registry.after(None, usize::MAX) {
-            // Recovery has written files that the next checkpoint must sync.
+            // Recovery may have written files that the next checkpoint must sync.
             let mut state = log.state();
             if state.tail().is_empty() && state.take_unsynced_names() && state.files().directory.is_made {
                 dirty_directories.insert(log.directory());
             }
-            // Segments with direct pieces count too: only a sync moves S over these, and the journal keeps their
-            // records until then.
+            // Segments that were written directly need a sync too: only that advances the recovery point, and until
+            // then the journal must keep their records.
             let is_unsynced = |segment: &Segment| {
                 state.ends().synced.offset < state.ends().written.offset
                     && segment.base_offset() >= state.ends().synced.place.segment
@@ -230,9 +229,9 @@ impl Flusher {
         self.shared.env.clock.now()
     }
 
-    /// Runs the parts in the order of their urgency, until one of them does something.
+    /// Polls the flusher's tasks in priority order, until one of them does some work.
     fn advance(&mut self) -> StepResult {
-        // A sync covers what was written before it began. Until that is noted nothing is cut, dropped or moved.
+        // Nothing is truncated, dropped or moved until the running syncs have finished and been recorded.
         match self.shared.sync_next(SyncOwner::Flusher) {
             SyncProgress::Nothing => self.covered.drain(..).for_each(|covered| covered.note()),
             SyncProgress::Synced => return Ok(Work::Done),
@@ -284,8 +283,8 @@ impl Flusher {
         Ok(soonest.map_or(Work::Idle, Work::Later))
     }
 
-    /// Refuses produces while what is let in might find no space (invariant 6). A disk that does not tell its free space is
-    /// taken to have some: a write that finds none says so itself.
+    /// Marks the disk as full, which rejects produce requests, if admitted data might not fit (invariant 6). If the
+    /// free space is unknown, the disk counts as not full until a write fails.
     fn check_space(&mut self) {
         let now = self.now();
         if now < self.space_at {
@@ -296,7 +295,7 @@ impl Flusher {
             Ok(space) => {
                 self.shared.note_space(space);
                 let needed = self.shared.settings.free_bytes_min + self.shared.budget.used() as u64;
-                // A tmpfs without a size says 0 of 0.
+                // A tmpfs without a size limit reports 0 of 0 bytes free.
                 let lacks = space.free_bytes < needed && space.total_bytes > 0;
                 self.shared.set_full(lacks || self.full_until.is_some());
             }
@@ -304,7 +303,7 @@ impl Flusher {
         }
     }
 
-    /// The directory is offline: tells every log's listener, and drops all queued work.
+    /// Notifies every log's listener that the directory is offline, and drops all queued work.
     fn leave(&mut self) {
         for log in self.registry.after(None, usize::MAX) {
             let listener = log.state().abandon();
@@ -341,14 +340,14 @@ impl Worker for Flusher {
     }
 }
 
-/// Whether somebody still uses the file. NFS and FUSE keep a removed file under a hidden name until it is closed, and
-/// refuse to remove that name.
+/// Whether a removal failed because the file is still open. NFS and FUSE keep a removed file under a hidden name until
+/// it is closed, and refuse to remove that name.
 fn is_in_use(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{DirectoryNotEmpty, PermissionDenied, ResourceBusy};
     matches!(error.kind(), DirectoryNotEmpty | PermissionDenied | ResourceBusy)
 }
 
-/// What the error of a write means: without space the write waits. Any other error takes the directory offline, since
+/// Classifies a write error. A full disk means waiting. Any other error takes the log directory offline, since
 /// acknowledged records could not be kept.
 fn segment_error(what: &'static str, error: &SegmentError) -> FlushError {
     if error.is_out_of_space() { FlushError::Full } else { fatal(what, error) }

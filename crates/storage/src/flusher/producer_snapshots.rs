@@ -1,4 +1,4 @@
-//! Writes snapshots of a log's producers beside its segments, and removes those that no truncation would begin with.
+//! Writes producer state snapshots beside a log's segments, and removes those that a truncation would not use.
 use std::sync::Arc;
 
 use record::Offset;
@@ -8,11 +8,11 @@ use crate::log::Log;
 use crate::producer_snapshots;
 use crate::producer_state::{ProducerState, SnapshotInfo};
 
-/// This many of the newest snapshots always stay, since most truncations take little.
+/// This many of the newest snapshots are always kept, since most truncations remove little.
 const NEWEST: usize = 2;
 
 impl Flusher {
-    /// Errors are only logged: without the snapshot a truncation reads more, and finds the same.
+    /// Errors are only logged: without the snapshot, a truncation reads more of the log and gets the same state.
     pub(super) fn write_snapshot(&self, log: &Arc<Log>, producers: &ProducerState, info: &SnapshotInfo) {
         let disk = &*self.shared.env.disk;
         let directory = log.directory();
@@ -27,8 +27,8 @@ impl Flusher {
     }
 }
 
-/// Which of the snapshots that end at `ends` may go: those from before the first segment, and all but the first of each
-/// segment, but never the newest ones. Segments begin at `bases`.
+/// Returns the snapshots that may be deleted, given their end offsets and the segments' base offsets. The first
+/// snapshot of each segment and the newest ones are kept.
 fn superfluous(ends: &[Offset], bases: &[Offset]) -> Vec<Offset> {
     let segment_of = |end: Offset| bases.partition_point(|base| *base <= end);
     let older = &ends[..ends.len().saturating_sub(NEWEST)];

@@ -1,5 +1,5 @@
-//! Retention: now and then each log gives up its oldest segments if they are too old or too many. As for DeleteRecords,
-//! the journal records the later log start first. Idle producers expire here too, at an interval of their own.
+//! Applies time and size retention to all logs periodically. As for DeleteRecords, the journal first records the new
+//! log start offset. Idle producers are also expired here, at their own interval.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
             return;
         }
         if expired == retained.len() {
-            // All segments have expired: a new one takes the next appends, as in Kafka.
+            // All segments have expired, so a new active segment is rolled, as in Kafka.
             log.shared.settings.reached(RareState::RetentionOfAll);
             let base = state.ends().log_end;
             log.roll(&mut state, base, wall);
@@ -94,7 +94,7 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         let to = state.files().segments[expired].base_offset();
         assert!(to <= view.high_watermark, "retention removes committed records only");
         if to <= state.ends().log_start {
-            // These segments were given up before, when some were still being written.
+            // The log start offset has already passed these segments, but they were still being written at the time.
             drop(state);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
             return;
@@ -102,6 +102,6 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         to
     };
     tracing::info!(log = %log.name(), %log_start, "retention removes the segments below the new log start");
-    // Nobody waits for the answer: the next check asks again.
+    // The result is ignored, since the next retention check tries again.
     drop(log.advance_log_start(log_start));
 }

@@ -1,5 +1,5 @@
-//! Writes what is durable from the tails to the segments, in large pieces, or after a second if there is little. The
-//! kernel begins to write large pieces back at once, so that a checkpoint's syncs find little left to do.
+//! Writes durable data from the logs' in-memory tails to their segments: in large writes, or after a second if there is
+//! little. Large writes start kernel writeback at once, so that a checkpoint's syncs have little left to do.
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
 
@@ -12,17 +12,16 @@ use crate::log::Log;
 use crate::log::state::{LogPosition, LogState};
 use crate::segment::{FilePosition, Segment};
 
-/// One write takes no more than this, so that nothing else waits long.
+/// The size limit of one segment write, so that other work does not wait long.
 const WRITE_BYTES_MAX: usize = 1 << 20;
-/// The kernel is asked to begin writing back from this size on: smaller pieces would each cost a disk write, and perhaps
-/// another one for the same page a second later.
+/// Writeback is started at once for writes of at least this size. For smaller ones it would cost a disk write each, and
+/// perhaps another for the same page a second later.
 const WRITEBACK_BYTES_MIN: usize = 64 << 10;
-/// One system call takes no more parts than this.
+/// The most buffers in one vectored write.
 const PARTS_MAX: usize = 1024;
 
 impl Log {
-    /// Puts the log into one of the flusher's queues if its tail has something to write. True if the flusher should be
-    /// woken.
+    /// Queues the log for the flusher if it has data to write. Returns true if the flusher should be woken.
     pub(crate) fn schedule_flush(self: &Arc<Self>, state: &mut LogState) -> bool {
         if state.queues.is_ready() {
             return false;
@@ -45,7 +44,7 @@ impl Log {
                 self.shared.env.clock.now() + self.shared.settings.segment_write_delay,
                 Arc::downgrade(self),
             ));
-            // The flusher sleeps until the first log of the queue is due: only that one has to wake it.
+            // The flusher sleeps until the first log in the queue is due, so only the first needs to wake it.
             return is_first || self.shared.budget.is_under_pressure();
         }
         self.shared.budget.is_under_pressure()
@@ -75,7 +74,7 @@ impl Flusher {
         }
     }
 
-    /// Tails that have waited long enough, or all of them if memory is short, become ready.
+    /// Moves logs to the ready queue when their data has waited long enough, or at once if memory is short.
     pub(super) fn step_aging(&mut self) -> StepResult {
         let now = self.now();
         if let Some(until) = self.full_until.filter(|until| *until > now) {
@@ -94,7 +93,7 @@ impl Flusher {
             let log = log.upgrade();
             work.aging.pop_front();
             let Some(log) = log else { continue };
-            // The log's lock comes before the queue's.
+            // Lock order: the log's lock must be taken before the queue's.
             drop(work);
             {
                 let mut state = log.state();
@@ -122,7 +121,7 @@ impl Flusher {
         false
     }
 
-    /// Does the next thing for the log's tail: one call to the disk, or nothing if there is no more to write.
+    /// Makes the next disk call to write the log's in-memory tail to its segments, if anything is left to write.
     pub(super) fn flush_tail(&mut self, log: &Arc<Log>) -> StepResult {
         let snapshot = log.state().take_snapshot(log.log_id(), self.shared.settings.snapshot_bytes);
         if let Some((producers, info)) = snapshot {
@@ -131,8 +130,8 @@ impl Flusher {
         }
         let next = {
             let mut state = log.state();
-            // A log whose deletion is only asked for is still written, since a crash can bring it back whole. The
-            // directory of a log that is gone may be gone too: nothing is written or synced there.
+            // A log is still written until its deletion is durable, since a crash could bring it back. After that its
+            // directory may be gone, so nothing is written or synced there.
             if state.is_gone() {
                 return Ok(Work::Idle);
             }
@@ -142,7 +141,7 @@ impl Flusher {
             }
             let before = state.ends().written.place.segment;
             if state.step_over_direct(&self.shared.budget) {
-                // The direct pieces are synced, but only a sync by the flusher moves S.
+                // Direct writes are already synced, but only a sync by the flusher advances the recovery point.
                 let segments = state.files().segments.iter().filter(|segment| segment.base_offset() >= before);
                 let passed = segments.take_while(|segment| segment.base_offset() <= state.ends().written.place.segment);
                 self.dirty.extend(passed.map(|segment| ((log.log_id(), segment.base_offset()), segment.clone())));
@@ -173,7 +172,7 @@ impl Flusher {
         }
         let size_bytes: usize = parts.iter().map(Bytes::len).sum();
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
-        // From here on the segment must be synced, whatever comes of the write.
+        // The segment is marked dirty first, because even a failed write may change the file.
         self.dirty.insert((log.log_id(), segment.base_offset()), segment.clone());
         segment.write_at(&slices, position).map_err(|error| segment_error("a write to a segment failed", &error))?;
         let reached = position + size_bytes as u32;
@@ -189,7 +188,7 @@ impl Flusher {
         Ok(Work::Done)
     }
 
-    /// Makes the log's directory, then the segment's file, one a step.
+    /// Creates the log's directory and then the segment's file, one per step.
     pub(super) fn make_file(&mut self, log: &Arc<Log>, segment: &Arc<Segment>) -> StepResult {
         if !log.state().files().directory.is_made {
             match self.shared.env.disk.create_dir(&log.directory()) {
@@ -202,7 +201,7 @@ impl Flusher {
             self.dirty_directories.insert(self.shared.path.clone());
             return Ok(Work::Done);
         }
-        // A segment that was written before may lack its file too: it may have gone while no broker ran.
+        // Even a segment that was written before may lack its file, if it was removed while the broker was down.
         let is_new = segment.open_or_create().map_err(|error| segment_error("a segment cannot be made", &error))?;
         if is_new {
             self.dirty_directories.insert(log.directory());
@@ -214,9 +213,9 @@ impl Flusher {
 
 enum NextWrite {
     Nothing,
-    /// Enough of the segment's index is known to be worth a write.
+    /// Enough index entries are pending to be worth a write.
     Index(Arc<Segment>, FilePosition),
-    /// The segment is full and written; the next begins here.
+    /// The segment is full and completely written. The offset is the base offset of the next one.
     Seal(Arc<Segment>, Offset),
     Write {
         segment: Arc<Segment>,

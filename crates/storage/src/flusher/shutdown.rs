@@ -1,6 +1,6 @@
-//! A clean stop: everything that was appended becomes durable, the journal is sealed, a last checkpoint is taken, and
-//! the workers end. A few unfinished files are written and synced, so that the next start has nothing to replay. Many
-//! would take too long: their records stay in the journal, and the next start replays them.
+//! Clean shutdown: all appends become durable, the journal is sealed, a final checkpoint is written, and the worker
+//! threads stop. If only a few logs have unflushed data, it is written to their segments, so that the next startup has
+//! nothing to replay. Otherwise the data stays in the journal.
 use std::time::Duration;
 
 use env::Instant;
@@ -12,13 +12,13 @@ use crate::log::Log;
 pub(super) struct Shutdown {
     stage: ShutdownStage,
     sender: Option<TicketSender<Result<(), Offline>>>,
-    /// Files are written until this time. `None` if tails stay in the journal.
+    /// The deadline for writing segments. `None` if unflushed data stays in the journal.
     writes_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum ShutdownStage {
-    /// Until the committer has nothing left, and the files have everything that they are to have.
+    /// Waiting until the committer is idle and the segments have been written.
     WriteOut,
     StopCommitter,
     Checkpoint,
@@ -26,9 +26,9 @@ enum ShutdownStage {
 }
 
 const WAIT: Duration = Duration::from_micros(500);
-/// A clean stop writes files for at most this long.
+/// A clean shutdown writes segments for at most this long.
 const WRITES_MAX: Duration = Duration::from_millis(500);
-/// A clean stop writes no files if more than this many are unfinished.
+/// A clean shutdown skips writing segments if more than this many are unflushed.
 const FILES_MAX: usize = 128;
 
 impl Shutdown {
@@ -74,7 +74,7 @@ impl Flusher {
                 }
                 self.shared.set_stopped();
                 if let Some(sender) = self.closing.as_mut().and_then(|closing| closing.sender.take()) {
-                    // Who has stopped waiting needs no answer.
+                    // The caller may have stopped waiting.
                     let _ = sender.send(Ok(()));
                 }
                 ShutdownStage::Done
@@ -102,7 +102,7 @@ impl Flusher {
         }
     }
 
-    /// Whether the tails stay in the journal, from which the next start reads them.
+    /// Whether the shutdown leaves unflushed data in the journal, for the next startup to replay.
     pub(super) fn leaves_tails(&self) -> bool {
         self.closing.as_ref().is_some_and(|closing| closing.writes_until.is_none())
     }
@@ -113,7 +113,7 @@ impl Flusher {
         tails + self.dirty.len() <= FILES_MAX
     }
 
-    /// Whether nothing waits for the journal, and nothing but tails that stay there waits for a file.
+    /// Whether all work is done, apart from flushing data that the shutdown leaves in the journal.
     fn is_quiet(&mut self) -> bool {
         let leaves_tails = self.leaves_tails();
         let is_busy = self.change.is_some()
@@ -130,7 +130,7 @@ impl Flusher {
         !is_busy && !has_work && self.registry.after(None, usize::MAX).iter().all(is_settled)
     }
 
-    /// Writes the indexes of all active segments. Errors are only logged, since a start makes indexes anew.
+    /// Writes the indexes of all active segments. Errors are only logged, since indexes can be rebuilt.
     fn write_all_indexes(&mut self) {
         for log in self.registry.after(None, usize::MAX) {
             let (active, written) = {

@@ -1,6 +1,6 @@
-//! Truncations and resets. A plan finds, step by step, what stays of the log's last segment and of its producers, and
-//! sets committed records aside; then the journal records the change. When the record is durable the log is changed in
-//! memory, then in its files, and only then takes appends again.
+//! Log truncation and reset, in three phases. First the flusher computes the remaining last segment and producer state,
+//! and backs up committed records to `set-aside/`. Then the journal records the change. Once that record is durable,
+//! the log is changed in memory and on disk, and accepts appends again.
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
@@ -22,18 +22,17 @@ use crate::settings::Mutant;
 
 pub(crate) type TruncationSender = TicketSender<Result<Offset, TruncateError>>;
 
-/// What the caller of a truncation or a reset asks for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TruncationTarget {
-    /// The log ends before the batch that holds this offset.
+    /// Removes the batch that contains this offset, and all later ones.
     Truncate { to: Offset },
-    /// The log is empty, and begins here.
+    /// Empties the log and restarts it at this offset.
     Reset { start: Offset },
 }
 
-/// What becomes of the log.
+/// The state of the log after the truncation or reset.
 enum TruncationOutcome {
-    /// `left` is the last segment that stays, `producers` is their state at its end.
+    /// `left` is the remaining last segment, and `producers` is the producer state at its end.
     Truncation {
         left: SegmentSummary,
         producers: ProducerState,
@@ -43,27 +42,27 @@ enum TruncationOutcome {
     },
 }
 
-/// A change that is not yet with the committer.
+/// A truncation or reset that is being prepared and has not been handed to the committer yet.
 pub(super) struct TruncationPlan {
     log: Arc<Log>,
     sender: TruncationSender,
     outcome: TruncationOutcome,
-    /// Segments to be read for the producers: from where, and up to which position.
+    /// The segments to read to rebuild the producer state, each with its start and end position.
     files: VecDeque<(Arc<Segment>, FilePosition, u32)>,
-    /// Batches that only memory has, for the producers after the files.
+    /// Batches that are only in memory. They are applied to the producer state after the segments.
     tail: Vec<TailBatch>,
-    /// Sets aside the committed records that go, if there are any.
+    /// The backup of the committed records that the truncation removes, if there are any.
     backup: Option<TruncationBackup>,
 }
 
-/// A change whose record is not durable yet.
+/// A truncation or reset whose journal record is not durable yet.
 pub(super) struct PlannedTruncation {
     outcome: TruncationOutcome,
     backup_dir: Option<PathBuf>,
     sender: TruncationSender,
 }
 
-/// A change whose record is durable.
+/// A truncation or reset whose journal record is durable, and which is being applied to the files.
 pub(super) struct Truncation {
     log: Arc<Log>,
     removed: VecDeque<Arc<Segment>>,
@@ -82,11 +81,11 @@ enum TruncationStage {
     SyncDirectory,
 }
 
-/// What one step of a plan reads of a file.
+/// How many bytes one step reads while it rebuilds the producer state.
 const STEP_BYTES: u32 = 1 << 20;
 
 impl Flusher {
-    /// Whether files of this log must stay as they are, since a truncation counts on them.
+    /// Whether a truncation of this log is being prepared, so that its files must not change.
     pub(super) fn is_planning(&self, log: &Log) -> bool {
         self.plans.iter().any(|plan| std::ptr::eq(&*plan.log, log)) || self.planned.contains_key(&log.log_id())
     }
@@ -118,7 +117,7 @@ impl Flusher {
         let left = segment
             .plan_truncation(to.max(log_start), written, &mut unwritten.into_iter())
             .map_err(|error| fatal("a truncation cannot be planned", &error))?;
-        // Nothing is appended to a segment that compaction has written, and one may have come while this plan waited.
+        // A compacted segment takes no appends, and one may have been swapped in while this truncation was queued.
         if left.end_offset < log_start || left.generation > 0 {
             log.open_gate(&mut log.state());
             resolve(sender, Err(TruncateError::ResetRequired));
@@ -130,7 +129,7 @@ impl Flusher {
         Ok(())
     }
 
-    /// The newest known state of the producers from before the cut, and what must be read to bring it up to the cut.
+    /// Returns the latest known producer state before the truncation offset, and the data to replay on top of it.
     fn find_producers(&self, log: &Arc<Log>, left: &SegmentSummary) -> Result<ProducerReplay, FlushError> {
         let end = left.end_offset;
         let (known, first, epochs) = {
@@ -172,11 +171,12 @@ impl Flusher {
         Ok((producers, files, tail))
     }
 
-    /// Takes the next step of one of the plans.
+    /// Advances one of the truncations that are being prepared by one step.
     pub(super) fn step_plans(&mut self) -> StepResult {
         let Some(mut plan) = self.plans.pop_front() else { return Ok(Work::Idle) };
         if plan.log.state().gate() == AppendGate::Deleted {
-            resolve(plan.sender, Err(TruncateError::Deleted)); // A deleted log's files may go at any moment.
+            // The files of a deleted log may be removed at any moment.
+            resolve(plan.sender, Err(TruncateError::Deleted));
             return Ok(Work::Done);
         }
         if plan.read_some()? {
@@ -201,8 +201,8 @@ impl Flusher {
         Ok(Work::Done)
     }
 
-    /// The record of a truncation or a reset is durable: changes memory, under one lock. The files follow before the
-    /// log takes appends again.
+    /// Applies a durable truncation or reset in memory, under one lock. The files are changed afterwards, before the
+    /// log accepts appends again.
     pub(super) fn begin_truncation(&mut self, log: Arc<Log>) -> Result<(), FlushError> {
         let Some(planned) = self.planned.remove(&log.log_id()) else {
             return Err(fatal("a truncation", &"recorded but never planned"));
@@ -242,7 +242,7 @@ impl Flusher {
             return Ok(None);
         }
         truncation.stage = match truncation.stage {
-            // Newest first, so that what is left is always the beginning of a log.
+            // Segments are removed newest first, so that a crash always leaves a prefix of the log.
             TruncationStage::Remove => match truncation.removed.pop_back() {
                 Some(segment) => {
                     assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
@@ -270,7 +270,7 @@ impl Flusher {
                 let state = log.state();
                 let (producers, info) = (state.producers.clone(), state.snapshot_info(log.log_id()));
                 drop(state);
-                // Without the snapshot the next start reads more, and finds the same.
+                // A failure is harmless: without the snapshot, recovery reads more of the log and gets the same state.
                 if !producers.is_empty()
                     && let Err(error) = producer_snapshots::write(disk, &log.directory(), &producers, &info)
                 {
@@ -288,7 +288,7 @@ impl Flusher {
                 TruncationStage::SyncDirectory
             }
             TruncationStage::SyncDirectory => {
-                // The name of a moved file must be durable in the new directory before it is gone from the old one.
+                // A moved file must be durable in its new directory before its removal from the old one is.
                 for directory in truncation.backup_dir.iter().map(PathBuf::as_path).chain([&*log.directory()]) {
                     disk.sync_dir(directory).map_err(|error| fatal(what, &error))?;
                 }
@@ -300,11 +300,11 @@ impl Flusher {
     }
 }
 
-/// Producers at some offset, and files and batches that follow.
+/// A producer state, and the segment ranges and in-memory batches to replay on top of it.
 type ProducerReplay = (ProducerState, VecDeque<(Arc<Segment>, FilePosition, u32)>, Vec<TailBatch>);
 
 impl TruncationPlan {
-    /// What stays of the last segment, if any segment stays.
+    /// The last segment after the truncation, or `None` for a reset.
     fn left(&self) -> Option<&SegmentSummary> {
         match &self.outcome {
             TruncationOutcome::Truncation { left, .. } => Some(left),
@@ -312,7 +312,7 @@ impl TruncationPlan {
         }
     }
 
-    /// Reads on to the cut. False if everything is read.
+    /// Replays more batches into the producer state. Returns false when nothing is left to read.
     fn read_some(&mut self) -> Result<bool, FlushError> {
         let TruncationOutcome::Truncation { producers, .. } = &mut self.outcome else { return Ok(false) };
         let Some((segment, from, up_to)) = self.files.pop_front() else { return Ok(false) };
@@ -324,7 +324,7 @@ impl TruncationPlan {
             })
             .map_err(|error| fatal("producers cannot be rebuilt", &error))?;
         match scanned.stop {
-            // What the damaged part held is taken from the present state of the producers.
+            // The producers of the damaged part are taken from the current producer state instead.
             Some(stop) => tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault),
             None if scanned.end.position < up_to => self.files.push_front((segment, scanned.end, up_to)),
             None => {}
@@ -332,7 +332,7 @@ impl TruncationPlan {
         Ok(true)
     }
 
-    /// Everything is read: has the journal record the change.
+    /// Completes the producer state, and asks the committer to journal the truncation or reset.
     fn record(self) -> (Arc<Log>, PlannedTruncation) {
         let TruncationPlan { log, sender, mut outcome, tail, backup, .. } = self;
         let set_aside = backup.as_ref().map_or(0, |backup| backup.number);
@@ -353,7 +353,7 @@ impl TruncationPlan {
     }
 }
 
-/// The batches of a segment that are in memory only.
+/// Returns the positions of a segment's batches that are only in memory.
 fn places_behind(state: &LogState, segment: &Segment, written: FilePosition) -> Vec<BatchPosition> {
     let place = |batch: &TailBatch| {
         let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");

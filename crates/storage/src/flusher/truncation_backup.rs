@@ -1,6 +1,6 @@
-//! Sets aside records that may have been acknowledged, and that a log is about to lose. The rest of the segment that is
-//! cut is copied; whole segments are moved later, when the record of the cut is durable. The copy is durable before the
-//! journal records the cut. `ottla log dump` reads all of it.
+//! Backs up possibly acknowledged records to `set-aside/` before a truncation removes them. The removed part of the
+//! last segment is copied and synced before the journal records the truncation; whole segments are moved afterwards.
+//! `ottla log dump` can read the backup.
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use crate::set_aside::REMEDY;
 use crate::settings::Mutant;
 
 pub(super) struct TruncationBackup {
-    /// The number in the directory's name, and in the journal's record.
+    /// The number in the backup directory's name, which the journal record also carries.
     pub number: u32,
     pub directory: PathBuf,
     stage: BackupStage,
 }
 
 enum BackupStage {
-    /// Waits until the files have everything that was appended.
+    /// Waiting until all appended data is in the segment files.
     WriteOut,
     MakeDirectory,
-    /// Copies the rest of the segment that is cut, from `from` on.
+    /// Copying the part of the last segment that will be truncated, from position `from` on.
     Copy {
         file: Arc<dyn File>,
         source: Arc<Segment>,
@@ -48,7 +48,7 @@ const WHAT: &str = "records cannot be set aside";
 const COUNT_EVERY: Duration = Duration::from_secs(2);
 
 impl Flusher {
-    /// While anything is set aside, looks now and then whether the operator has removed it.
+    /// While `set-aside/` holds backups, periodically checks whether the operator has removed them.
     pub(super) fn step_set_aside(&mut self) -> StepResult {
         if self.shared.set_aside.get() == 0 || self.closing.is_some() {
             return Ok(Work::Idle);
@@ -60,7 +60,7 @@ impl Flusher {
         Ok(Work::Later(self.set_aside_at))
     }
 
-    /// Finds a free name for the directory, and changes nothing yet.
+    /// Picks an unused name for the backup directory, without creating it yet.
     pub(super) fn begin_backup(&self, log: &Log) -> Result<TruncationBackup, FlushError> {
         for number in 1.. {
             let directory = layout::set_aside_dir(&log.directory(), number);
@@ -75,8 +75,8 @@ impl Flusher {
         unreachable!("there are fewer directories than numbers")
     }
 
-    /// Makes the next call to the disk. `None` when everything is durable. `left` is what stays of the last segment, if
-    /// one stays.
+    /// Makes the next disk call of the backup. Returns `None` once the backup is durable. `left` is the last segment
+    /// after the truncation, or `None` for a reset.
     pub(super) fn advance_backup(
         &mut self,
         log: &Arc<Log>,
@@ -112,7 +112,7 @@ impl Flusher {
                     None => BackupStage::SyncSegments { segments: lost() },
                     Some((source, left)) => {
                         let path = backup.directory.join(file_name(left.end_offset, 0, FileKind::Log));
-                        // An earlier attempt may have made the file and found no space.
+                        // An earlier attempt may have created the file and then run out of space.
                         let made = disk.open(&path, OpenOptions::CREATE_NEW);
                         let made = made.or_else(|_| disk.open(&path, OpenOptions::WRITE));
                         BackupStage::Copy { file: made.map_err(io)?, source, from: left.size_bytes, copied: 0 }
@@ -166,7 +166,7 @@ impl Flusher {
     }
 }
 
-/// Tells the operator that the records are out of the log, and where they are.
+/// Logs an error that tells the operator which records were truncated and where their backup is.
 pub(super) fn report_set_aside(log: &Log, directory: &Path, end: Offset, new_end: Offset) {
     log.shared.set_aside.add_one();
     tracing::error!(

@@ -1,5 +1,5 @@
-//! Prints files as text, whatever state they are in: Kafka's files in the words of `kafka-dump-log`, and Ottla's own in
-//! the same manner. What does not check is reported and stepped over.
+//! `ottla log dump`: prints Kafka's file types in the format of `kafka-dump-log`, and Ottla's own in the same style.
+//! Damaged data is reported and skipped.
 use std::path::Path;
 
 use env::{Disk, File, OpenOptions};
@@ -15,19 +15,19 @@ use crate::producer_state::Snapshot;
 use crate::recovery::io_error;
 use crate::segment::{FileKind, entries_of_offsets, entries_of_times, parse_file_name};
 
-/// How much of a file is printed.
+/// How much detail a dump prints.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DumpDepth {
-    /// Every record of a batch, not the batch alone.
+    /// Whether to print each record, and not only the batch headers.
     pub records: bool,
-    /// Keys and values too.
+    /// Whether to print keys and values.
     pub contents: bool,
 }
 
-/// Puts a record into words, if it is of a topic whose records can be decoded.
+/// Formats a record as text, if it belongs to a topic whose records can be decoded.
 pub type Decode<'a> = &'a dyn Fn(&Record<'_>) -> Option<String>;
 
-/// Prints one file. False if it is none of the log engine's files.
+/// Prints one file. Returns false if it is not a file type of the storage engine.
 pub fn dump(
     disk: &dyn Disk,
     path: &Path,
@@ -96,7 +96,7 @@ fn segment(
         bytes.resize(HEADER_BYTES.min((len - at) as usize), 0);
         let read = file.read_at(&mut bytes, at)?;
         let size = BatchHeader::parse(&bytes[..read]).map_or(0, |header| header.size_bytes());
-        // A damaged length may ask for more than the file has: no memory is taken for that.
+        // A damaged length field may exceed the file, and must not cause a large allocation.
         if size > 0 && at + size as u64 <= len {
             bytes.resize(size, 0);
             let read = file.read_at(&mut bytes, at)?;
@@ -149,12 +149,12 @@ fn time_name(batch: &BatchView<'_>) -> &'static str {
     }
 }
 
-/// A batch's records may be this large, decompressed.
+/// The limit on the decompressed size of a batch.
 const BODY_BYTES_MAX: usize = 1 << 30;
 
 fn records(batch: &BatchView<'_>, depth: DumpDepth, decode: Decode<'_>, out: &mut dyn FnMut(Line) -> bool) -> bool {
     if !batch.crc_is_valid() {
-        return true; // The batch's line says so.
+        return true; // The batch's own line already reports the invalid CRC.
     }
     let mut decompressor = Decompressor::default();
     let body = match decompressor.body(batch, BODY_BYTES_MAX) {

@@ -1,7 +1,7 @@
-//! What a dump says: one line for each thing, as names and values, so that people and programs read the same.
+//! The output lines of `ottla log dump`, as named fields, so that text and JSON output show the same data.
 use std::fmt;
 
-/// One line of a dump. An inner line belongs to the last outer one, and is printed behind `| `.
+/// One line of a dump. An inner line belongs to the last outer line, and is printed with the prefix `| `.
 #[derive(Clone, Debug, Default)]
 pub struct Line {
     pub is_inner: bool,
@@ -13,7 +13,7 @@ pub enum Value {
     Flag(bool),
     Number(i128),
     Text(String),
-    /// A key or a value of a record: null is not empty.
+    /// A record's key or value. `None` means null, which is distinct from empty.
     Bytes(Option<Vec<u8>>),
 }
 
@@ -44,7 +44,7 @@ impl Line {
     }
 }
 
-/// Prints a line as Kafka's tools do.
+/// Formats the line as Kafka's tools do.
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_inner {

@@ -1,4 +1,4 @@
-//! One thing that is not as it was written: where, why, and what becomes of it.
+//! A finding of `ottla log verify`: where the problem is, what it is, and how to fix it.
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -16,18 +16,18 @@ pub struct Finding {
     pub remedy: Remedy,
 }
 
-/// What to do about a finding, or what the next start does.
+/// What the operator should do about a finding, or what the next startup does.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Remedy {
-    /// Not damage: something to know.
+    /// The finding is only informational.
     Nothing,
-    /// Not damage: a log that the metadata does not know.
+    /// The log is not damaged, but the cluster metadata does not know it.
     Stray,
-    /// The broker makes the file anew from others.
+    /// The broker rebuilds the file from other files.
     Rebuilt,
-    /// The broker serves everything else.
+    /// The broker starts and serves everything except the damaged records.
     Start,
-    /// The log refuses appends until the operator accepts that records may be lost.
+    /// The log rejects appends until the operator accepts that records may be lost.
     AcceptLoss,
     /// The broker does not start.
     Refused,
@@ -52,7 +52,7 @@ impl Finding {
 }
 
 impl Remedy {
-    /// A word for programs.
+    /// The remedy's name in machine-readable output.
     pub fn name(self) -> &'static str {
         match self {
             Remedy::Nothing => "nothing",

@@ -1,4 +1,4 @@
-//! Checks index files against their segment: each entry must tell the truth about the batch that it names.
+//! Verifies index files against their segment: each entry must match the batch that it points to.
 use env::File;
 use record::Timestamp;
 
@@ -7,7 +7,7 @@ use super::{Finding, Remedy};
 use crate::OpenError;
 use crate::segment::{self, BatchPosition, Damage, FileKind, FilePosition, Segment};
 
-/// Goes through the segment's batches once, beside the entries of both indexes. Returns how many batches are sound.
+/// Checks both indexes in one pass over the segment. Returns the number of valid batches.
 pub(super) fn verify(
     log: &InspectedLog<'_>,
     segment: &Segment,
@@ -46,7 +46,7 @@ pub(super) fn verify(
             next_time += 1;
         }
     });
-    // In a damaged segment the entries cannot be judged.
+    // Index entries cannot be verified against a damaged segment.
     if damage.is_empty() {
         let name = &log.plan().name;
         let range = segment.base_offset()..written.offset;
@@ -63,7 +63,7 @@ pub(super) fn verify(
     Ok(batches)
 }
 
-/// The first entry that does not follow on the one before it.
+/// Returns the position of the first entry that is not greater than its predecessor.
 fn out_of_order<A: PartialOrd, B: PartialOrd>(entries: &[(A, B)]) -> Option<usize> {
     let index = entries.windows(2).position(|pair| pair[1].0 <= pair[0].0 || pair[1].1 <= pair[0].1)?;
     Some(index + 1)

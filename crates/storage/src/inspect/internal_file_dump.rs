@@ -1,4 +1,4 @@
-//! Prints what no tool of Kafka's knows: journal files, checkpoints and producer snapshots.
+//! Dumps the files whose format is Ottla's own: journal files, checkpoints and producer snapshots.
 use std::ops::Range;
 
 use env::{AlignedBuffer, File};
@@ -13,7 +13,7 @@ use crate::leader_epochs::EpochStart;
 use crate::producer_state::{BatchMetadata, ProducerEntry, ProducerState, Snapshot};
 use crate::segment::{FileKind, SegmentSummary, file_name};
 
-/// Prints every sound group in a journal file, those of earlier rounds too.
+/// Prints every valid commit batch in a journal file, including stale ones from before the file was reused.
 pub(super) fn journal(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<()> {
     let len = file.len()?;
     let mut block = AlignedBuffer::new(BLOCK);
@@ -53,7 +53,7 @@ pub(super) fn journal(file: &dyn File, slot: u32, out: &mut dyn FnMut(Line) -> b
     Ok(())
 }
 
-/// Prints the records of a group. False if one does not check.
+/// Prints the journal records of a commit batch. Returns false if one is invalid.
 fn records(file: &dyn File, header: &CommitBatchHeader, out: &mut dyn FnMut(Line) -> bool) -> std::io::Result<bool> {
     let mut bytes = vec![0; header.size_bytes as usize];
     let read = file.read_at(&mut bytes, header.place.at)?;
@@ -179,7 +179,7 @@ pub(super) fn producers(snapshot: &Snapshot, is_inner: bool) -> Vec<Line> {
     producer_lines(&snapshot.state, is_inner)
 }
 
-/// Prints producers in the words of Kafka's dump of a producer snapshot.
+/// Formats producers as Kafka's dump of a producer snapshot does.
 fn producer_lines(state: &ProducerState, is_inner: bool) -> Vec<Line> {
     let batch = |line: Line, first: &BatchMetadata, last: &BatchMetadata| {
         line.number("firstSequence", first.first_sequence().0)

@@ -1,4 +1,4 @@
-//! Checks every log: its segments as far as they are synced, and what the journal has of it.
+//! Verifies every log of a directory: its segments up to the recovery point, and its records in the journal.
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
@@ -25,15 +25,15 @@ use crate::segment::{
 };
 use crate::settings::Durability;
 
-/// A segment that the log's map knows, as far as it must be whole.
+/// A segment that must exist, and the position up to which it must be intact.
 struct ExpectedSegment {
     base: Offset,
     generation: u32,
     written: FilePosition,
 }
 
-/// The leader epochs of successive batches. No checksum covers them; but up to the checkpoint's end they are as the
-/// checkpoint says, and behind it they never fall.
+/// Checks the leader epochs of successive batches, which the CRC does not cover. They must match the checkpoint up to
+/// its end offset, and must never decrease after it.
 struct EpochCheck<'a> {
     epochs: Option<&'a LeaderEpochs>,
     known_below: Offset,
@@ -58,14 +58,14 @@ impl<'a> EpochCheck<'a> {
         self.newest = self.newest.max(epoch);
     }
 
-    /// What is wrong, and with which batch. The damage may also be in a batch before it.
+    /// Returns the first violation and its batch. The actual damage may be in an earlier batch.
     fn wrong(self) -> Option<(String, BatchPosition)> {
         let (other, epoch, place) = self.wrong?;
         Some((format!("a batch of leader epoch {epoch} where {other} led: it or one before it is damaged"), place))
     }
 }
 
-/// Segments are looked at one after the other, so few are open.
+/// Segments are checked one at a time, so few need to be open.
 const SEGMENTS_OPEN_MAX: usize = 64;
 
 pub(super) struct InspectedLog<'a> {
@@ -73,7 +73,7 @@ pub(super) struct InspectedLog<'a> {
     files: Arc<OpenFiles>,
     directory: Arc<Path>,
     plan: &'a RecoveryPlan,
-    /// The journal has cut, reset or compacted the log: earlier records need not fit the files any more.
+    /// Whether the log was truncated, reset or compacted, so that earlier journal records need not match its files.
     is_rewritten: bool,
 }
 
@@ -129,7 +129,7 @@ pub(super) fn read(
         out(log.range(&path, place, written.position as usize)?.unwrap_or_default(), written.offset);
     }
     if let Some(cut) = plan.truncated_to.filter(|cut| *cut <= plan.synced.offset) {
-        // Only the batches tell where the cut falls in the file.
+        // The byte position of the truncation is unknown, so the whole segment is returned.
         let base = plan.synced.place.segment;
         let (path, place) = (log.path(base, 0, FileKind::Log), SegmentPosition { segment: base, position: 0 });
         out(log.range(&path, place, log.len(base)? as usize)?.unwrap_or_default(), cut);
@@ -149,7 +149,7 @@ pub(super) fn read(
 }
 
 impl InspectedLog<'_> {
-    /// The report as far as the map tells it.
+    /// Builds the part of the report that is known without reading the segments.
     fn report(&self) -> LogReport {
         let plan = self.plan;
         let in_journal = plan.ranges.iter().filter(|range| is_in_journal(&range.source));
@@ -181,7 +181,7 @@ impl InspectedLog<'_> {
         }
     }
 
-    /// The segments below S, with what each must hold. If the log was cut, only segments wholly below the cut.
+    /// Lists the segments below the recovery point. After a truncation, only those entirely below it are listed.
     fn known(&self) -> Result<Vec<ExpectedSegment>, OpenError> {
         let plan = self.plan;
         let entry = plan.entry.as_ref();
@@ -192,7 +192,7 @@ impl InspectedLog<'_> {
             .flat_map(|entry| &entry.segments)
             .map(|summary| (summary.base_offset, (summary.generation, Some(*summary))))
             .collect();
-        // Segments that were synced since the entry was taken count too.
+        // Includes segments that were synced after the checkpoint captured the log.
         let youngest = bases.keys().next_back().copied();
         for base in self.files()?.filter(|base| youngest.is_none_or(|youngest| *base > youngest) && *base <= last) {
             bases.insert(base, (0, None));
@@ -200,14 +200,14 @@ impl InspectedLog<'_> {
         let mut known = Vec::new();
         let all: Vec<_> = bases.into_iter().collect();
         for (index, (base, (generation, summary))) in all.iter().enumerate() {
-            // Segments below the log start may go at any time.
+            // Segments below the log start offset may be deleted at any time.
             let next = all.get(index + 1).map(|(next, _)| *next);
             if next.is_some_and(|next| next <= plan.log_start) || *base > last || *base >= end {
                 continue;
             }
             let written = if *base == last {
                 if plan.truncated_to.is_some_and(|cut| cut <= plan.synced.offset) {
-                    continue; // Nobody knows yet where the cut falls in this segment.
+                    continue; // The byte position of the truncation in this segment is not known yet.
                 }
                 FilePosition { position, offset: plan.synced.offset }
             } else {
@@ -228,7 +228,7 @@ impl InspectedLog<'_> {
         Ok(known)
     }
 
-    /// Base offsets of the log files that compaction has not written.
+    /// Returns the base offsets of the segment files that were not written by compaction.
     fn files(&self) -> Result<impl Iterator<Item = Offset> + use<>, OpenError> {
         let entries = match self.disk.read_dir(&self.directory) {
             Ok(entries) => entries,
@@ -281,7 +281,7 @@ impl InspectedLog<'_> {
         Ok(report)
     }
 
-    /// Only the files tell how far a relaxed log reaches beyond S: as far as one sound batch follows on the other.
+    /// Finds the end of a `durability=relaxed` log, by following valid batches in its files past the recovery point.
     fn follow(&self, report: &mut LogReport, findings: &mut Vec<Finding>) -> Result<(), OpenError> {
         let mut at = self.plan.synced;
         loop {
@@ -326,14 +326,14 @@ impl InspectedLog<'_> {
         Segment::new(&self.files, self.directory.clone(), summary, IndexSettings::default())
     }
 
-    /// Returns how many batches are sound.
+    /// Returns the number of valid batches.
     fn verify_segment(&self, known: &ExpectedSegment, findings: &mut Vec<Finding>) -> Result<u64, OpenError> {
         let ExpectedSegment { base, generation, written } = *known;
         let name = &self.plan.name;
         let path = self.path(base, generation, FileKind::Log);
         let found = |reason: &dyn std::fmt::Display, positions: Range<u32>, offsets: Range<Offset>| {
             let positions = u64::from(positions.start)..u64::from(positions.end);
-            // Nobody reads below the log start.
+            // Damage below the log start offset is harmless, since nobody reads there.
             let is_read = offsets.end > self.plan.log_start;
             let remedy = if is_read { Remedy::Start } else { Remedy::Nothing };
             Finding::of(path.clone(), reason, remedy).at(positions).in_log(name, offsets)
@@ -353,7 +353,7 @@ impl InspectedLog<'_> {
         }
         let damage: Vec<_> = damage.into_iter().map(|(damage, _)| damage).collect();
         if entry.is_none() {
-            // For what was appended since the checkpoint, only the order of leader epochs is known.
+            // For batches appended since the checkpoint, only the order of the leader epochs can be checked.
             let mut epoch_check = EpochCheck::of(self.plan);
             segment.each_batch(&*file, written, &damage, &mut |place, epoch| epoch_check.see(place, epoch));
             if let Some((why, place)) = epoch_check.wrong() {
@@ -363,7 +363,7 @@ impl InspectedLog<'_> {
         index_check::verify(self, &segment, &*file, written, &damage, findings)
     }
 
-    /// Reads a small file whole. `None` if it is not there.
+    /// Reads all of a small file. Returns `None` if it does not exist.
     pub(super) fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
         let Some(file) = self.open(path)? else { return Ok(None) };
         let read = || {
@@ -401,8 +401,8 @@ impl InspectedLog<'_> {
         Ok(())
     }
 
-    /// Checks one record of the journal: its batches must be whole, and where a segment has them too they must be the
-    /// same there.
+    /// Checks one journal record: its batches must be valid, and identical to their copy in the segment if there is
+    /// one.
     fn verify_record(
         &self,
         segments: &[ExpectedSegment],
@@ -449,7 +449,7 @@ impl InspectedLog<'_> {
         Ok(())
     }
 
-    /// The bytes at `place`, if the segment must hold them.
+    /// Reads the bytes at `place`, if the segment is expected to hold them.
     fn in_segment(
         &self,
         segments: &[ExpectedSegment],
@@ -465,7 +465,7 @@ impl InspectedLog<'_> {
         }
         let path = self.path(place.segment, 0, FileKind::Log);
         if self.open(&path)?.is_none() {
-            return Ok(None); // The lost file is reported already.
+            return Ok(None); // The missing file has already been reported.
         }
         Ok(Some(self.range(&path, place, size_bytes)?.unwrap_or_default()))
     }
@@ -479,7 +479,7 @@ impl InspectedLog<'_> {
     }
 }
 
-/// Checks that the batches reach from one offset to the other, and that each has its checksum.
+/// Checks that the batches cover exactly the offsets `from..to`, and that their CRCs are valid.
 fn whole_batches(bytes: &[u8], from: Offset, to: Offset) -> Result<(), String> {
     let mut next = from;
     for batch in Batches::new(bytes) {

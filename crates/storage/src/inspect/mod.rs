@@ -1,6 +1,6 @@
-//! Checks a directory as a stopped broker has left it, and never changes it. It begins as a start does, with the
-//! checkpoints, the journal and the map of every log. Then comes what a start leaves for later: every byte that has a
-//! checksum, every index against its segment, the journal against the segments.
+//! Offline, read-only verification of a log directory. Like recovery, it reads the checkpoints and the journal and
+//! computes the state of each log. Then it checks what recovery skips: every checksum, every index against its segment,
+//! and the journal against the segments.
 mod dump;
 mod dump_line;
 mod finding;
@@ -34,15 +34,15 @@ use crate::recovery::plan::{RangeSource, RecoveryPlans};
 use crate::recovery::{io_error, journal_error};
 use crate::settings::{Durability, Settings};
 
-/// What was looked at, and what is wrong with it.
+/// The result of verifying a log directory.
 #[derive(Debug)]
 pub struct Report {
     pub directory: PathBuf,
-    /// `None` if `meta.properties` cannot be believed.
+    /// `None` if `meta.properties` is missing or invalid.
     pub properties: Option<MetaProperties>,
-    /// The last process has stopped in order.
+    /// Whether the last shutdown was clean.
     pub was_clean: bool,
-    /// The operator has asked that the next start deletes strays.
+    /// Whether the operator has asked the next startup to delete logs that the metadata does not know.
     pub drops_strays: bool,
     pub journal: JournalReport,
     pub logs: Vec<LogReport>,
@@ -52,7 +52,7 @@ pub struct Report {
 #[derive(Debug, Default)]
 pub struct JournalReport {
     pub files: usize,
-    /// How many groups a start would read.
+    /// How many journal commits recovery would replay.
     pub commits: usize,
     pub records: usize,
     pub size_bytes: u64,
@@ -64,25 +64,25 @@ pub struct LogReport {
     pub topic_id: TopicId,
     pub log_id: u64,
     pub directory: PathBuf,
-    /// A move fills the log from another log directory.
+    /// Whether this is a future log, which is being copied from another log directory.
     pub is_copy: bool,
     pub durability: Durability,
     pub log_start: record::Offset,
     pub log_end: record::Offset,
     pub segments: usize,
-    /// How many sound batches the segments hold.
+    /// How many valid batches the segments hold.
     pub batches: u64,
     pub size_bytes: u64,
-    /// Bytes of batches that a start would take from the journal.
+    /// How many bytes of batches recovery would restore from the journal.
     pub journal_bytes: u64,
 }
 
-/// While this lives no broker starts on the directory.
+/// Prevents a broker from starting on the log directory for as long as this value exists.
 pub struct InspectionLock {
     _lock: Option<Box<dyn Lock>>,
 }
 
-/// Locks the directory. [`OpenError::Locked`] if a broker runs on it.
+/// Locks the log directory. Fails with [`OpenError::Locked`] if a broker is using it.
 pub fn lock(disk: &dyn Disk, path: &Path) -> Result<InspectionLock, OpenError> {
     disk.read_dir(path).map_err(|error| io_error(path, &error))?;
     match disk.lock_existing(path, layout::LOCK) {
@@ -94,7 +94,7 @@ pub fn lock(disk: &dyn Disk, path: &Path) -> Result<InspectionLock, OpenError> {
     }
 }
 
-/// Checks everything in a directory, which must be held. Damage is a finding; an error is one of the disk's.
+/// Verifies a locked log directory. Damage is reported as findings; only I/O failures are errors.
 pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Result<Report, OpenError> {
     let mut findings = Vec::new();
     let properties = match meta_properties::read(&**disk, path, None) {
@@ -133,8 +133,8 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Resu
     Ok(report)
 }
 
-/// Reads the newest log of this topic, as a start would find it, in a directory that must be held. Each call of `out`
-/// brings the next batches, and says where they end: what lies behind that end does not count.
+/// Reads the newest log of this topic from a locked log directory, as recovery would restore it. Each call of `out`
+/// passes the next batches and an end offset; batches beyond that offset must be ignored.
 pub fn read_log(
     disk: &Arc<dyn Disk>,
     path: &Path,
@@ -175,7 +175,7 @@ fn newest_checkpoint(
             Err(error) => wrong.push((path, error)),
         }
     }
-    // A checkpoint that a crash has torn looks damaged too.
+    // A checkpoint that was torn by a crash looks damaged too, and is harmless if the other one is valid.
     let remedy = if newest.is_some() { Remedy::Rebuilt } else { Remedy::Refused };
     findings.extend(wrong.into_iter().map(|(path, error)| Finding::of(path, error, remedy)));
     Ok(newest)
@@ -233,7 +233,7 @@ fn scan(
     Ok(scanned)
 }
 
-/// Whether a start takes the piece from the journal.
+/// Whether recovery restores this range from the journal.
 fn is_in_journal(source: &RangeSource) -> bool {
     matches!(source, RangeSource::Journal(_))
 }

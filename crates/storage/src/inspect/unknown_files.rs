@@ -1,4 +1,4 @@
-//! Finds what lies in a directory and belongs to nobody.
+//! Finds files and directories in a log directory that the broker does not use.
 use std::path::Path;
 
 use env::Disk;
@@ -10,7 +10,7 @@ use crate::layout;
 use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
-/// Names that may lie in a log directory, or beside the one log of the metadata log.
+/// File names that are expected in a log directory or in the metadata log's directory.
 const KNOWN: [&str; 16] = [
     layout::BROKER_EPOCH,
     layout::LOCK,
@@ -32,7 +32,7 @@ const KNOWN: [&str; 16] = [
 const OLD_METADATA: &str = "metadata.old.";
 const SNAPSHOT: &str = ".checkpoint";
 
-/// Whether a name in a directory tells that the directory is, or was, a log directory.
+/// Whether a file with this name shows that its directory is, or was, an Ottla log directory.
 pub fn is_log_dir_entry(name: &str) -> bool {
     name == layout::META || name == layout::JOURNAL || layout::CHECKPOINTS.contains(&name)
 }

@@ -1,5 +1,5 @@
-//! Gathers one group in memory that O_DIRECT accepts: a sector for the header, then records one behind the other.
-//! The buffer is kept from group to group; only a batch larger than all before makes it grow.
+//! Builds one journal commit batch in a buffer aligned for O_DIRECT: a header sector, then the records. The buffer is
+//! reused, and grows only for a record batch larger than any before.
 use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
@@ -11,7 +11,7 @@ use super::{BLOCK, JournalPosition};
 pub(crate) struct CommitBatchBuilder {
     buffer: AlignedBuffer,
     len: usize,
-    /// From here on the buffer is zero: a small group behind a small one has little to pad.
+    /// The buffer is all zeros from this position on, so padding a small commit batch is cheap.
     used: usize,
     records: u32,
     incarnation: u64,
@@ -34,7 +34,7 @@ impl CommitBatchBuilder {
         self.records == 0
     }
 
-    /// The group's size with its header, without the padding.
+    /// The size of the commit batch, including its header but not its padding.
     pub fn size_bytes(&self) -> usize {
         self.len
     }
@@ -43,7 +43,7 @@ impl CommitBatchBuilder {
         self.records
     }
 
-    /// How much a data record with this many bytes of batches adds to the group at most.
+    /// The size of a journal data record that holds this many bytes of record batches.
     pub fn data_record_bytes(batches: usize) -> usize {
         (HEAD_BYTES + DATA_BYTES + batches).next_multiple_of(ALIGN)
     }
@@ -53,7 +53,7 @@ impl CommitBatchBuilder {
         self.push_parts(log_id, previous_end, body, std::iter::empty(), 0);
     }
 
-    /// `head` is the body of a data record without its batches. These are `parts`, `size_bytes` together.
+    /// Adds a data record: its fields are `head`, and its record batches are `parts`, `size_bytes` in total.
     pub fn push_data<'a>(
         &mut self,
         log_id: u64,

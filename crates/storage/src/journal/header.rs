@@ -1,10 +1,10 @@
-//! The head of a group: one sector with a checksum of its own. It says which run of the process wrote the group, which
-//! group came before, how much belongs to it, and which group was the newest known to be durable.
+//! The header of a journal commit batch: one sector with its own checksum. It identifies the process incarnation that
+//! wrote it, the previous commit batch, its own size, and the newest commit batch known to be durable.
 use std::fmt;
 
 use super::BLOCK;
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 pub(crate) const SECTOR: usize = 512;
 const MAGIC: &[u8; 8] = b"OTTLAGRP";
 const VERSION: u16 = 1;
@@ -13,14 +13,13 @@ const CRC_AT: usize = SECTOR - 4;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CommitBatchKind {
     Data,
-    /// The first of a run. Its `previous_crc` is that of the last group that recovery accepted, of whatever run.
+    /// The first commit batch after a startup. Its `previous_crc` is that of the last one that recovery accepted.
     Opening,
-    /// Says that the group before it is durable; has no records and needs no seal.
+    /// An empty commit batch that confirms that the previous one is durable. It needs no confirmation itself.
     Seal,
 }
 
-/// A place in the journal. Each group's header names the group's own, so that a group that lies elsewhere is not
-/// believed.
+/// A position in the journal. Each commit batch header stores its own, so that a misplaced write is detected.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct JournalPosition {
     pub file_number: u32,
@@ -30,29 +29,29 @@ pub(crate) struct JournalPosition {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct CommitBatchHeader {
     pub kind: CommitBatchKind,
-    /// A number that is drawn at each start. It seeds the checksums of the records.
+    /// A random number drawn at each startup. It seeds the checksums of the journal records.
     pub incarnation: u64,
-    /// Counts all groups of the directory, over all runs.
+    /// The commit number, which increases by one with each commit batch, also across restarts.
     pub number: u64,
-    /// Header and records, without the padding to a block.
+    /// The size of the header and records, without the padding to a whole block.
     pub size_bytes: u64,
     pub records: u32,
-    /// The checksum of the header before this one.
+    /// The checksum of the previous commit batch's header.
     pub previous_crc: u32,
-    /// Every sync of this group, and of all before it, had returned when this header was made.
+    /// The newest commit batch that was durable, with all earlier ones, when this header was built.
     pub durable_commit: u64,
     pub place: JournalPosition,
     pub next_location: NextLocation,
 }
 
-/// Where the next group is.
+/// Where in the journal the next commit batch is.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) enum NextLocation {
-    /// An early build has not said it: behind this group, or at the beginning of any other file.
+    /// Not recorded by early releases: it follows this one, or begins any other journal file.
     #[default]
     Unknown,
     Here,
-    /// At the beginning of this file: the last group of a file says so.
+    /// At the start of the journal file with this number. Only the last commit batch of a file has this value.
     In(u32),
 }
 
@@ -85,7 +84,7 @@ impl NextLocation {
 }
 
 impl CommitBatchHeader {
-    /// Returns the header's checksum, which the next header names.
+    /// Encodes the header. Returns its checksum, which the next header stores as `previous_crc`.
     pub fn encode(&self, sector: &mut [u8]) -> u32 {
         let sector = &mut sector[..SECTOR];
         sector.fill(0);
@@ -106,7 +105,7 @@ impl CommitBatchHeader {
         crc
     }
 
-    /// `None` if this is no header, or not a sound one. The second value is its checksum.
+    /// Returns the header and its checksum, or `None` if the sector is not a valid header.
     pub fn decode(sector: &[u8]) -> Option<(CommitBatchHeader, u32)> {
         let sector = sector.get(..SECTOR)?;
         if !sector.starts_with(MAGIC) || sector[8..10] != VERSION.to_be_bytes() {
@@ -136,7 +135,7 @@ impl CommitBatchHeader {
         (header.size_bytes >= SECTOR as u64).then_some((header, crc))
     }
 
-    /// The space that the group takes in its file.
+    /// The space that the commit batch occupies in its journal file, including padding.
     pub fn blocks_bytes(&self) -> u64 {
         self.size_bytes.next_multiple_of(BLOCK as u64)
     }

@@ -1,6 +1,6 @@
-//! The journal: one sequence of groups for all logs of a directory, in files that are written before they are used, and
-//! used again. The files are called `lane/lane-<number>`, which is why names in the code say `lane`. Only bytes, places
-//! and the chain from group to group are known here, not what a record means for a log.
+//! The journal: a write-ahead log shared by all logs of a log directory. It is a checksum-chained sequence of commit
+//! batches (one write and sync each) in preallocated, reused files named `lane/lane-<number>`. This module handles the
+//! format; what a record means for a log is decided by the committer and by recovery.
 pub(crate) mod builder;
 pub(crate) mod header;
 pub(crate) mod record;
@@ -12,5 +12,5 @@ pub(crate) use builder::CommitBatchBuilder;
 pub(crate) use header::{CommitBatchKind, JournalPosition, NextLocation};
 pub(crate) use writer::{JournalCursor, JournalFiles, JournalWriter, Placement};
 
-/// A group begins on a fresh block of this size.
+/// Each commit batch begins on a new block of this size.
 pub(crate) const BLOCK: usize = env::buffer::BLOCK;

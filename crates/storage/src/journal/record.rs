@@ -1,25 +1,25 @@
-//! The records of a group, each about one log. Each carries its log's end before it, so that a replay sees a gap, and a
-//! checksum seeded with the run, so that a record that another run has left in the same place is not believed.
+//! The format of journal records. Each concerns one log, and carries that log's previous end offset so that replay
+//! detects gaps. Its checksum is seeded with the process incarnation, so stale records in a reused file are rejected.
 use ::record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 pub(crate) const HEAD_BYTES: usize = 32;
-/// Records begin at multiples of this.
+/// Journal records are aligned to this many bytes.
 pub(crate) const ALIGN: usize = 8;
-/// What stands before the batches of a data record.
+/// The size of the fields that precede the record batches in a data record.
 pub(crate) const DATA_BYTES: usize = 24;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct JournalRecord<'a> {
     pub log_id: u64,
-    /// The log's end before this record.
+    /// The log end offset before this record.
     pub previous_end: Offset,
     pub body: Body<'a>,
 }
 
-/// Where bytes of a log lie: in the segment that begins at `segment`, from `position` on.
+/// A position in a log's files: the base offset of a segment, and a byte position in it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct SegmentPosition {
     pub segment: Offset,
@@ -41,59 +41,59 @@ pub(crate) enum Body<'a> {
         batches: &'a [u8],
     },
     Delete,
-    /// The records of this range are damaged or lost.
+    /// Marks the offsets `from..to` as damaged or lost.
     Faulty {
         from: Offset,
         to: Offset,
     },
-    /// A piece that was written straight to its segment.
+    /// The position and checksum of data that was written straight to its segment.
     DirectWrite {
         end: Offset,
         place: SegmentPosition,
         size_bytes: u32,
         crc: u32,
     },
-    /// The log is cut. `left` is what stays of its last segment.
+    /// The log is truncated. `left` describes its last segment afterwards.
     Truncation {
         to: Offset,
-        /// The newest leader epoch that the log knew.
+        /// The log's latest leader epoch.
         epoch: LeaderEpoch,
-        /// The high watermark that the replica knows after the cut.
+        /// The replica's high watermark after the truncation.
         high_watermark: Offset,
-        /// The directory below `set-aside` that has what was cut off; 0 if that was not kept.
+        /// The number of the backup directory in `set-aside/` that has the removed records, or 0 if there is none.
         set_aside: u32,
         left: SegmentSummary,
     },
     LogStart {
         to: Offset,
     },
-    /// Compaction: this segment, complete and synced like its name, stands for those that begin in `from..to`.
+    /// A compacted segment, already durable, replaces the segments whose base offsets are in `from..to`.
     Replace {
         from: Offset,
         to: Offset,
-        /// Everything below has been compacted.
+        /// Everything below this offset has been compacted.
         compacted_end: Offset,
         summary: SegmentSummary,
     },
-    /// The log is empty from here on: nothing from before counts.
+    /// The log is emptied and restarts at a new offset.
     Reset {
         log_start: Offset,
-        /// Where the log's first segment begins. `base <= log_start`, as the log start may lie within a batch.
+        /// The base offset of the first segment. It may be below `log_start`, which can lie within a batch.
         base: Offset,
-        /// The number of the directory, as in `Cut`.
+        /// The number of the backup directory in `set-aside/`, or 0 if there is none.
         set_aside: u32,
     },
     SwapIn {
         entry: &'a [u8],
     },
-    /// Everything below `end` is synced in segments. Written at the first start of a log that an earlier release made
-    /// `relaxed`; earlier releases wrote it more often.
+    /// Everything below `end` is in synced segments. Written once for a log that an earlier release kept outside the
+    /// journal (`durability=relaxed`); those releases wrote it regularly.
     Synced {
         end: Offset,
         place: SegmentPosition,
         durability: Durability,
     },
-    /// What earlier builds wrote in the place of `Cut`.
+    /// The truncation record of earlier releases.
     LegacyTruncation {
         to: Offset,
         epoch: LeaderEpoch,
@@ -118,7 +118,7 @@ impl Body<'_> {
         }
     }
 
-    /// Everything but the batches of a data record, which the group's builder gathers itself.
+    /// Encodes the body, except for the record batches of a data record, which the commit batch builder copies itself.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Body::Create { topic_id, partition, durability, log_start, topic } => {
@@ -178,7 +178,7 @@ impl Body<'_> {
 }
 
 impl<'a> JournalRecord<'a> {
-    /// The record at the front of `bytes`, and what follows it. `None` if there is no sound one.
+    /// Returns the record at the start of `bytes` and the remaining bytes, or `None` if there is no valid record.
     pub fn decode(bytes: &'a [u8], incarnation: u64) -> Option<(JournalRecord<'a>, &'a [u8])> {
         let head = bytes.get(..HEAD_BYTES)?;
         let size = u32::from_be_bytes(head[4..8].try_into().ok()?) as usize;
@@ -198,7 +198,7 @@ impl<'a> JournalRecord<'a> {
     }
 }
 
-/// Fills the head of the record that lies in `record`, its body behind the head already there.
+/// Fills in the header and checksum of a journal record whose body is already in place.
 pub(crate) fn finish(record: &mut [u8], incarnation: u64, kind: u8, log_id: u64, previous_end: Offset) {
     let size = u32::try_from(record.len()).expect("a record is smaller than 4 GiB");
     record[4..8].copy_from_slice(&size.to_be_bytes());
@@ -264,7 +264,7 @@ fn put_place(out: &mut Vec<u8>, place: &SegmentPosition) {
     out.extend_from_slice(&place.position.to_be_bytes());
 }
 
-/// Encodes a segment for a record or a checkpoint.
+/// Encodes a segment summary for a journal record or a checkpoint.
 pub(crate) fn put_summary(out: &mut Vec<u8>, summary: &SegmentSummary) {
     for number in [
         summary.base_offset.0,
@@ -287,7 +287,7 @@ pub(crate) fn durability_code(durability: Durability) -> u8 {
     }
 }
 
-/// Reads from the front and never beyond the end.
+/// A bounds-checked reader of big-endian fields.
 pub(crate) struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Fields<'a> {

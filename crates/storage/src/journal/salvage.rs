@@ -1,5 +1,5 @@
-//! Finds what is left of the journal where it is damaged: the records that are whole, and where the journal goes on.
-//! Records have checksums of their own, seeded with the run, so that each can be believed alone.
+//! Salvages a damaged part of the journal: finds the records that are still intact, and where the journal continues.
+//! Each record has its own checksum, seeded with the process incarnation, so it can be trusted on its own.
 use ::record::{BatchHeader, Offset};
 
 use super::BLOCK;
@@ -9,19 +9,19 @@ use super::scan::{JournalScanner, ScannedBody, ScannedRecord};
 use super::writer::JournalCursor;
 use crate::recovery::OpenError;
 
-/// The records of a damaged group, in their order.
+/// The records recovered from a damaged commit batch, in order.
 pub(super) struct SalvagedCommit {
     pub records: Vec<ScannedRecord>,
-    /// Something is missing, and not even its log can be guessed.
+    /// Whether records were lost that cannot be attributed to any log.
     pub is_incomplete: bool,
-    /// The space that the group takes, in whole blocks.
+    /// The space that the commit batch occupies, in whole blocks.
     pub blocks_bytes: u64,
 }
 
 impl JournalScanner<'_> {
-    /// The sound header with the lowest number above that of `end`: behind `end` in its file, at the beginning of
-    /// another file, or behind a damaged beginning. Only the number of a torn group is ever used again, so such a
-    /// header proves that something before it was durable.
+    /// Finds the valid header with the lowest commit number above that of `end`: later in the same file, at the start
+    /// of another file, or after a damaged start. Only a torn commit batch's number is ever reused, so such a header
+    /// proves that the commit batches before it were durable.
     pub(super) fn next_valid_header(
         &mut self,
         end: &JournalCursor,
@@ -54,7 +54,7 @@ impl JournalScanner<'_> {
         Ok(found)
     }
 
-    /// Whether the file begins with something that is no header.
+    /// Whether the journal file begins with nonzero bytes that are not a valid header.
     fn has_damaged_head(&mut self, index: usize) -> Result<bool, OpenError> {
         if self.heads[index].is_some() {
             return Ok(false);
@@ -63,7 +63,7 @@ impl JournalScanner<'_> {
         Ok(block.is_some_and(|block| block.iter().any(|byte| *byte != 0)))
     }
 
-    /// Salvages a group whose header is sound.
+    /// Salvages a commit batch whose header is valid.
     pub(super) fn salvage(&mut self, header: &CommitBatchHeader) -> Result<SalvagedCommit, OpenError> {
         let blocks_bytes = header.blocks_bytes();
         let lost = SalvagedCommit { records: Vec::new(), is_incomplete: header.records > 0, blocks_bytes };
@@ -73,7 +73,7 @@ impl JournalScanner<'_> {
         Ok(SalvagedCommit { blocks_bytes, ..records_of(content, header.number, header.incarnation, header.place) })
     }
 
-    /// Salvages a group whose header is damaged. It ends where `next` begins, if that is in the same file.
+    /// Salvages a commit batch whose header is damaged. It ends where `next` begins, if that is in the same file.
     pub(super) fn salvage_headless(
         &mut self,
         end: &JournalCursor,
@@ -101,12 +101,12 @@ impl JournalScanner<'_> {
             ));
             rest = behind;
         }
-        // Behind the last record there must be nothing but the padding of its block.
+        // Only zero padding may follow the last record.
         let used_bytes = len - rest.len() as u64;
         let padding = used_bytes.next_multiple_of(BLOCK as u64) - used_bytes;
         let is_padded = rest.iter().take(padding as usize).all(|byte| *byte == 0);
         let ends_here = !is_bounded || used_bytes.next_multiple_of(BLOCK as u64) == len;
-        // A group without records is a seal, or the first of a run. A block of zeros was never written.
+        // A commit batch may have no records, but a block of zeros was never written.
         let has_begun = !records.is_empty() || bytes[..SECTOR].iter().any(|byte| *byte != 0);
         Ok(SalvagedCommit {
             records,
@@ -116,7 +116,7 @@ impl JournalScanner<'_> {
     }
 }
 
-/// The group's records. A damaged one is mended, or replaced by what it says of itself.
+/// Decodes the records of a commit batch. A damaged record is repaired if possible, or else reported as lost.
 fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosition) -> SalvagedCommit {
     let mut salvaged = SalvagedCommit { records: Vec::new(), is_incomplete: false, blocks_bytes: 0 };
     let mut rest = content;
@@ -131,8 +131,8 @@ fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosit
             rest = behind;
             continue;
         }
-        // The damaged record ends where its length says, if a sound one begins there, or else at the next sound one or
-        // at the end.
+        // The damaged record's length is trusted if a valid record follows there. Otherwise the next valid record, or
+        // the end of the commit batch, bounds it.
         let claimed = claimed_size(rest)
             .filter(|size| *size == rest.len() || JournalRecord::decode(&rest[*size..], incarnation).is_some());
         let steps = || (ALIGN..rest.len()).step_by(ALIGN);
@@ -148,8 +148,8 @@ fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosit
     salvaged
 }
 
-/// Mends a record if one bit of its head is wrong: the checksum tells which. Otherwise it might pass for a record of
-/// another log that happens to end there, and its own log would end early without a word.
+/// Repairs a single flipped bit in a journal record's header, by trying each bit against the checksum. Unrepaired, the
+/// record could be attributed to another log, and its own log would silently end early.
 fn repair_record(bytes: &[u8], incarnation: u64, commit: u64, place: JournalPosition) -> Option<ScannedRecord> {
     let mut bytes = bytes.to_vec();
     for bit in 0..HEAD_BYTES.min(bytes.len()) * 8 {
@@ -170,7 +170,7 @@ fn claimed_size(bytes: &[u8]) -> Option<usize> {
     (HEAD_BYTES..=bytes.len()).contains(&size).then_some(size)
 }
 
-/// What a damaged record says of itself. Only the log that it names can tell whether that is true.
+/// Extracts the unverified log id and offsets from a damaged record. Replay checks them against that log.
 fn lost_record(bytes: &[u8], commit: u64) -> Option<ScannedRecord> {
     let u64_at = |at: usize| Some(u64::from_be_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
     let end = u64_at(HEAD_BYTES).map(|end| Offset(end as i64)).filter(|_| matches!(bytes[8], 2 | 3));
@@ -179,7 +179,7 @@ fn lost_record(bytes: &[u8], commit: u64) -> Option<ScannedRecord> {
     Some(ScannedRecord { commit, log_id: u64_at(16)?, previous_end: Offset(u64_at(24)? as i64), body })
 }
 
-/// Where the batches say that they end, if they fill the record.
+/// Returns the end offset of the record batches in `bytes`, if they fill it exactly.
 fn batches_end(mut bytes: &[u8]) -> Option<Offset> {
     let mut end = None;
     while bytes.len() >= ALIGN {

@@ -1,6 +1,6 @@
-//! Reads the journal after a start: group by group along the chain, until the first that is not whole. If that group
-//! was durable, or one behind it, this is damage: the walk notes what is lost and goes on with what is whole. Otherwise
-//! the group is torn, and the journal ends before it. What a loss means for a log is not known here.
+//! Scans the journal during recovery, following the checksum chain up to the first incomplete commit batch. If that one
+//! or a later one was durable, the journal is damaged: the scan notes the loss and continues. Otherwise it is a torn
+//! write, and the journal ends before it.
 use std::path::{Path, PathBuf};
 
 use ::record::{Offset, TopicId, TopicPartition};
@@ -14,31 +14,31 @@ use crate::recovery::{OpenError, io_error};
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
-/// What a walk has found.
+/// The result of scanning the journal.
 #[derive(Debug, Default)]
 pub(crate) struct JournalScan {
     pub commits: Vec<ScannedCommit>,
-    /// The records of all groups, in their order.
+    /// The records of all commit batches, in order.
     pub records: Vec<ScannedRecord>,
-    /// Where the walk began.
+    /// Where the scan began.
     pub start: JournalCursor,
-    /// The point behind the last group.
+    /// The point after the last commit batch.
     pub end: JournalCursor,
-    /// The newest group that is known to be durable.
+    /// The newest commit batch that is known to be durable.
     pub durable_commit: u64,
-    /// Groups that were durable and are not whole.
+    /// Commit batches that were durable and are now damaged.
     pub damage: Vec<JournalDamage>,
-    /// The journal ends at a torn group, of which only the header is whole.
+    /// Whether the journal ends at a torn commit batch whose header is valid.
     pub is_torn: bool,
 }
 
-/// A place where the journal does not hold what was acknowledged.
+/// A position at which acknowledged data is missing from the journal.
 #[derive(Clone, Debug)]
 pub(crate) struct JournalDamage {
-    /// Up to this group something is missing.
+    /// The number of the last commit batch that is affected.
     pub commit: u64,
     pub place: JournalPosition,
-    /// Something is lost, and nobody can say of which log.
+    /// Whether the lost records could belong to any log.
     pub is_unattributed: bool,
 }
 
@@ -47,10 +47,10 @@ pub(crate) struct ScannedCommit {
     pub number: u64,
     pub place: JournalPosition,
     pub size_bytes: u64,
-    /// The point behind this group.
+    /// The point after this commit batch.
     pub point: JournalCursor,
     pub next_location: NextLocation,
-    /// How many records there are up to the end of this group.
+    /// The number of journal records scanned up to the end of this commit batch.
     pub records_end: usize,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct ScannedRecord {
     pub body: ScannedBody,
 }
 
-/// A record without its batches, which stay in the journal until they are wanted.
+/// The body of a journal record without its record batches, which are read only when needed.
 #[derive(Clone, Debug)]
 pub(crate) enum ScannedBody {
     Create {
@@ -97,10 +97,10 @@ pub(crate) enum ScannedBody {
     LogStart {
         to: Offset,
     },
-    /// A damaged record in a group that was durable. Its log and previous end are what it says of itself.
+    /// A damaged record in a durable commit batch. Its log id and previous end offset are unverified.
     Lost {
         kind: u8,
-        /// The record's end, if its batches end there too.
+        /// The record's end offset, if its record batches confirm it.
         confirmed_end: Option<Offset>,
     },
     Replace {
@@ -122,12 +122,12 @@ pub(crate) enum ScannedBody {
     LegacyTruncation {
         to: Offset,
     },
-    /// A kind that is in the format and was never written.
+    /// A record kind that the format defines but no release writes yet.
     Unsupported,
 }
 
 impl ScannedRecord {
-    /// `place` is where the record lies.
+    /// `place` is the record's position in the journal.
     pub(super) fn of(record: &JournalRecord<'_>, commit: u64, place: JournalPosition) -> Self {
         let (log_id, previous_end) = (record.log_id, record.previous_end);
         Self { commit, log_id, previous_end, body: scanned_body(&record.body, place) }
@@ -154,12 +154,12 @@ impl JournalScan {
         self.damage.push(JournalDamage { commit: header.number, place: header.place, is_unattributed });
     }
 
-    /// Where the journal goes on, as the last group says.
+    /// Where the journal continues, according to the last commit batch.
     pub fn next_location(&self) -> NextLocation {
         self.commits.last().map_or(NextLocation::Unknown, |commit| commit.next_location)
     }
 
-    /// Ends the journal before the group at `kept`. Returns the records that are not believed.
+    /// Keeps only the first `kept` commit batches. Returns the records that were discarded.
     pub fn end_before(&mut self, kept: usize) -> Vec<ScannedRecord> {
         let before = self.commits[..kept].last();
         self.end = before.map_or(self.start, |commit| commit.point);
@@ -171,13 +171,13 @@ impl JournalScan {
 
 pub(crate) struct JournalScanner<'a> {
     pub(super) journal_files: &'a [JournalFile],
-    /// The header with which each file begins.
+    /// The header at the start of each journal file, with its checksum.
     pub(super) heads: Vec<Option<(CommitBatchHeader, u32)>>,
     pub(super) buffer: ReadBuffer,
 }
 
 impl<'a> JournalScanner<'a> {
-    /// `directory` is that of the journal.
+    /// `directory` is the directory that holds the journal files.
     pub fn new(directory: &Path, journal_files: &'a [JournalFile]) -> Result<Self, OpenError> {
         let mut buffer = ReadBuffer::new(directory);
         let mut heads = Vec::new();
@@ -188,13 +188,13 @@ impl<'a> JournalScanner<'a> {
         Ok(Self { journal_files, heads, buffer })
     }
 
-    /// The number of the group that each file begins with.
+    /// Returns the first commit number of each journal file.
     pub fn heads(&self) -> Vec<Option<u64>> {
         self.heads.iter().map(|head| head.map(|(header, _)| header.number)).collect()
     }
 
-    /// Walks from `start` on. `durable_group` is the newest group that the checkpoint knows to be durable. `keeps_torn`
-    /// is a planted bug: of a torn group, what is whole is believed.
+    /// Scans from `start`. `durable_commit` is the newest commit that the checkpoint knows to be durable. `keeps_torn`
+    /// enables a planted bug for tests, which accepts the intact records of a torn commit batch.
     pub fn scan(
         &mut self,
         start: JournalCursor,
@@ -229,8 +229,8 @@ impl<'a> JournalScanner<'a> {
         Ok(scanned)
     }
 
-    /// Whether the walk may have ended too early: a file was cut or is gone, and the next group could have been in what
-    /// is missing. A group goes to another file only if its own has no room for it.
+    /// Whether the scan may have ended too early, because the next commit batch could have been in a file that is
+    /// missing or too short. The journal moves to another file only when the current one is full.
     pub fn may_be_truncated(&self, scanned: &JournalScan, file_bytes: u64, commit_bytes: u64) -> bool {
         let end = &scanned.end;
         let is_short = |slot: &&JournalFile| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64;
@@ -245,7 +245,7 @@ impl<'a> JournalScanner<'a> {
         if whole().max().is_some_and(|highest| highest as usize >= self.journal_files.len())
             && !self.slot(end.place.file_number).is_some_and(has_room)
         {
-            return true; // Files are numbered without a gap, so one is gone.
+            return true; // Journal files are numbered consecutively, so one is missing.
         }
         self.journal_files.iter().zip(&self.heads).filter(|(slot, _)| is_short(slot)).any(|(slot, head)| {
             let current = self.slot(end.place.file_number);
@@ -253,21 +253,21 @@ impl<'a> JournalScanner<'a> {
         })
     }
 
-    /// No header continues the chain. If a group behind is sound, or known to be durable, the journal is damaged here,
-    /// and the walk goes on at the next sound group. False if the journal ends here.
+    /// Called when no header continues the chain. If a later commit batch is valid or known to be durable, records the
+    /// damage and resumes at the next valid one. Returns false if the journal ends here.
     fn skip_damage(&mut self, scanned: &mut JournalScan) -> Result<bool, OpenError> {
         let end = scanned.end;
         let Some((next, crc)) = self.next_valid_header(&end)? else {
             if scanned.durable_commit >= end.number {
                 let (commit, place) = (scanned.durable_commit, end.place);
                 scanned.damage.push(JournalDamage { commit, place, is_unattributed: true });
-                // The next group must not take the number of a lost one.
+                // The next commit batch must not reuse the number of a lost one.
                 scanned.end.number = scanned.durable_commit + 1;
             }
             return Ok(false);
         };
         let only_one = next.number == end.number + 1;
-        // If the next group is of another run, the lost one opened that run, and had no records.
+        // If the process incarnation changes here, the lost commit batch was the empty one written at startup.
         let opens_incarnation = only_one && next.incarnation != end.incarnation;
         let mut is_unattributed = !only_one;
         let mut blocks_bytes = 0;
@@ -283,7 +283,7 @@ impl<'a> JournalScanner<'a> {
             let next_location = NextLocation::Unknown;
             scanned.commits.push(ScannedCommit { number, place, size_bytes, point: end, next_location, records_end });
         }
-        // The walk goes on as if it had read the group before `next`.
+        // The scan resumes as if it had just read the commit batch before `next`.
         scanned.end = JournalCursor {
             number: next.number,
             incarnation: next.incarnation,
@@ -298,7 +298,7 @@ impl<'a> JournalScanner<'a> {
         Ok(true)
     }
 
-    /// Whether this group was durable: some header says so, or one that comes behind it is there.
+    /// Whether this commit batch was durable: a header says so, or a later commit batch exists.
     fn is_durable(&mut self, scanned: &JournalScan, header: &CommitBatchHeader) -> Result<bool, OpenError> {
         if header.number <= scanned.durable_commit {
             return Ok(true);
@@ -307,8 +307,8 @@ impl<'a> JournalScanner<'a> {
         Ok(self.next_valid_header(&at)?.is_some())
     }
 
-    /// The header that continues the chain: behind the last group, or at the beginning of another file. If an earlier
-    /// recovery has ended the journal here, its opening group counts, and not the group that it discarded.
+    /// Finds the header that continues the chain, after the last commit batch or at the start of another file. If an
+    /// earlier recovery ended the journal here, its opening commit batch wins over the one that it discarded.
     fn next_header(&mut self, point: &JournalCursor) -> Result<Option<(CommitBatchHeader, u32)>, OpenError> {
         let here = self.header_at(point.place)?.filter(|(header, _)| continues(header, point));
         if here.is_some_and(|(header, _)| header.kind == CommitBatchKind::Opening) {
@@ -329,7 +329,7 @@ impl<'a> JournalScanner<'a> {
         Ok(block.and_then(CommitBatchHeader::decode).filter(|(header, _)| header.place == place))
     }
 
-    /// Takes the group's records. False if the group is not whole.
+    /// Appends the commit batch's records to `records`. Returns false if any is damaged or missing.
     fn take_records(
         &mut self,
         header: &CommitBatchHeader,
@@ -348,7 +348,7 @@ impl<'a> JournalScanner<'a> {
         Ok(rest.is_empty())
     }
 
-    /// The batches of a data record.
+    /// Reads the record batches of a journal data record.
     pub fn data(&mut self, journal: JournalPosition, size_bytes: u32) -> Result<Vec<u8>, OpenError> {
         let slot = self.slot(journal.file_number).expect("the scan has read this file");
         let first = journal.at / BLOCK as u64 * BLOCK as u64;
@@ -358,7 +358,7 @@ impl<'a> JournalScanner<'a> {
         Ok(bytes[skip..skip + size_bytes as usize].to_vec())
     }
 
-    /// The bytes of a group, with its padding.
+    /// Reads a whole commit batch, including its padding.
     pub fn commit_bytes(&mut self, commit: &ScannedCommit) -> Result<&[u8], OpenError> {
         let slot = self.slot(commit.place.file_number).expect("the scan has read this file");
         let len = commit.size_bytes.next_multiple_of(BLOCK as u64);
@@ -366,8 +366,8 @@ impl<'a> JournalScanner<'a> {
     }
 }
 
-/// Whether a group continues the chain. It has the next number, names the last header, and is of the same run or opens
-/// a later one.
+/// Whether a commit batch continues the chain: it has the next number and the previous header's checksum, and either
+/// has the same process incarnation or opens a new one.
 fn continues(header: &CommitBatchHeader, point: &JournalCursor) -> bool {
     header.number == point.number
         && header.previous_crc == point.previous_crc
@@ -411,7 +411,7 @@ fn scanned_body(body: &Body<'_>, record: JournalPosition) -> ScannedBody {
     }
 }
 
-/// A piece of one file in memory that O_DIRECT accepts.
+/// A read-ahead buffer over one journal file, aligned for O_DIRECT.
 pub(super) struct ReadBuffer {
     directory: PathBuf,
     buffer: AlignedBuffer,
@@ -427,12 +427,12 @@ impl ReadBuffer {
         Self { directory: directory.to_owned(), buffer: AlignedBuffer::new(0), slot: 0, start: 0, len: 0 }
     }
 
-    /// Whole blocks; `None` if the file does not have them.
+    /// Reads whole blocks. Returns `None` if the file is too short.
     pub(super) fn read(&mut self, slot: &JournalFile, at: u64, len: u64) -> Result<Option<&[u8]>, OpenError> {
         self.read_ahead(slot, at, len, READ_BYTES)
     }
 
-    /// As `read`, without reading ahead.
+    /// Like `read`, but without reading ahead.
     fn read_only(&mut self, slot: &JournalFile, at: u64, len: u64) -> Result<Option<&[u8]>, OpenError> {
         self.read_ahead(slot, at, len, len)
     }

@@ -1,5 +1,5 @@
-//! The journal at work: where the next group goes, and which files may be used again. The committer owns a [`Lane`];
-//! the files that are free or still needed are [`LaneSpace`], shared with whoever makes files and checkpoints.
+//! Writing the journal: where the next commit batch goes, and which files may be reused. The committer owns the
+//! [`JournalWriter`], and shares the [`JournalFiles`] with the flusher, which creates files and takes checkpoints.
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,20 +10,19 @@ use env::File;
 use super::header::{CommitBatchHeader, CommitBatchKind, JournalPosition, NextLocation};
 use super::{BLOCK, CommitBatchBuilder};
 
-/// The place between two groups: where a walk may begin, and what it must find there.
+/// A point between two commit batches: where a journal scan may begin, and what it must find there.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct JournalCursor {
-    /// The next group's number.
+    /// The number of the next commit batch.
     pub number: u64,
-    /// The run of the group before.
+    /// The process incarnation that wrote the previous commit batch.
     pub incarnation: u64,
-    /// The checksum of that group's header.
+    /// The header checksum of the previous commit batch.
     pub previous_crc: u32,
-    /// The place behind the group before. The next group may also be the first in any other file.
+    /// The position after the previous commit batch. The next one is there, or at the start of another file.
     pub place: JournalPosition,
 }
 
-/// One file of the journal.
 #[derive(Clone)]
 pub(crate) struct JournalFile {
     pub number: u32,
@@ -31,31 +30,30 @@ pub(crate) struct JournalFile {
     pub size_bytes: u64,
 }
 
-/// The journal's files. `used` is in the order of use, each with the number of its first group; the last is being
-/// written.
+/// The journal's files. `used` lists them in order of use with their first commit number; the last is being written.
 #[derive(Default)]
 pub(crate) struct JournalFiles {
     pub used: VecDeque<(JournalFile, u64)>,
     pub free: VecDeque<JournalFile>,
-    /// Numbers that no new file gets.
+    /// File numbers that are in use.
     pub taken: BTreeSet<u32>,
-    /// Numbers of files that are gone. New files get these first, since a gap would mean that a file was lost.
+    /// Numbers of missing files. New files get these first, since recovery takes a gap for a lost file.
     pub gaps: BTreeSet<u32>,
     pub total_bytes: u64,
-    /// Files that were cut. They are not used again, and are removed when no checkpoint needs them.
+    /// Files that are too short. They are not reused, and are removed when no checkpoint needs them.
     pub short: Vec<JournalFile>,
-    /// The point behind the newest group whose records have taken effect.
+    /// The point after the newest commit batch that has been applied to the logs.
     pub published: JournalCursor,
-    /// The bytes of all groups, and a quarter of those of direct pieces, count towards the next checkpoint.
+    /// Progress towards the next checkpoint: all bytes journaled, plus a quarter of those written directly to segments.
     pub written_bytes: u64,
-    /// A checkpoint is due once `written_bytes` is this much.
+    /// A checkpoint is due when `written_bytes` reaches this value.
     pub checkpoint_at_bytes: u64,
-    /// The committer waits for a file with this much room.
+    /// Set while the committer is waiting for a journal file with this much space.
     pub wanted_bytes: Option<u64>,
 }
 
 impl JournalFiles {
-    /// The number of a new file.
+    /// Allocates the number for a new journal file.
     pub fn take_number(&mut self) -> u32 {
         let free = || (0..).find(|number| !self.taken.contains(number)).expect("there are more numbers than files");
         let number = self.gaps.first().copied().unwrap_or_else(free);
@@ -64,7 +62,7 @@ impl JournalFiles {
         number
     }
 
-    /// Both checkpoints begin at `start` or later: files with only older groups are free. Returns how many came free.
+    /// Frees the files that hold only commit batches before `start`, which no checkpoint needs. Returns their count.
     pub fn recycle(&mut self, start: u64) -> usize {
         let mut count = 0;
         while self.used.get(1).is_some_and(|(_, first_commit)| *first_commit <= start) {
@@ -79,7 +77,7 @@ impl JournalFiles {
 }
 
 impl JournalFiles {
-    /// Takes out the cut files that nobody needs any more.
+    /// Removes and returns the too-short files that are no longer needed.
     pub fn take_short(&mut self) -> Vec<JournalFile> {
         let is_used = |slot: &JournalFile| self.used.iter().any(|(used, _)| used.number == slot.number);
         let (kept, gone) = std::mem::take(&mut self.short).into_iter().partition(is_used);
@@ -94,7 +92,7 @@ pub(crate) fn journal_file_path(journal_dir: &Path, slot: u32) -> PathBuf {
     journal_dir.join(format!("lane-{slot:05}"))
 }
 
-/// The path of a file until it is whole. A file that is too short under its final name was cut.
+/// The temporary path of a journal file during preallocation. A short file under its final name is thus damaged.
 pub(crate) fn new_journal_file_path(journal_dir: &Path, slot: u32) -> PathBuf {
     journal_dir.join(format!("lane-{slot:05}.new"))
 }
@@ -104,32 +102,32 @@ pub(crate) fn parse_journal_file_name(name: &str) -> Option<u32> {
     (digits.len() == 5).then(|| digits.parse().ok())?
 }
 
-/// The space at the end of a file for the group that names the next file.
+/// The space reserved at the end of a journal file for the commit batch that points to the next file.
 pub(crate) const KEPT_BYTES: u64 = BLOCK as u64;
 
 pub(crate) struct JournalWriter {
     pub incarnation: u64,
     slot: JournalFile,
     at: u64,
-    /// The next group's number.
+    /// The number of the next commit batch.
     number: u64,
     previous_crc: u32,
     pub durable_commit: u64,
-    /// The file that the newest group has named as the next one, or that the next group is to name.
+    /// The next journal file, once it has been chosen. The last commit batch of the current file points to it.
     next_file: Option<u32>,
 }
 
-/// Where a group finds room.
+/// Where in the journal there is space for a commit batch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Placement {
     Here,
-    /// In the next file, once a group at the end of this one has named it.
+    /// In the next file, after an empty commit batch at the end of the current file has pointed to it.
     NextFile,
     NoSpace,
 }
 
 impl JournalWriter {
-    /// Goes on at `point`, in the file that is used now.
+    /// Continues the journal at `point`, in the file `slot`.
     pub fn new(incarnation: u64, slot: JournalFile, point: JournalCursor, next_file: Option<u32>) -> Self {
         let at = if slot.number == point.place.file_number { point.place.at } else { 0 };
         let JournalCursor { number, previous_crc, .. } = point;
@@ -140,8 +138,8 @@ impl JournalWriter {
         self.number
     }
 
-    /// Finds room for a group of this size. A start must notice if the next file is lost, with the newest groups in it:
-    /// so a durable group names that file before it is used.
+    /// Finds space for a commit batch of this size. A durable pointer to the next file is written before that file is
+    /// used, so that recovery notices if the file with the newest commits is lost.
     pub fn reserve(&mut self, space: &mut JournalFiles, bytes: u64) -> Placement {
         let bytes = bytes + KEPT_BYTES;
         if let Some(next) = self.next_file.take()
@@ -161,7 +159,7 @@ impl JournalWriter {
             self.next_file = Some(space.free[index].number);
             return Placement::NextFile;
         }
-        // An early build has filled this file to its end: no group in it can name the next file.
+        // An early release has filled this file completely, so there is no space for a pointer to the next file.
         self.move_to(space, index);
         space.wanted_bytes = None;
         Placement::Here
@@ -175,7 +173,7 @@ impl JournalWriter {
         self.at = 0;
     }
 
-    /// The next group's header, which the builder completes.
+    /// Returns the header of the next commit batch, for the builder to complete, and its position.
     pub fn next_header(&self, kind: CommitBatchKind) -> (CommitBatchHeader, JournalPosition) {
         assert!(self.durable_commit < self.number, "a header confirms only earlier commit batches");
         let place = JournalPosition { file_number: self.slot.number, at: self.at };
@@ -193,7 +191,7 @@ impl JournalWriter {
         (header, place)
     }
 
-    /// Writes a finished group at the place of its header and moves behind it.
+    /// Writes a finished commit batch at the current position, and advances the position.
     pub fn write(&mut self, bytes: &[u8], crc: u32) -> io::Result<()> {
         let end = self.at + bytes.len() as u64;
         assert!(end <= self.slot.size_bytes, "a commit batch fits into its preallocated file");
@@ -204,7 +202,7 @@ impl JournalWriter {
         Ok(())
     }
 
-    /// Writes a group without records. Returns how many bytes it took.
+    /// Writes a commit batch without records. Returns its size in bytes.
     pub fn write_empty(&mut self, kind: CommitBatchKind) -> io::Result<usize> {
         let mut builder = CommitBatchBuilder::new(self.incarnation, BLOCK);
         let (header, place) = self.next_header(kind);
@@ -218,7 +216,7 @@ impl JournalWriter {
         &self.slot.file
     }
 
-    /// The point behind the newest group.
+    /// The point after the newest commit batch.
     pub fn point(&self) -> JournalCursor {
         JournalCursor {
             number: self.number,

@@ -1,5 +1,4 @@
-//! Appends: everything about a batch that is decided under the log's lock. The batch's checksum and records were
-//! checked before.
+//! The part of an append that runs under the log's lock. The batch's CRC and records have been validated before.
 use std::fmt;
 use std::sync::Arc;
 
@@ -15,51 +14,52 @@ use crate::segment::{Fault, Segment, SegmentSummary, check_next};
 use crate::settings::Mutant;
 use crate::validate::{Origin, Validated};
 
-/// Where a batch has gone.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct AppendedBatch {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub log_append_time: Option<Timestamp>,
     pub log_start: Offset,
-    /// The answer waits until everything below is acknowledged: the end of this batch, or of a duplicate's original.
+    /// The produce response waits until this offset is acknowledged: the end of the batch, or of a duplicate's
+    /// original.
     pub end: Offset,
-    /// Nothing was appended: the log holds this batch already.
+    /// Whether the log already had this batch, so that nothing was appended.
     pub is_duplicate: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum AppendError {
     Deleted,
-    /// A follower's batches do not continue its log.
+    /// The fetched batches do not continue the follower's log.
     NotContiguous {
         expected: Offset,
         found: Offset,
     },
-    /// What a leader has sent holds no batch at this byte, or a damaged one.
+    /// The data fetched from the leader has no valid batch at this byte position.
     CorruptBatch {
         position: usize,
     },
-    /// A follower's batches go back to an older leader.
+    /// A fetched batch has an older leader epoch than the follower's log.
     OldEpoch {
         latest: LeaderEpoch,
         found: LeaderEpoch,
     },
     Offline,
-    /// No offset is left.
+    /// The log has run out of offsets.
     Overflow,
-    /// A truncation is going on. `LogDir::room` tells when it is over.
+    /// A truncation is in progress. `LogDir::capacity_changed` is notified when it ends.
     Paused,
     Producer(ProducerError),
-    /// Acknowledged records may be lost behind this end: the next offsets were theirs.
+    /// Acknowledged records after this offset may have been lost, so their offsets must not be reused.
     UnknownEnd {
         end: Offset,
     },
 }
 
 impl Log {
-    /// Appends as the leader. `bytes` is what was validated. Does not wait for the disk: [`Appended::end`] says what to
-    /// wait for.
+    /// Appends a validated batch as the leader. Does not wait for the disk: the batch is safe once the acknowledged end
+    /// reaches [`AppendedBatch::end`].
     pub fn append(
         &self,
         batch: &Validated,
@@ -124,9 +124,8 @@ impl Log {
         })
     }
 
-    /// Appends as a follower, with the offsets and epochs that the leader gave. Checks the batches, and leaves out a
-    /// last one that is cut off, since a leader cuts its answer at the size that was asked for. Appends all others or
-    /// none.
+    /// Appends as a follower, keeping the leader's offsets and epochs. Validates the batches and ignores a partial last
+    /// one, since the leader cuts its response at the fetch size. Appends all complete batches or none.
     pub fn append_as_follower(&self, batches: &Bytes, now: Timestamp) -> Result<AppendedBatch, AppendError> {
         let batches = &batches.slice(..valid_bytes(batches)?);
         let mut state = self.enter()?;
@@ -173,7 +172,7 @@ impl Log {
         }
     }
 
-    /// Places the batch, rolls if need be, and puts the bytes into the tail.
+    /// Adds the batch to the in-memory tail, after rolling a new segment if necessary.
     fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
         let incoming =
             IncomingBatch { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
@@ -183,7 +182,7 @@ impl Log {
         state.append(new, &self.shared.budget);
     }
 
-    /// Goes on in a new segment that begins at `base`. Its file is made when its first piece is written.
+    /// Rolls a new segment that begins at `base`. Its file is created with the first write.
     pub(crate) fn roll(&self, state: &mut LogState, base: Offset, now: Timestamp) {
         let segment = self.make_segment(state.config(), SegmentSummary::empty(base, now));
         state.roll(segment);
@@ -200,12 +199,12 @@ impl Log {
     }
 }
 
-/// A batch that has its offsets and no place in a segment yet.
+/// A batch that has its offsets but no position in a segment yet.
 pub(super) struct NewBatch<'a> {
     pub base: Offset,
     pub last: Offset,
     pub max_timestamp: Timestamp,
-    /// The batch's bytes, in two parts.
+    /// The batch's bytes, as two slices to be concatenated.
     pub parts: [&'a [u8]; 2],
 }
 
@@ -215,7 +214,7 @@ impl NewBatch<'_> {
     }
 }
 
-/// Checks the batch's producer. Returns an answer only if the batch is a duplicate.
+/// Validates the batch against the producer state. Returns the original append's result if it is a duplicate.
 fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result<Option<AppendedBatch>, AppendError> {
     let Some(producer) = &batch.producer else { return Ok(None) };
     if let Some(marker) = &batch.marker {
@@ -245,7 +244,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
         ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
             last_offset: original.last_offset,
-            // Kafka answers with the original's timestamp, even if its producer set it (`UnifiedLog.append`).
+            // Kafka returns the original's timestamp, even if the producer set it (`UnifiedLog.append`).
             log_append_time: Some(original.timestamp),
             log_start: state.ends().log_start,
             end: original.last_offset.next(),
@@ -254,7 +253,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
     }
 }
 
-/// How many bytes of what a leader has sent are whole batches. Needs no lock, since checksums take time.
+/// Returns the length of the complete, valid batches in fetched data. Runs outside the lock, since CRCs are slow.
 fn valid_bytes(batches: &[u8]) -> Result<usize, AppendError> {
     let (mut position, mut expected_min) = (0, Offset::ZERO);
     for batch in Batches::new(batches) {
@@ -279,7 +278,7 @@ fn check_continuation(state: &LogState, batches: &[u8]) -> Result<(), AppendErro
     let mut latest = state.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
     for (index, batch) in Batches::new(batches).enumerate() {
         let batch = batch.expect("all were just parsed");
-        // Compaction leaves gaps, never overlaps.
+        // Compaction leaves gaps between batches, but never overlaps.
         if index == 0 && batch.base_offset() < expected {
             return Err(AppendError::NotContiguous { expected, found: batch.base_offset() });
         }

@@ -1,5 +1,5 @@
-//! Ranges of a log that are known to be damaged (invariant 7): reads within them fail, and everything around them is
-//! served.
+//! Faulty ranges: offsets whose records are damaged on disk (invariant 7). Reads within them fail, and the records
+//! around them are still served.
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentError};
 
 impl Log {
-    /// Ranges that are known to be damaged, in order. A range without an end (`i64::MAX`) begins at the log's end:
-    /// acknowledged records may have followed there, and nobody knows how many.
+    /// The offset ranges known to be damaged, in order. A range that ends at `i64::MAX` begins at the log end offset,
+    /// and means that an unknown number of acknowledged records may have been lost there.
     pub fn faulty_ranges(&self) -> Vec<Range<Offset>> {
         self.state().faulty.clone()
     }
 
-    /// Marks everything as lost: nobody knows what the log held.
+    /// Marks the whole log as faulty, because its former content is unknown.
     pub(crate) fn mark_lost(&self) {
         let mut state = self.state();
         let range = state.ends().log_start..Offset(i64::MAX);
@@ -31,8 +31,8 @@ impl Log {
         self.shared.wake_committer();
     }
 
-    /// A read has met damage in this segment. Finds out where it is, marks it, and logs it; waits for the disk. False
-    /// if there is none: the segment was replaced, or the disk has answered wrongly once.
+    /// Scans a segment after a read error, and marks and logs the damaged ranges (blocking). Returns false if there are
+    /// none, because the segment was replaced or the error was transient.
     pub(crate) fn scan_for_damage(&self, segment: &Arc<Segment>) -> Result<bool, ReadError> {
         let (written, epochs) = {
             let state = self.state();
@@ -44,7 +44,8 @@ impl Log {
         segment.verified().forget_all();
         let found = segment.scan_for_damage(written, &epochs)?;
         if !found.is_empty() && self.shared.is_taken_away() {
-            return Err(ReadError::Offline); // The segment is not damaged: its directory is gone.
+            // The whole log directory has disappeared, so this is not damage to one segment.
+            return Err(ReadError::Offline);
         }
         let mut is_new = false;
         let mut state = self.state();
@@ -73,8 +74,7 @@ impl Log {
         Ok(!found.is_empty())
     }
 
-    /// Runs `read`. If it meets damage, marks the damaged range and runs `read` again, which now steps over it. Waits for
-    /// the disk.
+    /// Runs `read` (blocking). If it hits damage, marks the faulty range and retries, which skips that range.
     pub(super) fn read_skipping_damage<T>(
         &self,
         segment: &Arc<Segment>,
@@ -90,13 +90,13 @@ impl Log {
     }
 }
 
-/// A file that is too short, or not there, is damaged too.
+/// Whether the error means damage. A missing or too short file counts as damage.
 pub(super) fn is_damage(error: &SegmentError) -> bool {
     error.is_damage() || matches!(error.io_kind(), Some(ErrorKind::NotFound | ErrorKind::UnexpectedEof))
 }
 
 impl LogState {
-    /// Nobody knows how far the log reached (invariant 8).
+    /// Whether acknowledged records may have been lost from the end of the log (invariant 8).
     pub(super) fn has_unknown_end(&self) -> bool {
         self.faulty.last().is_some_and(|range| range.end == Offset(i64::MAX))
     }
@@ -105,12 +105,12 @@ impl LogState {
         self.faulty.iter().find(|range| range.contains(&offset))
     }
 
-    /// Where the first damage above `offset` begins.
+    /// Returns the start of the first faulty range above `offset`, or `i64::MAX` if there is none.
     pub(super) fn undamaged_end(&self, offset: Offset) -> Offset {
         self.faulty.iter().map(|range| range.start).find(|start| *start > offset).unwrap_or(Offset(i64::MAX))
     }
 
-    /// Forgets damage below the log start, where nobody may read.
+    /// Forgets the faulty ranges below the log start offset, where nobody can read.
     pub(crate) fn unmark_below(&mut self, log_start: Offset) {
         self.faulty.retain_mut(|range| {
             range.start = range.start.max(log_start);
@@ -126,7 +126,7 @@ impl LogState {
     }
 }
 
-/// Adds a range to the known ones, which are apart and in order. False if the range adds nothing.
+/// Adds a range to a sorted list of disjoint ranges. Returns false if it was already covered.
 pub(crate) fn mark(faulty: &mut Vec<Range<Offset>>, range: Range<Offset>) -> bool {
     if range.is_empty() || faulty.iter().any(|known| known.start <= range.start && range.end <= known.end) {
         return false;

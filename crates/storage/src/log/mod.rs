@@ -1,5 +1,5 @@
-//! One replica's log: segments, and a tail in memory behind them. Every change happens under one short lock, and no
-//! disk call is made under that lock. The ends of other replicas are not known here.
+//! The log of one replica: its segments, followed by a tail of recent batches in memory. Every change happens under one
+//! briefly held lock, and no disk I/O happens under that lock.
 mod append;
 pub(crate) mod faulty_ranges;
 mod operations;
@@ -30,18 +30,17 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
 use crate::settings::{LogConfig, Mutant};
 
-/// The committer and the flusher call a listener with no lock of the engine held.
+/// Receives a log's events. The committer and flusher threads call it without holding any storage lock.
 pub trait LogListener: Send + Sync {
     fn acknowledged_end_advanced(&self, acknowledged_end: Offset);
     fn went_offline(&self);
-    /// Whether the log's replica does not lead its partition.
+    /// Whether this replica is currently a follower.
     fn is_follower(&self) -> bool {
         false
     }
 }
 
-/// `log_start <= durable_end <= log_end`, except that a log start may lie above both for the moment in which the log is
-/// being reset to it.
+/// The offsets of a log. `log_start <= durable_end <= log_end`, except briefly during a reset to a higher offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LogOffsets {
     pub log_start: Offset,
@@ -94,7 +93,7 @@ impl Log {
         self.directory.clone()
     }
 
-    /// Unique in the log directory, and never used twice.
+    /// The log id, which is unique in the log directory and never reused.
     pub fn log_id(&self) -> u64 {
         self.log_id
     }
@@ -107,7 +106,7 @@ impl Log {
         self.state().listener = Some(listener);
     }
 
-    /// The journal has the log's creation, so a start finds the log.
+    /// Whether the log's creation is durable in the journal, so that the log survives a restart.
     pub fn is_recorded(&self) -> bool {
         self.state().lsn() > 0
     }
@@ -116,7 +115,7 @@ impl Log {
         self.state().ends().public()
     }
 
-    /// This replica acknowledges everything below.
+    /// The offset below which this replica has stored the records safely enough to acknowledge them.
     pub fn acknowledged_end(&self) -> Offset {
         let state = self.state();
         if self.shared.settings.has(Mutant::AcknowledgeRelaxedBeforeWrite) && state.is_relaxed() {
@@ -125,14 +124,14 @@ impl Log {
         state.acknowledged_end()
     }
 
-    /// Everything below `offset` is committed. [`Self::truncate_to`] does not go below it (invariant 9), also after a
-    /// restart, since checkpoints keep the high watermark.
+    /// Raises the log's high watermark. [`Self::truncate_to`] never goes below it (invariant 9), even after a restart,
+    /// since checkpoints store it.
     pub fn learn_high_watermark(&self, offset: Offset) {
         if offset <= self.high_watermark_learned() {
             return;
         }
         let mut state = self.state();
-        // The caller may not know yet that the log was cut.
+        // The caller may not know yet that the log was truncated.
         let offset = offset.min(state.ends().log_end);
         if self.high_watermark.fetch_max(offset.0, Ordering::Relaxed) < offset.0
             && state.producers.first_unstable_offset().is_some()
@@ -145,7 +144,7 @@ impl Log {
         Offset(self.high_watermark.load(Ordering::Relaxed))
     }
 
-    /// The new configuration counts from the next group, append, roll or check of retention on.
+    /// Replaces the configuration. It applies from the next commit, append, roll or retention check on.
     pub fn configure(&self, mut config: LogConfig) {
         let mut state = self.state();
         if self.shared.settings.has(Mutant::SwitchWithoutSync) && state.is_relaxed() {
@@ -171,14 +170,14 @@ impl Log {
         self.state().epochs.latest().map(|latest| latest.epoch)
     }
 
-    /// A leader calls this first in its epoch: appends from `start` on belong to `epoch`.
+    /// Records that `epoch` begins at offset `start`. A new leader calls this before its first append.
     pub fn assign_epoch(&self, epoch: LeaderEpoch, start: Offset) {
         self.state().epochs.assign(epoch, start);
     }
 
-    /// Takes over what `source` knows of its producers, before this log, a whole copy, takes its place. Batches that
-    /// compaction or DeleteRecords has removed were never copied, and producers may send them again.
-    /// [`Self::has_durable_producers`] tells when the knowledge is durable.
+    /// Copies the producer state of `source` before this fully caught-up future log replaces it. Batches removed by
+    /// compaction or DeleteRecords were never copied, but producers may still retry them.
+    /// [`Self::has_durable_producers`] reports when the state is durable.
     pub fn inherit_producers_of(&self, source: &Log) {
         let mut producers = source.state().producers.clone();
         producers.high_watermark_moved(self.high_watermark_learned());
@@ -191,7 +190,7 @@ impl Log {
         }
     }
 
-    /// Whether a start would find everything that this log knows of its producers.
+    /// Whether this log's whole producer state would survive a restart.
     pub fn has_durable_producers(&self) -> bool {
         !self.state().compaction.checkpointed.lacks_producers()
     }
@@ -201,14 +200,13 @@ impl Log {
         (state.ends().log_start, state.config().clone())
     }
 
-    /// Whether compaction may have removed records between those that the log still holds.
+    /// Whether compaction may have removed records from the log's current offset range.
     pub(crate) fn was_compacted(&self) -> bool {
         self.state().was_compacted()
     }
 
-    /// No compaction begins until `end_copy`: a copy made partly before and partly after a compaction may lack the
-    /// tombstone of a key that it has. Returns [`Self::rewrites`], which a compaction that is under way raises when it
-    /// ends.
+    /// Suspends compaction until `end_copy`: a copy that spans a compaction could have a key but miss its tombstone.
+    /// Returns [`Self::rewrites`], which increases if a compaction already in progress completes.
     pub fn begin_copy(&self) -> u64 {
         let mut state = self.state();
         state.compaction.set_being_copied(true);
@@ -219,8 +217,7 @@ impl Log {
         self.state().compaction.set_being_copied(false);
     }
 
-    /// How often a truncation, a reset or a compaction has changed what the log holds. Whoever copies the log begins
-    /// anew when the number has changed.
+    /// How many truncations, resets and compactions have changed the log. A copy must restart if this changes.
     pub fn rewrites(&self) -> u64 {
         self.state().compaction.rewrites()
     }
@@ -237,7 +234,7 @@ impl Log {
         self.state().producers.producers().map(|(id, entry)| (id, entry.clone())).collect()
     }
 
-    /// The number of producers, and the oldest last timestamp of those with an open transaction.
+    /// Returns the number of producers, and the oldest last timestamp among those with an open transaction.
     pub fn producers_summary(&self) -> (usize, Option<Timestamp>) {
         let state = self.state();
         let open = state.producers.producers().filter(|(_, entry)| entry.txn_first_offset.is_some());
@@ -248,8 +245,8 @@ impl Log {
         self.state().producers.first_unstable_offset()
     }
 
-    /// Aborted transactions with records in the range: readers of committed data skip their records. Below the log
-    /// start they are forgotten, so a reader must not deliver what it has read there.
+    /// Returns the aborted transactions with records in the range, for `read_committed` fetches. Fails if the range
+    /// begins below the log start offset, where they are forgotten; the caller must then discard what it has read.
     pub fn aborted_transactions(&self, range: Range<Offset>) -> Result<Vec<AbortedTransaction>, ReadError> {
         let state = self.state();
         let LogOffsets { log_start, log_end, .. } = state.ends().public();
@@ -259,8 +256,8 @@ impl Log {
         }
     }
 
-    /// Everything that was appended or asked for is durable and in the segments. With `leaves_tail` the journal is
-    /// enough.
+    /// Whether all appends and operations are durable and written to segments. With `leaves_tail`, the journal
+    /// suffices.
     pub(crate) fn is_settled(&self, leaves_tail: bool) -> bool {
         let state = self.state();
         let is_written = state.gate() == AppendGate::Deleted
@@ -268,7 +265,7 @@ impl Log {
         is_written && !state.has_operations() && !state.queues.is_with_committer() && !state.is_truncating()
     }
 
-    /// Puts the log into the committer's queue. Called under the log's lock.
+    /// Adds the log to the committer's queue. The caller holds the log's lock.
     pub(crate) fn enqueue(&self, state: &mut LogState) {
         let is_new = state.queues.join_committer();
         let is_large = state.queues.join_large(self.shared.settings.direct_bytes);

@@ -1,5 +1,5 @@
-//! Changes of a log besides appends: truncation, reset, a later log start, deletion. The journal records each change
-//! first; files are touched, and callers answered, when the record is durable.
+//! Log operations other than appends: truncation, reset, advancing the log start offset, and deletion. Each is
+//! journaled first. Files are changed and the caller gets its result only when the journal record is durable.
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use crate::settings::Mutant;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TruncateError {
-    /// The truncation would go below what this replica knows to be committed: nothing is cut (invariant 9).
+    /// The offset is below this replica's high watermark, so nothing was truncated (invariant 9).
     BelowHighWatermark {
         high_watermark: Offset,
     },
     Deleted,
     Offline,
-    /// The truncation would go below the log start, or take records in whose favour compaction may have removed older
-    /// ones. Nothing is cut: the log can only be reset.
+    /// The offset is below the log start offset, or compaction may have removed older values in favour of the records
+    /// that would be truncated. Nothing was truncated; the log must be reset instead.
     ResetRequired,
-    /// Another truncation is going on.
+    /// Another truncation is in progress.
     Paused,
 }
 
@@ -38,8 +38,8 @@ pub enum LogStartError {
 }
 
 impl Log {
-    /// Cuts everything from the batch that holds `offset` on, and forgets the leaders that began there or later. Appends
-    /// pause until the cut is durable and done; the answer is the new log end.
+    /// Removes the batch that contains `offset` and all later ones, with their leader epochs. Appends are paused until
+    /// the truncation is durable and applied. The ticket yields the new log end offset.
     pub fn truncate_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
         let high_watermark = self.high_watermark_learned();
         if offset < high_watermark {
@@ -50,14 +50,14 @@ impl Log {
         self.truncate_committed_to(offset)
     }
 
-    /// As [`Self::truncate_to`], also below the high watermark: right only after an unclean election. Committed records
-    /// are first set aside, where `ottla log dump` reads them, and the high watermark falls with the log's end.
+    /// Like [`Self::truncate_to`], but may go below the high watermark, which is right only after an unclean election.
+    /// Committed records are first backed up to `set-aside/`, and the high watermark falls to the new log end offset.
     pub fn truncate_committed_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
         self.truncate(offset, false)
     }
 
-    /// As [`Self::truncate_committed_to`], for records that may have been acknowledged although this replica has not
-    /// learned that: they are set aside wherever the high watermark is.
+    /// Like [`Self::truncate_committed_to`], but backs up the removed records even above the high watermark. This is
+    /// for records that may have been acknowledged without this replica knowing.
     pub fn truncate_and_set_aside(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
         self.truncate(offset, true)
     }
@@ -69,8 +69,8 @@ impl Log {
             Err(error) => resolve(sender, Err(error)),
             Ok(()) if offset >= state.ends().log_end => {
                 let end = state.ends().log_end;
-                // Nothing is cut, but the log may know the epoch of a leader that wrote nothing. A leader that has
-                // never heard of that epoch would find for ever that the log diverges (`UnifiedLog.truncateTo`).
+                // No records are removed, but an epoch without records may have to go. Otherwise a leader that does not
+                // know that epoch would report divergence for ever (`UnifiedLog.truncateTo`).
                 state.epochs.truncate_from_end(end);
                 resolve(sender, Ok(end));
             }
@@ -88,22 +88,21 @@ impl Log {
         if offset < state.compaction.compacted_end() || files.segments[files.index_of(offset)].generation() > 0 {
             return true;
         }
-        // An unfinished run leaves no note of how far its keys reached, and neither does the compaction of a leader from
-        // which this log was copied. Only committed records supersede others. After a crash the high watermark is too
-        // low, but no run has read the active segment.
+        // Neither an unfinished cleaner run nor compaction on the leader records how far its offset map reached, but
+        // only committed records supersede others. After a crash the high watermark may be too low; the active segment
+        // is still safe, since the cleaner never reads it.
         let is_compacted = state.config().compacts || state.compaction.is_replacing() || state.was_compacted();
         is_compacted
             && (offset < self.high_watermark_learned() || may_be_committed && offset < files.active().base_offset())
     }
 
-    /// Gives up everything that the log holds: the log is then empty, and begins at `start`, where its high watermark
-    /// is too. Committed records at `start` or behind it are set aside. Appends pause until that is durable and done;
-    /// the answer is `start`.
+    /// Empties the log and restarts it at `start`, which also becomes its high watermark. Committed records at or above
+    /// `start` are backed up to `set-aside/`. Appends are paused until the reset is durable and applied.
     pub fn reset_to(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
         self.reset(start, false)
     }
 
-    /// As [`Self::reset_to`], but all records are set aside, wherever the high watermark is.
+    /// Like [`Self::reset_to`], but backs up all records, regardless of the high watermark.
     pub fn reset_and_set_aside(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
         self.reset(start, true)
     }
@@ -130,8 +129,8 @@ impl Log {
         }
     }
 
-    /// Has the flusher plan a change that removes everything from `lost_from` on. That is set aside if `keeps`
-    /// says so, or if committed records are among it.
+    /// Asks the flusher to prepare the removal of everything from `lost_from` on. The records are backed up if
+    /// `sets_aside` is true or if some of them are committed.
     fn plan(
         &self,
         mut state: LockedLogState<'_>,
@@ -158,7 +157,7 @@ impl Log {
         });
     }
 
-    /// Has the committer record a planned change in the journal.
+    /// Queues a prepared operation for the committer to journal.
     pub(crate) fn record(&self, operation: LogOperation) {
         let mut state = self.state();
         state.request(operation);
@@ -167,20 +166,20 @@ impl Log {
         self.shared.wake_committer();
     }
 
-    /// The record of a truncation is durable: applies it in memory. Returns the segments whose files are to go.
+    /// Applies a durable truncation in memory. Returns the segments whose files must be removed.
     pub(crate) fn apply_truncation(&self, left: SegmentSummary, producers: ProducerState) -> VecDeque<Arc<Segment>> {
         let mut state = self.state();
         let removed = state.truncate(left, producers, &self.shared.budget);
         if !self.shared.settings.has(Mutant::KeepHighWatermarkOverCut) {
             self.high_watermark.fetch_min(left.end_offset.0, Ordering::Relaxed);
         }
-        // Producers that were rebuilt from records know no high watermark, and would take transactions that ended below
-        // it for undecided.
+        // A rebuilt producer state does not know the high watermark, and would treat transactions that ended below it
+        // as unstable.
         state.producers.high_watermark_moved(self.high_watermark_learned());
         removed
     }
 
-    /// The record of a reset is durable: applies it in memory. Returns all old segments.
+    /// Applies a durable reset in memory. Returns all the old segments.
     pub(crate) fn restart(&self, start: Offset) -> VecDeque<Arc<Segment>> {
         let now = Timestamp(self.shared.env.clock.wall_ms());
         let mut state = self.state();
@@ -190,8 +189,8 @@ impl Log {
         removed
     }
 
-    /// Gives up everything below `offset` (DeleteRecords, retention). The answer is the log start, once that is
-    /// durable; a log start never moves back.
+    /// Advances the log start offset, for DeleteRecords and retention. The ticket yields the log start offset once it
+    /// is durable. It never moves back.
     pub fn advance_log_start(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
         let (sender, ticket) = oneshot::channel();
         let mut state = self.state();
@@ -228,14 +227,14 @@ impl Log {
         ticket
     }
 
-    /// Lets appends in again.
+    /// Resumes appends after a pause.
     pub(crate) fn open_gate(&self, state: &mut LogState) {
         state.resume();
         self.shared.budget.capacity_changed.notify_waiters();
     }
 }
 
-/// Answers whoever still waits.
+/// Resolves a ticket, if its receiver is still waiting.
 pub(crate) fn resolve<T>(sender: TicketSender<T>, with: T) {
     let _ = sender.send(with);
 }

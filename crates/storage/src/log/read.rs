@@ -1,4 +1,4 @@
-//! Reads of whole batches. They return slices of the tail or of a file, which are sent without the log's lock.
+//! Reads of whole batches from a log. They return slices of memory or of a file, which are sent without the log's lock.
 use std::fmt;
 use std::io;
 use std::ops::Range;
@@ -13,12 +13,12 @@ use super::{AppendGate, Log, LogOffsets, LogState};
 use crate::leader_epochs::LeaderEpochs;
 use crate::segment::{Access, FilePosition, ReadRequest, ReadResult, Segment, SegmentError, fault_of};
 
-/// What a read has found. Empty at the log's end, and where everything lies at or above the bound.
+/// The result of a read. It is empty at the log end offset, or if no batch lies below the upper bound.
 #[derive(Debug)]
 pub struct Read {
     pub slices: Vec<Slice>,
     pub size_bytes: usize,
-    /// No batch of the read reaches beyond this offset.
+    /// No returned batch extends beyond this offset.
     pub end: Offset,
     pub ends: LogOffsets,
 }
@@ -38,37 +38,36 @@ impl Slice {
     }
 }
 
-/// Whole batches in a segment's file.
+/// A range of whole batches in a segment file.
 #[derive(Clone)]
 pub struct FileSlice {
     pub file: Arc<dyn File>,
     pub position: u64,
     pub size_bytes: usize,
-    /// No batch of the slice reaches beyond this offset.
+    /// No batch in the slice extends beyond this offset.
     end: Offset,
     log: Arc<Log>,
     segment: Arc<Segment>,
-    /// The offset that was asked for.
+    /// The requested fetch offset.
     from: Offset,
-    /// How far the file reached when the slice was made.
+    /// How far the segment file had been written when the slice was created.
     written: FilePosition,
-    /// The batches were checked a moment ago, which has also brought them into the page cache: the slice may be sent as
-    /// it is.
+    /// Whether the batches were just verified, and so are in the page cache and may be sent without another check.
     pub is_checked: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ReadError {
-    /// Only the disk knows the place: `LogDir::read_cold` may ask it.
+    /// The read needs blocking disk I/O. The caller should retry with `LogDir::read_cold`.
     Cold,
-    /// A batch is damaged, and a survey of its segment has not found the damage.
+    /// A batch failed its check, but a scan of the segment found no damage.
     Corrupt {
         name: TopicPartition,
         position: u64,
         reason: String,
     },
     Deleted,
-    /// The records of this range are damaged or lost.
+    /// The records in this range are damaged or lost.
     Faulty {
         name: TopicPartition,
         range: Range<Offset>,
@@ -82,13 +81,13 @@ pub enum ReadError {
 }
 
 impl Log {
-    /// Finds batches from the one that holds `from` on, up to `bytes_max`, none that ends above `up_to`. With
-    /// `minimum_one` the first batch may be larger.
+    /// Returns up to `bytes_max` of batches, from the one that contains `from`, and none that ends above `up_to`. With
+    /// `minimum_one`, the first batch is returned even if it is larger.
     pub fn read(&self, from: Offset, bytes_max: usize, up_to: Offset, minimum_one: bool) -> Result<Read, ReadError> {
         self.read_with(from, bytes_max, up_to, minimum_one, Access::Cached)
     }
 
-    /// As [`Self::read`], but asks the disk where it must: not for a thread of the runtime.
+    /// Like [`Self::read`], but blocks on the disk if necessary. Must not be called on an async runtime thread.
     pub fn read_blocking(
         &self,
         from: Offset,
@@ -109,7 +108,7 @@ impl Log {
     ) -> Result<Read, ReadError> {
         let mut damage_scans = 0;
         let mut bounds = ReadBounds { from, bytes_max, up_to, minimum_one };
-        // Segments are read without the lock: below `written` no file changes.
+        // Segments are read without the lock, since a file does not change below `written`.
         loop {
             let (segment, written, then) = {
                 let state = self.state();
@@ -132,21 +131,21 @@ impl Log {
             };
             let read = || self.read_segment(&segment, written, &bounds, access);
             let found = match (read(), access) {
-                // Compaction or retention has taken the file from under the reader.
+                // Compaction or retention removed the segment during the read.
                 (Err(_), _) if !self.state().files().holds(&segment) => continue,
-                // The survey has marked the damage: the next round refuses the range, or reads around it.
+                // The damage is now marked, so the next iteration fails for that range or reads around it.
                 (Err(error), Access::Blocking)
                     if is_damage(&error) && damage_scans < DAMAGE_SCANS_MAX && self.scan_for_damage(&segment)? =>
                 {
                     damage_scans += 1;
                     continue;
                 }
-                // A read that may block will find out where the damage is.
+                // Locating the damage needs disk I/O, so the caller must retry with a blocking read.
                 (Err(error), Access::Cached) if is_damage(&error) => SegmentRead::Cold,
                 (found, _) => found?,
             };
             match found {
-                // One file a read, as in Kafka: what follows comes with the next fetch.
+                // As in Kafka, a read returns data from only one segment. The next fetch gets the rest.
                 SegmentRead::Found(slice) => {
                     let (size_bytes, end) = (slice.size_bytes, slice.end.min(bounds.up_to));
                     return Ok(Read { size_bytes, slices: vec![Slice::File(slice)], end, ends: self.ends() });
@@ -197,13 +196,13 @@ impl Log {
     }
 }
 
-/// How many damaged segments one read surveys before it gives up.
+/// How many times one read scans for damage before it gives up.
 const DAMAGE_SCANS_MAX: u32 = 3;
 
 enum SegmentRead {
-    /// The wanted offset lies behind everything that this file holds.
+    /// The requested offset is after the last batch in this segment file.
     Beyond,
-    /// The disk must be asked.
+    /// The read needs blocking disk I/O.
     Cold,
     Found(FileSlice),
     TooLarge,
@@ -251,7 +250,7 @@ impl Log {
     }
 }
 
-/// How far apart a range is probed for being in the page cache.
+/// The distance between probes that test whether a file range is in the page cache.
 const PROBE_BYTES: usize = 256 << 10;
 
 impl FileSlice {
@@ -260,8 +259,8 @@ impl FileSlice {
         position..position + self.size_bytes as u32
     }
 
-    /// Whether the slice may be sent as it is: its batches were checked, and a probe finds them in the page cache. The
-    /// probe may be wrong about a range that has just begun to leave the cache.
+    /// Whether the slice may be sent with `sendfile`: its batches have been verified, and probes find them in the page
+    /// cache. The probes may miss a range whose eviction has just begun.
     pub fn may_be_sent(&self) -> bool {
         if !self.segment.verified().covers(&self.positions()) {
             return false;
@@ -278,7 +277,7 @@ impl FileSlice {
         is_cached
     }
 
-    /// Reads the slice from the page cache. `None` if it is not all there, or if a batch does not check.
+    /// Reads the slice from the page cache. Returns `None` if it is not fully cached or a batch is invalid.
     pub fn read_cached(&self) -> io::Result<Option<Bytes>> {
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
         let read = self.file.read_cached_at(&mut bytes, self.position)?;
@@ -289,8 +288,8 @@ impl FileSlice {
         Ok(Some(bytes.into()))
     }
 
-    /// Reads and checks the slice; waits for the disk. If a batch is damaged, returns the batches before it, or an
-    /// error if there are none.
+    /// Reads and verifies the slice (blocking). If a batch is damaged, returns the batches before it, or an error if
+    /// there are none.
     pub fn read_checked(&self) -> Result<Bytes, ReadError> {
         let epochs = self.log.epochs();
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
@@ -313,7 +312,7 @@ impl FileSlice {
             .find(|damage| damage.positions.end > positions.start && damage.positions.start < positions.end);
         let valid_bytes = match hit {
             Some(damage) => damage.positions.start.saturating_sub(positions.start) as usize,
-            // The slice is sound: at most the batch behind it is damaged.
+            // The slice itself is valid. Only the batch after it can be damaged.
             None if self.check_batches(&bytes, &epochs).is_ok() => self.size_bytes,
             None => valid_bytes,
         };
@@ -322,7 +321,7 @@ impl FileSlice {
                 Some(damage) if damage.offsets.contains(&self.from) => {
                     ReadError::Faulty { name: self.log.name().clone(), range: damage.offsets.clone() }
                 }
-                // The wanted offset is not in the damaged range: the next read steps over the damage.
+                // The requested offset is outside the damaged range, so a retry will skip the damage.
                 Some(_) => ReadError::Cold,
                 None => ReadError::Corrupt { name: self.log.name().clone(), position: self.position, reason },
             });
@@ -331,22 +330,21 @@ impl FileSlice {
         Ok(bytes.into())
     }
 
-    /// Checks the slice, and leaves it in its file. If a batch is damaged, returns the sound ones before it, in memory.
-    /// Waits for the disk.
+    /// Verifies the slice (blocking) and returns it as a file slice. If a batch is damaged, returns the valid batches
+    /// before it in memory instead.
     pub(crate) fn checked(mut self) -> Result<Slice, ReadError> {
         let read = self.read_checked()?;
         self.is_checked = read.len() == self.size_bytes;
         Ok(if self.is_checked { Slice::File(self) } else { Slice::Memory(read) })
     }
 
-    /// How much to read of the batch behind the slice, whose base offset confirms the last batch's offsets.
+    /// How many header bytes of the following batch to read. Its base offset confirms the offsets of the last batch.
     fn next_header_bytes(&self) -> usize {
         let left = u64::from(self.written.position).saturating_sub(self.position + self.size_bytes as u64);
         HEADER_BYTES.min(left as usize)
     }
 
-    /// Checks the batches, and that the one behind them continues the last. An error says how many bytes are sound, and
-    /// what is wrong behind them.
+    /// Verifies the batches, and that the following batch continues them. An error has the valid length and the reason.
     fn check(&self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<(), (usize, String)> {
         let (last, expected) = self.check_batches(bytes, epochs)?;
         if self.next_header_bytes() == 0 {
@@ -359,7 +357,7 @@ impl FileSlice {
         }
     }
 
-    /// Checks the batches of the slice alone. Returns where the last one begins, and the offset behind it.
+    /// Verifies only the slice's own batches. Returns the position of the last batch and its end offset.
     fn check_batches(&self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<(usize, Offset), (usize, String)> {
         let range = &bytes[..self.size_bytes.min(bytes.len())];
         let mut batches = Batches::new(range);

@@ -1,6 +1,5 @@
-//! Compaction's last act: the journal records that a new segment replaces some old ones, and when the record is durable
-//! the list of segments is changed under the lock. Readers that hold an old segment go on with its open file, or look
-//! again.
+//! The last step of compaction: the journal records that a cleaned segment replaces some old ones, and once that is
+//! durable the segment list is changed under the lock. Readers of an old segment keep using its open file, or retry.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -15,9 +14,9 @@ use crate::segment::Segment;
 use crate::settings::Mutant;
 
 impl Log {
-    /// `segment` must be complete and synced, its name too. `None` if `sources` may not be replaced any more: `segment`
-    /// is to be thrown away. Else the ticket tells when it has taken their place; an error of the ticket means that the
-    /// log is gone.
+    /// Starts replacing `sources` with `segment`, whose file and directory must already be synced. Returns `None` if
+    /// they can no longer be replaced; the caller then discards `segment`. The ticket resolves after the swap, or fails
+    /// if the log was deleted.
     pub(crate) fn begin_replace(
         &self,
         sources: &[Arc<Segment>],
@@ -26,7 +25,7 @@ impl Log {
     ) -> Option<Ticket<()>> {
         let mut state = self.state();
         let range = may_replace(&state, sources)?;
-        // A start refuses a record that says anything else (`recovery::map`).
+        // Recovery (`recovery::plan`) rejects a journal record that violates this condition.
         let summary = segment.summary();
         assert!(
             summary.base_offset == range.start && summary.end_offset <= range.end,
@@ -44,11 +43,11 @@ impl Log {
         Some(ticket)
     }
 
-    /// The record of a replacement is durable: changes the list of segments.
+    /// Swaps in the cleaned segment, once the journal record of the replacement is durable.
     pub(crate) fn replace_segments(&self, state: &mut LogState, replacement: Replacement) {
         state.compaction.end_replacing();
         if state.gate() == AppendGate::Deleted {
-            return; // All files of a deleted log go.
+            return; // The log's deletion removes all its files anyway.
         }
         let Replacement { range, segment, compacted_end, sender } = replacement;
         let removed = state.replace(&range, segment, compacted_end);
@@ -63,8 +62,8 @@ impl Log {
     }
 }
 
-/// The range of the segments' base offsets. `None` unless they follow each other in the log, and are so old that no
-/// checkpoint needs them.
+/// Returns the offset range of `sources`, if they are consecutive segments of the log and old enough that replay from
+/// neither checkpoint writes to them.
 fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::Range<Offset>> {
     let first = sources.first()?.base_offset();
     let index = state.files().segments.partition_point(|segment| segment.base_offset() < first);
@@ -77,7 +76,7 @@ fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::R
     let below = state.compaction.checkpointed.replaceable_below();
     let is_old =
         [below, state.ends().synced.place.segment, state.ends().written.place.segment, state.files().sealed_below];
-    // A log that is no longer compacted may have been truncated since the run read its keys.
+    // If compaction was disabled meanwhile, the log may have been truncated since the offset map was built.
     (are_there && is_quiet && state.config().compacts && is_old.into_iter().all(|bound| end <= bound))
         .then_some(first..end)
 }

@@ -1,5 +1,5 @@
-//! Offsets by timestamp (ListOffsets). Segments are asked first, by their indexes, then the tail in memory; all of it on
-//! the reader's thread, since indexes may be cold.
+//! Finds offsets by timestamp for ListOffsets: first in the segments, through their indexes, then in the in-memory
+//! tail. This runs on the disk reader thread, since the indexes may not be in the page cache.
 use std::sync::Arc;
 
 use record::{BatchView, Decompressor, Offset, Timestamp};
@@ -9,11 +9,11 @@ use crate::context::Ticket;
 use crate::log_tail::TailBatch;
 use crate::segment::{FilePosition, Segment, TimestampOffset};
 
-/// A segment, and how far its file reaches.
+/// A segment, and the position up to which its file has been written.
 type WrittenSegment = (Arc<Segment>, FilePosition);
 
 impl Log {
-    /// The first record with this timestamp or a later one; none at or above `up_to`.
+    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`.
     pub fn offset_for_timestamp(
         self: &Arc<Self>,
         timestamp: Timestamp,
@@ -23,8 +23,8 @@ impl Log {
         self.shared.read_later(move || log.in_files(|| log.find_timestamp(timestamp, up_to)))
     }
 
-    /// The first of the records with the greatest timestamp; none at or above `up_to`. Records below the log start
-    /// count as long as their segment is there: Kafka's `UnifiedLog` looks at whole segments.
+    /// Finds the first record with the largest timestamp, if it is below `up_to`. Records below the log start offset
+    /// count while their segment exists, since Kafka's `UnifiedLog` considers whole segments.
     pub fn offset_of_max_timestamp(
         self: &Arc<Self>,
         up_to: Offset,
@@ -33,7 +33,7 @@ impl Log {
         self.shared.read_later(move || log.in_files(|| log.find_max_timestamp(up_to)))
     }
 
-    /// Runs `find`, again if it fails while a truncation or a compaction takes a file away.
+    /// Runs `find`, and retries if it failed while a truncation or compaction removed a file.
     fn in_files<T>(&self, find: impl Fn() -> Result<T, ReadError>) -> Result<T, ReadError> {
         loop {
             let before = self.state().compaction.rewrites();
@@ -75,7 +75,7 @@ impl Log {
         let mut decompressor = Decompressor::default();
         let mut best: Option<TimestampOffset> = None;
         for (segment, written) in &segments {
-            // The summary counts the tail too, so its greatest timestamp is no less than that of the file.
+            // The summary includes the in-memory tail, so its max timestamp is an upper bound for the file.
             if best.is_some_and(|best| segment.summary().max_timestamp <= best.timestamp) {
                 continue;
             }
@@ -98,7 +98,7 @@ impl Log {
         Ok(best.filter(|best| best.offset < up_to))
     }
 
-    /// The segments that have files, with how far these reach; the batches in memory; the log start.
+    /// Returns the segments that have data on disk, the batches in memory, and the log start offset.
     fn view(&self) -> (Vec<WrittenSegment>, Vec<TailBatch>, Offset) {
         let state = self.state();
         let segments = state.files().segments.iter().map(|segment| (segment.clone(), state.written_of(segment)));
@@ -107,7 +107,7 @@ impl Log {
     }
 }
 
-/// The first record from `from` on that has this timestamp or a later one.
+/// Finds the first record at or above offset `from` whose timestamp is at least `timestamp`.
 fn first_in_batch(
     batch: &BatchView<'_>,
     timestamp: Timestamp,

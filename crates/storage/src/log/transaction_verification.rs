@@ -1,6 +1,6 @@
-//! Producers whose transaction is being verified with its coordinator (KIP-890). The question is asked without the log's
-//! lock, and a marker may come in before the answer: then the answer says nothing of the transaction that begins now. So a
-//! guard is given out with the question, and a transaction's first batch is appended only with the guard that still holds.
+//! Transaction verification (KIP-890). The request to the transaction coordinator is sent without the log's lock, so a
+//! marker may arrive before the response and make it stale. Each verification therefore gets a guard, and the first
+//! batch of a transaction is appended only if its guard is still valid.
 use std::collections::BTreeMap;
 
 use record::{ProducerEpoch, ProducerId, Sequence};
@@ -8,12 +8,12 @@ use record::{ProducerEpoch, ProducerId, Sequence};
 use super::Log;
 use crate::producer_state::{ProducerBatch, ProducerError, Verification};
 
-/// Never given out twice by one log.
+/// Identifies one verification, like Kafka's `VerificationGuard`. A log never issues the same guard twice.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct VerificationGuard(pub u64);
 
 impl VerificationGuard {
-    /// For a batch whose transaction was open already, so that its coordinator was not asked.
+    /// The guard for a batch whose transaction was already open, and so needed no verification.
     pub const NONE: VerificationGuard = VerificationGuard(0);
 }
 
@@ -31,7 +31,7 @@ struct VerificationEntry {
     supports_epoch_bump: bool,
 }
 
-/// Most verifications that are remembered. The oldest go first; their producers must ask again.
+/// The limit on pending verifications. The oldest are evicted, and their producers must retry.
 const ENTRIES_MAX: usize = 10_000;
 
 impl Verifications {
@@ -63,28 +63,28 @@ impl Verifications {
         Some(Verification { lowest_sequence, supports_epoch_bump })
     }
 
-    /// The producer's transaction is open or has ended: its verification is done with.
+    /// Discards the producer's verification, because its transaction is now open or has ended.
     pub fn end(&mut self, id: ProducerId) {
         self.entries.remove(&id);
     }
 
-    /// A marker has ended a transaction and raised the producer's epoch to this one. A verification with this epoch is
-    /// for the next transaction, and stays.
+    /// Discards the producer's verification after a marker has bumped its epoch to `epoch`. A verification with that
+    /// epoch belongs to the next transaction, and is kept.
     pub fn end_before(&mut self, id: ProducerId, epoch: ProducerEpoch) {
         if self.entries.get(&id).is_some_and(|entry| entry.epoch != epoch) {
             self.entries.remove(&id);
         }
     }
 
-    /// Another leader has appended: no verification counts any more.
+    /// Discards all verifications, because this replica now follows another leader.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
 }
 
 impl Log {
-    /// To be called before the coordinator of a transaction is asked whether this partition belongs to it. `None` if
-    /// the transaction is open here already: there is nothing to ask.
+    /// Returns the guard for a verification request to the transaction coordinator, or `None` if the transaction is
+    /// already open on this partition and needs no verification.
     pub fn begin_verification(
         &self,
         batch: &ProducerBatch,

@@ -1,5 +1,5 @@
-//! May a producer append this? `ProducerAppendInfo.checkProducerEpoch`, `checkSequence`, `checkCoordinatorEpoch`,
-//! and the search for duplicates of `UnifiedLog.analyzeAndValidateProducerState`.
+//! Validates appends against the producer state: Kafka's `ProducerAppendInfo.checkProducerEpoch`, `checkSequence` and
+//! `checkCoordinatorEpoch`, and the duplicate detection of `UnifiedLog.analyzeAndValidateProducerState`.
 
 use std::fmt;
 
@@ -8,40 +8,40 @@ use record::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 use super::{BatchMetadata, ProducerBatch, ProducerEntry, ProducerState};
 
-/// What to do with a batch that has passed the checks.
+/// What to do with a batch that has passed the producer state checks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ProducerCheck {
     Append,
-    /// The log has the batch already. Nothing is appended, and the answer names this original.
+    /// The log already has the batch. Nothing is appended, and the response has the original's offsets.
     Duplicate(BatchMetadata),
 }
 
-/// What the verification of a transaction with its coordinator has left behind (KIP-890).
+/// The state kept while a transaction is verified with its coordinator (KIP-890).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Verification {
-    /// The least sequence that asked for verification in this epoch: none above it may come first.
+    /// The lowest sequence number seen in this epoch during verification. No higher one may be appended first.
     pub lowest_sequence: Sequence,
-    /// Transactions of version 2: a producer without state must begin at 0.
+    /// Whether the producer uses transaction version 2, in which a producer without state must begin at sequence 0.
     pub supports_epoch_bump: bool,
 }
 
-/// `transaction.version`, as it comes with an end marker.
+/// The `transaction.version` under which a marker is written.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TransactionVersion {
-    /// 0 and 1: a marker carries the producer's own epoch.
+    /// Versions 0 and 1: a marker carries the producer's current epoch.
     Legacy,
-    /// 2: the epoch rises with every transaction, before its marker (KIP-1228).
+    /// Version 2: the epoch is bumped before each transaction's marker (KIP-1228).
     V2,
 }
 
-/// The error code that Kafka 4.4 answers with is named on each variant.
+/// Why the producer state rejects an append. Each variant names the error code that Kafka 4.4 returns.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ProducerError {
     /// TRANSACTION_COORDINATOR_FENCED
     CoordinatorFenced { id: ProducerId, offset: Offset, epoch: i32, current: i32 },
     /// INVALID_PRODUCER_EPOCH
     Epoch { id: ProducerId, offset: Offset, epoch: ProducerEpoch, current: ProducerEpoch, version: i16 },
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER: a new epoch begins at 0.
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER: a new epoch must begin at sequence 0.
     NewEpochSequence {
         id: ProducerId,
         offset: Offset,
@@ -51,7 +51,7 @@ pub enum ProducerError {
     },
     /// OUT_OF_ORDER_SEQUENCE_NUMBER
     OutOfOrder { id: ProducerId, offset: Offset, sequence: Sequence, last: Sequence },
-    /// INVALID_TXN_STATE: the transaction's coordinator was not asked, or has ended the transaction since.
+    /// INVALID_TXN_STATE: the transaction was not verified, or has ended since its verification.
     NotInTransaction { id: ProducerId, offset: Offset },
     /// INVALID_TXN_STATE
     TransactionOpen { id: ProducerId, offset: Offset },
@@ -61,11 +61,11 @@ pub enum ProducerError {
     WithoutState { id: ProducerId, offset: Offset, sequence: Sequence },
 }
 
-/// Kafka writes this where the version plays no part.
+/// The value that Kafka prints in error messages where the transaction version does not matter.
 const VERSION_UNKNOWN: i16 = -1;
 
 impl ProducerState {
-    /// Checks a client's batch that would go to `offset`.
+    /// Validates a client's batch that would be appended at `offset`.
     pub fn check_client(
         &self,
         batch: &ProducerBatch,
@@ -83,8 +83,8 @@ impl ProducerState {
         Ok(ProducerCheck::Append)
     }
 
-    /// The batch that these sequences were appended with before, if it is one of the last five. Offsets that are
-    /// committed in a transaction have no sequences, and each such batch is a new one.
+    /// Returns the earlier batch with the same sequence numbers, if it is among the producer's last five. Transactional
+    /// offset commits have no sequence numbers, and are never duplicates.
     pub fn duplicate_of(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
         if batch.first_sequence == Sequence::NONE {
             return None;
@@ -92,12 +92,12 @@ impl ProducerState {
         self.producer(batch.id)?.duplicate_of(batch.epoch, batch.first_sequence, batch.last_sequence)
     }
 
-    /// Checks the epoch alone, so that a batch of an older one is refused before anything is asked about it.
+    /// Checks only the producer epoch, so that a fenced producer is rejected before its transaction is verified.
     pub fn check_epoch(&self, batch: &ProducerBatch, offset: Offset) -> Result<(), ProducerError> {
         self.producer(batch.id).map_or(Ok(()), |entry| check_epoch(entry, batch, offset))
     }
 
-    /// Checks a coordinator's batch on behalf of a producer: it has no sequences, but its epoch counts.
+    /// Validates a batch that a coordinator writes on behalf of a producer. It has an epoch but no sequence numbers.
     pub fn check_coordinator(&self, batch: &ProducerBatch, offset: Offset) -> Result<(), ProducerError> {
         let unknown = ProducerEntry::default();
         let entry = self.producer(batch.id).unwrap_or(&unknown);
@@ -105,7 +105,7 @@ impl ProducerState {
         check_transaction(entry, batch, offset)
     }
 
-    /// Checks an end marker that would go to `offset`.
+    /// Validates a transaction marker that would be appended at `offset`.
     pub fn check_marker(
         &self,
         id: ProducerId,
@@ -119,9 +119,9 @@ impl ProducerState {
         let current = entry.epoch;
         let stale = match version {
             TransactionVersion::Legacy => epoch < current,
-            // The marker's epoch must be new, or the marker is late and could end a later transaction. With no
-            // transaction open the same epoch is a repetition that ends nothing (KAFKA-19999). The highest epoch has no
-            // successor, so it may come again.
+            // The marker must have a new epoch, or else it is late and could end a later transaction. If no transaction
+            // is open, the same epoch is a harmless retry (KAFKA-19999). The maximum epoch cannot be bumped, so it may
+            // repeat.
             TransactionVersion::V2 => {
                 let is_late = entry.txn_first_offset.is_some() && epoch.0 != i16::MAX;
                 epoch < current || epoch == current && is_late
@@ -141,8 +141,7 @@ impl ProducerState {
         Ok(())
     }
 
-    /// Whether the producer has an open transaction here in this very epoch: its further batches then need no
-    /// verification.
+    /// Whether the producer has an open transaction in exactly this epoch, so that its batches need no verification.
     pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.producer(id).is_some_and(|entry| entry.txn_first_offset.is_some() && entry.epoch == epoch)
     }
@@ -172,8 +171,7 @@ fn check_sequence(
             return Err(ProducerError::Unverified { id, offset, sequence, lowest });
         }
     }
-    // Nothing is known, perhaps because retention or DeleteRecords took all that the producer ever wrote here:
-    // whatever it sends is the beginning.
+    // An unknown producer may begin at any sequence, since retention or DeleteRecords may have removed its state.
     if entry.epoch == ProducerEpoch::NONE {
         return Ok(());
     }
@@ -199,7 +197,7 @@ fn check_transaction(entry: &ProducerEntry, batch: &ProducerBatch, offset: Offse
 }
 
 impl ProducerError {
-    /// The error in the words of Kafka's log.
+    /// The error message as Kafka words it.
     pub fn message(&self, partition: &TopicPartition) -> String {
         match self {
             ProducerError::CoordinatorFenced { id, offset, epoch, current } => format!(

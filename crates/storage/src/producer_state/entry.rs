@@ -1,15 +1,15 @@
-//! One producer on one partition: its epoch and its five newest batches.
+//! The state of one producer on one partition: its epoch and its last five batches.
 
 use std::time::Duration;
 
 use env::Instant;
 use record::{Offset, ProducerEpoch, Sequence, Timestamp};
 
-/// As many batches as a client may have in flight, so that a repeated one is always still known
+/// The most batches that a client may have in flight, so that any retry is recognized
 /// (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const BATCHES_MAX: usize = 5;
 
-/// Where a batch went; the answer to its repetition.
+/// The offsets of an appended batch, which are returned again if the producer retries it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct BatchMetadata {
     pub last_sequence: Sequence,
@@ -20,22 +20,21 @@ pub struct BatchMetadata {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ProducerEntry {
-    /// NONE as long as only the id is known.
+    /// The producer epoch, or `NONE` while only the producer id is known.
     pub epoch: ProducerEpoch,
-    /// The coordinator epoch of the last end marker; -1 before the first.
+    /// The coordinator epoch of the last transaction marker, or -1 before the first.
     pub coordinator_epoch: i32,
-    /// The record timestamp of the last batch.
+    /// The max timestamp of the producer's last batch.
     pub last_timestamp: Timestamp,
-    /// Where the producer's open transaction began on this partition.
+    /// The first offset of the producer's open transaction on this partition.
     pub txn_first_offset: Option<Offset>,
-    // The first `count` elements are known batches, the newest last.
+    // The first `count` elements are the retained batches, oldest first.
     batches: [BatchMetadata; BATCHES_MAX],
     count: u8,
     idle_since: IdleSince,
 }
 
-/// Since when this process knows that nothing has come from a producer. It is no part of what a log says of the producer: all
-/// silences are equal.
+/// Since when this process has seen the producer idle. It is not derived from the log, so comparisons ignore it.
 #[derive(Clone, Copy, Debug, Default)]
 struct IdleSince(Option<Instant>);
 
@@ -76,18 +75,18 @@ impl ProducerEntry {
         ProducerEntry { epoch, ..ProducerEntry::default() }
     }
 
-    /// The batches that are still known, the oldest first.
+    /// The retained batches, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..usize::from(self.count)]
     }
 
-    /// NONE if no batch of the present epoch is known.
+    /// The last sequence number, or `NONE` if no batch of the current epoch is known.
     pub fn last_sequence(&self) -> Sequence {
         self.batches().last().map_or(Sequence::NONE, |batch| batch.last_sequence)
     }
 
-    /// The producer as it was at `end`; `None` if nothing from then is known any more. An epoch without batches was
-    /// begun by a marker, and stays, since it keeps out a producer with the epoch before.
+    /// Returns the entry as it was at offset `end`, or `None` if nothing from then is known. An epoch without batches
+    /// came from a marker, and is kept because it fences the previous epoch.
     pub(super) fn below(&self, end: Offset) -> Option<ProducerEntry> {
         let mut left = ProducerEntry {
             coordinator_epoch: self.coordinator_epoch,
@@ -98,8 +97,8 @@ impl ProducerEntry {
         (left.count > 0 || self.count == 0 || left.txn_first_offset.is_some()).then_some(left)
     }
 
-    /// `known` is the producer at the same end, as it was known before the log was read again. Where the log has lost its newest
-    /// batches to compaction, they are taken from there.
+    /// Restores the latest batches from `known`, the same producer's entry before the state was rebuilt, if compaction
+    /// has removed them from the log.
     pub(super) fn complete(&mut self, known: &ProducerEntry) {
         let newest = |entry: &ProducerEntry| entry.batches().last().map(|batch| batch.last_offset);
         if self.epoch == known.epoch && newest(self) < newest(known) {
@@ -107,19 +106,19 @@ impl ProducerEntry {
         }
     }
 
-    /// Whether the producer was silent for `expiration`, as far as this process has seen: the time runs from the first
-    /// call after its last batch. Records may have any timestamp, and a wall clock may leap.
+    /// Whether the producer has been idle for `expiration`, measured from the first call after its last batch. Record
+    /// timestamps and the wall clock are not used, since neither is reliable.
     pub(super) fn is_expired(&mut self, now: Instant, expiration: Duration) -> bool {
         let since = *self.idle_since.0.get_or_insert(now);
         self.txn_first_offset.is_none() && now.since(since) >= expiration
     }
 
-    /// Something has come from the producer.
+    /// Restarts the producer's expiration timer.
     pub(super) fn mark_active(&mut self) {
         self.idle_since = IdleSince::default();
     }
 
-    /// The kept batch of this epoch with exactly these sequences.
+    /// Finds the retained batch with exactly this epoch and these sequence numbers.
     pub(super) fn duplicate_of(&self, epoch: ProducerEpoch, first: Sequence, last: Sequence) -> Option<BatchMetadata> {
         if epoch != self.epoch {
             return None;
@@ -139,7 +138,7 @@ impl ProducerEntry {
         self.mark_active();
     }
 
-    /// Sequences begin anew with an epoch, so the batches of the old one say nothing any more.
+    /// Sequence numbers restart with each epoch, so the batches of the old epoch are discarded.
     pub(super) fn move_to_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;

@@ -1,6 +1,6 @@
-//! What a partition remembers of its idempotent and transactional producers: Kafka's `ProducerStateManager`,
-//! `ProducerAppendInfo` and `ProducerStateEntry`. `check_*` decide and change nothing, `apply_*` change and cannot
-//! fail; loading, replication and recovery are the same `apply`. Knows no file: snapshots are bytes.
+//! A partition's state of idempotent and transactional producers: Kafka's `ProducerStateManager`, `ProducerAppendInfo`
+//! and `ProducerStateEntry`. The `check_*` methods validate and change nothing. The `apply_*` methods update the state
+//! and cannot fail; appends, replication and recovery all use them.
 
 mod check;
 mod entry;
@@ -22,7 +22,7 @@ pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo};
 use transactions::Transactions;
 pub use transactions::{AbortedTransaction, CompletedTxn};
 
-/// The producer's part of a batch's header.
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ProducerBatch {
     pub id: ProducerId,
@@ -32,25 +32,25 @@ pub struct ProducerBatch {
     pub transactional: bool,
 }
 
-/// The state of one partition at `end`.
+/// The producer state of one partition as of offset `end`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ProducerState {
-    // Ordered, so that snapshots and evictions come out the same everywhere.
+    // An ordered map, so that snapshots and evictions are the same on every replica.
     producers: BTreeMap<ProducerId, ProducerEntry>,
     transactions: Transactions,
-    /// Everything below it has been applied (`lastMapOffset`).
+    /// All batches below this offset have been applied (Kafka's `lastMapOffset`).
     end: Offset,
 }
 
-/// More producers than this on one partition push out those that have been silent longest, as if their state had
-/// expired: whoever has no state may begin with any sequence. Kafka has no such bound and runs out of memory.
+/// The limit on producers per partition. Beyond it, the longest idle ones are evicted as if they had expired, and may
+/// then begin at any sequence. Kafka has no such limit and can run out of memory.
 pub const PRODUCERS_MAX: usize = 100_000;
 
-/// How many go at once when the bound is met, so that finding them is not paid for by every new producer.
+/// How many producers are evicted at a time, to amortize the cost of finding them.
 const EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 10;
 
 impl ProducerBatch {
-    /// `None` for batches without a producer id.
+    /// Returns `None` for a batch without a producer id.
     pub fn of(batch: &BatchView<'_>) -> Option<ProducerBatch> {
         batch.has_producer_id().then(|| ProducerBatch {
             id: batch.producer_id(),
@@ -63,7 +63,7 @@ impl ProducerBatch {
 }
 
 impl ProducerState {
-    /// Empty, for a log that begins at `start`.
+    /// Creates an empty state for a log that begins at `start`.
     pub fn new(start: Offset) -> ProducerState {
         ProducerState { end: start, ..ProducerState::default() }
     }
@@ -89,8 +89,7 @@ impl ProducerState {
         self.producers.get(&id)
     }
 
-    /// Takes note of data that was appended at `first..=last`. Epochs and sequences are taken as they are: a leader
-    /// has checked them, and a follower must follow.
+    /// Applies a data batch at offsets `first..=last`. Epoch and sequence are not validated: the leader has done that.
     pub fn apply_batch(&mut self, batch: &ProducerBatch, first: Offset, last: Offset, max_timestamp: Timestamp) {
         self.evict_for(batch.id);
         let entry = self.producers.entry(batch.id).or_default();
@@ -110,7 +109,7 @@ impl ProducerState {
         self.end = last.next();
     }
 
-    /// Takes note of an end marker at `offset`. Returns the transaction that it ended, unless that was empty.
+    /// Applies a transaction marker at `offset`. Returns the transaction that it ended, unless that had no records.
     pub fn apply_marker(
         &mut self,
         id: ProducerId,
@@ -131,14 +130,13 @@ impl ProducerState {
         Some(completed)
     }
 
-    /// Takes note of a batch without a producer id that ends before `end`.
+    /// Advances the state's end offset over a batch without a producer id.
     pub fn apply_nothing(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// To be called after a log was cut at `end` and read again. Producers whose batches cannot be read, since they lie
-    /// below the log start or were compacted, are as they were before, without what was cut. So are aborted
-    /// transactions.
+    /// Completes a state that was rebuilt after a truncation to `end`. Aborted transactions, and producers whose
+    /// batches were deleted or compacted, are taken from the state `before` the truncation.
     pub fn keep_below(&mut self, end: Offset, before: &ProducerState) {
         for (id, entry) in &before.producers {
             let Some(left) = entry.below(end) else { continue };
@@ -155,8 +153,8 @@ impl ProducerState {
         self.transactions.aborted = aborted.copied().collect();
     }
 
-    /// Takes note of any batch of a log. `body` has its decompressed records, which are looked at only for markers. A
-    /// control batch of an unknown kind, or one that compaction has emptied, moves nothing but the end.
+    /// Applies any batch of the log. `body` has its decompressed records, which are read only for markers. An unknown
+    /// or empty control batch only advances the end offset.
     pub fn apply(&mut self, batch: &BatchView<'_>, body: &[u8]) -> Option<CompletedTxn> {
         let next = batch.next_offset();
         let Some(producer) = ProducerBatch::of(batch) else {
@@ -179,42 +177,40 @@ impl ProducerState {
         completed
     }
 
-    /// Forgets producers without an open transaction that were silent for `expiration`, as far as calls of this method
-    /// have seen. Kafka goes by the timestamp of the last record, and forgets a producer of old records between two
-    /// tries of a batch. Returns how many.
+    /// Removes producers that have no open transaction and were idle for `expiration`, and returns their count. Kafka
+    /// uses the last record timestamp instead, so it can expire a producer of old records between two retries.
     pub fn remove_expired(&mut self, now: Instant, expiration: Duration) -> usize {
         let before = self.producers.len();
         self.producers.retain(|_, entry| !entry.is_expired(now, expiration));
         before - self.producers.len()
     }
 
-    /// Open transactions and decided ones above the high watermark keep readers of committed data below this.
+    /// The first offset of the oldest transaction that is open, or whose marker is not yet below the high watermark.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.transactions.first_unstable_offset()
     }
 
-    /// Aborted transactions with records in the range, by the offsets of their markers.
+    /// Returns the aborted transactions with records in the range, in the order of their markers.
     pub fn aborted_within(&self, range: Range<Offset>) -> Vec<AbortedTransaction> {
         self.transactions.aborted_within(range)
     }
 
-    /// All aborted transactions that the log lists, by the offsets of their markers.
+    /// All aborted transactions of the log, in the order of their markers.
     pub fn aborted(&self) -> &[AbortedTransaction] {
         &self.transactions.aborted
     }
 
-    /// Forgets aborted transactions, given in the order of their markers, of which the log has no records: readers need
-    /// not be told of them.
+    /// Removes aborted transactions whose records compaction has deleted. `gone` must be in marker order.
     pub fn forget_aborted(&mut self, gone: &[AbortedTransaction]) {
         self.transactions.forget_aborted(gone);
     }
 
-    /// Decided transactions whose marker is now below `high_watermark` become stable.
+    /// Transactions whose markers are now below `high_watermark` become stable.
     pub fn high_watermark_moved(&mut self, high_watermark: Offset) {
         self.transactions.replicated_to(high_watermark);
     }
 
-    /// Producers outlive their deleted records. Decided transactions that were deleted keep no reader back.
+    /// Forgets the transactions that ended below the new log start offset. Producer entries are kept.
     pub fn log_start_moved(&mut self, log_start: Offset) {
         self.transactions.log_start_moved(log_start);
         self.end = self.end.max(log_start);

@@ -1,30 +1,8 @@
-//! A producer state as bytes, so that a restart need not read the log from its beginning. Derived data: whatever
-//! does not check out is an error, never an empty state, and the caller rebuilds from the log.
+//! Encodes and decodes producer state snapshots, so that recovery need not read a log from its beginning. An invalid
+//! snapshot is always an error, never an empty state, and the caller then rebuilds the state from the log.
 //!
-//! Version 1, or 2 where a transaction was aborted, big-endian. Length and checksum stand at both ends, so that neither
-//! a cut-off file nor two halves of different ones pass.
-//!
-//! | bytes | field                                                                             |
-//! |-------|-----------------------------------------------------------------------------------|
-//! | 4     | magic `OTPS`                                                                      |
-//! | 2     | version, 1 or 2                                                                   |
-//! | 2     | 0                                                                                 |
-//! | 4     | length of the whole snapshot                                                      |
-//! | 8     | log id                                                                            |
-//! | 8     | LSN up to which it is exact                                                       |
-//! | 8     | end offset: all below it is applied                                               |
-//! | 4     | last leader epoch at that end, -1 if none                                         |
-//! | 4     | number of producers                                                               |
-//! | 4     | number of decided transactions that the high watermark had not passed             |
-//! | 4     | CRC-32C of the 48 bytes before                                                    |
-//! | ...   | producers, by rising id: id 8, epoch 2, coordinator epoch 4, last timestamp 8,    |
-//! |       | first offset of the open transaction or -1 8, number of batches (0-5) 1, batches, |
-//! |       | the oldest first: last sequence 4, last offset 8, offset delta 4, timestamp 8     |
-//! | ...   | transactions, by rising first offset: producer id 8, first offset 8, marker 8     |
-//! | ...   | only in version 2: number of aborted transactions that the log holds 4, and each, |
-//! |       | by rising marker: producer id 8, first offset 8, marker 8, last stable offset 8   |
-//! | 4     | length of the whole snapshot                                                      |
-//! | 4     | CRC-32C of everything before                                                      |
+//! docs/format.md gives the layout (`OTPS`). The length and a checksum are at both ends, so that neither a truncated
+//! file nor halves of two different snapshots are accepted.
 
 use std::fmt;
 
@@ -34,7 +12,7 @@ use super::ProducerState;
 use super::entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use super::transactions::AbortedTransaction;
 
-/// What a snapshot says of itself beside the producers.
+/// The header fields of a producer snapshot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SnapshotInfo {
     pub log_id: u64,
@@ -42,7 +20,7 @@ pub struct SnapshotInfo {
     pub last_leader_epoch: LeaderEpoch,
 }
 
-/// A decoded snapshot; its end is the state's.
+/// A decoded producer snapshot.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub info: SnapshotInfo,
@@ -55,7 +33,7 @@ pub enum SnapshotError {
         stored: u32,
         computed: u32,
     },
-    /// The checksums hold, and the content contradicts itself: a bug of whoever wrote it.
+    /// The checksums are valid but the content is inconsistent, which means a bug in the writer.
     Content,
     Length {
         stored: usize,
@@ -68,13 +46,13 @@ pub enum SnapshotError {
 }
 
 const MAGIC: [u8; 4] = *b"OTPS";
-/// The version without aborted transactions, the only one that early releases knew.
+/// The format version without aborted transactions, which is the only one that early releases can read.
 const VERSION: u16 = 1;
 const ABORTED_VERSION: u16 = 2;
 const HEADER_BYTES: usize = 52;
 const TRAILER_BYTES: usize = 8;
 const BATCH_BYTES: usize = 24;
-/// The size of a producer without its batches.
+/// The encoded size of a producer entry without its batches.
 const PRODUCER_BYTES: usize = 31;
 const TRANSACTION_BYTES: usize = 24;
 const ABORTED_BYTES: usize = 32;
@@ -118,7 +96,7 @@ impl Snapshot {
         out
     }
 
-    /// Allocates in proportion to `bytes` only.
+    /// Decodes a snapshot. Allocates only in proportion to the size of `bytes`.
     pub fn decode(bytes: &[u8]) -> Result<Snapshot, SnapshotError> {
         let (header, _) = bytes.split_at_checked(HEADER_BYTES).ok_or(wrong_length(bytes, HEADER_BYTES))?;
         if !header.starts_with(&MAGIC) {
@@ -174,14 +152,14 @@ fn put_crc(out: &mut Vec<u8>) {
     out.extend_from_slice(&crc.to_be_bytes());
 }
 
-/// The last four bytes are the checksum of those before.
+/// Checks that the last four bytes are the checksum of all bytes before them.
 fn check_crc(bytes: &[u8]) -> Result<(), SnapshotError> {
     let (covered, stored) = bytes.split_last_chunk().ok_or(SnapshotError::Content)?;
     let (stored, computed) = (u32::from_be_bytes(*stored), crc32c::crc32c(covered));
     if stored == computed { Ok(()) } else { Err(SnapshotError::Checksum { stored, computed }) }
 }
 
-/// Checks both lengths of a snapshot whose header's checksum holds.
+/// Checks the length fields in the header and the trailer against the actual size.
 fn check_lengths(bytes: &[u8]) -> Result<(), SnapshotError> {
     let at = |at: usize| bytes.get(at..at + 4).map(|field| u32::from_be_bytes(field.try_into().expect("four bytes")));
     let first = at(8).ok_or(SnapshotError::Content)? as usize;
@@ -196,7 +174,7 @@ fn wrong_length(bytes: &[u8], stored: usize) -> SnapshotError {
     SnapshotError::Length { stored, bytes: bytes.len() }
 }
 
-/// `None` where the content contradicts itself.
+/// Decodes a snapshot whose checksums are valid. Returns `None` if its content is inconsistent.
 fn decode_checked(bytes: &[u8], version: u16) -> Option<Snapshot> {
     let mut fields = Fields(&bytes[12..bytes.len() - TRAILER_BYTES]);
     let log_id = u64::from_be_bytes(fields.take()?);
@@ -205,7 +183,7 @@ fn decode_checked(bytes: &[u8], version: u16) -> Option<Snapshot> {
     let last_leader_epoch = LeaderEpoch(fields.i32()?);
     let producers = fields.i32()?;
     let transactions = fields.i32()?;
-    fields.i32()?; // The header's checksum.
+    fields.i32()?; // Skips the header's checksum.
 
     let mut state = ProducerState::new(end);
     for _ in 0..producers {
@@ -259,7 +237,7 @@ fn take_producer(fields: &mut Fields<'_>) -> Option<(ProducerId, ProducerEntry)>
     Some((id, entry))
 }
 
-/// Reads from the front and never beyond the end.
+/// A bounds-checked reader of big-endian fields.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {

@@ -1,4 +1,4 @@
-//! One partition's producers, as Kafka's `ProducerStateManagerTest` treats them.
+//! Unit tests of the producer state, which cover the same behaviour as Kafka's `ProducerStateManagerTest`.
 
 use record::builder::end_txn_marker;
 use record::{BatchBuilder, BatchView, LeaderEpoch};
@@ -17,14 +17,14 @@ fn batch(epoch: i16, first: i32, records: i32) -> ProducerBatch {
     }
 }
 
-/// A log that only counts offsets.
+/// A fake log that only assigns offsets and tracks producer state.
 #[derive(Default)]
 struct Log {
     state: ProducerState,
 }
 
 impl Log {
-    /// The offsets that the answer names, or why there is none.
+    /// Appends a batch. Returns the first and last offset that the producer would get, or the error.
     fn send(&mut self, batch: ProducerBatch, records: i32) -> Result<(i64, i64), ProducerError> {
         self.send_verified(batch, records, None)
     }
@@ -58,7 +58,7 @@ impl Log {
         Ok(self.state.apply_marker(ID, epoch, &marker, offset, Timestamp(offset.0 * 10)))
     }
 
-    /// Forgets producers that were silent for 100 ms.
+    /// Expires producers that have been idle for 100 ms.
     fn remove_expired(&mut self, now_ms: u64) -> usize {
         self.state.remove_expired(Instant(now_ms * 1_000_000), Duration::from_millis(100))
     }
@@ -79,7 +79,7 @@ fn duplicates_of_the_five_newest_batches_get_their_original_offsets() {
         assert_eq!(log.send(batch(0, index * 2, 2), 2), Ok((i64::from(index) * 2, i64::from(index) * 2 + 1)));
     }
     assert_eq!(log.state.end(), end, "duplicates append nothing");
-    // A batch older than the window, or a part of a known one, is out of order.
+    // A batch older than the last five, or one that only overlaps a known batch, is out of order.
     for (first, records) in [(2, 2), (8, 1), (9, 1), (8, 3), (10, 4)] {
         let expected = ProducerError::OutOfOrder { id: ID, offset: end, sequence: Sequence(first), last: Sequence(13) };
         assert_eq!(log.send(batch(0, first, records), records), Err(expected));
@@ -116,7 +116,7 @@ fn an_unknown_producer_may_begin_at_any_sequence_and_a_new_epoch_only_at_zero() 
     };
     assert_eq!(log.send(batch(4, 78, 1), 1), Err(new));
     assert_eq!(log.send(batch(4, 0, 1), 1), Ok((1, 1)));
-    // The old epoch's batches are no duplicates any more.
+    // A retry from the old epoch is fenced, and no longer treated as a duplicate.
     assert!(matches!(log.send(batch(3, 77, 1), 1), Err(ProducerError::Epoch { .. })));
     assert_eq!(log.send(batch(4, 0, 1), 1), Ok((1, 1)));
 }
@@ -157,7 +157,7 @@ fn an_open_transaction_takes_only_its_own_and_holds_readers_back() {
     assert_eq!(aborted(0, 2), [expected]);
     assert_eq!(aborted(5, 6), [expected]);
     assert_eq!((aborted(0, 1), aborted(6, 7)), (vec![], vec![]));
-    // The transaction is decided, but not replicated yet.
+    // The transaction is decided, but its marker is not replicated yet.
     assert_eq!(log.state.first_unstable_offset(), Some(Offset(1)));
     log.state.high_watermark_moved(Offset(5));
     assert_eq!(log.state.first_unstable_offset(), Some(Offset(1)));
@@ -171,15 +171,15 @@ fn markers_are_fenced_by_epoch_and_coordinator() {
     let mut log = Log::default();
     log.send(transactional(batch(4, 0, 1)), 1).unwrap();
     assert!(matches!(log.marker(3, true, TransactionVersion::Legacy), Err(ProducerError::Epoch { version: 0, .. })));
-    // Version 2: a marker carries the next epoch.
+    // In transaction version 2, a marker must carry the bumped epoch.
     assert!(matches!(log.marker(4, true, TransactionVersion::V2), Err(ProducerError::Epoch { version: 2, .. })));
     assert!(log.marker(5, true, TransactionVersion::V2).unwrap().is_some());
-    // A marker that is repeated with nothing open ends nothing.
+    // A repeated marker is accepted if no transaction is open, and ends nothing.
     assert_eq!(log.marker(5, true, TransactionVersion::V2), Ok(None));
     let older = EndTxnMarker { committed: true, coordinator_epoch: 4 };
     let fenced = log.state.check_marker(ID, ProducerEpoch(6), &older, Offset(9), TransactionVersion::V2);
     assert!(matches!(fenced, Err(ProducerError::CoordinatorFenced { epoch: 4, current: 5, .. })));
-    // After a marker the sequence begins anew.
+    // After an epoch bump, the sequence must restart at 0.
     assert!(matches!(log.send(batch(5, 1, 1), 1), Err(ProducerError::OutOfOrder { last: Sequence(-1), .. })));
     assert!(log.send(transactional(batch(5, 0, 1)), 1).is_ok());
 }
@@ -187,9 +187,9 @@ fn markers_are_fenced_by_epoch_and_coordinator() {
 #[test]
 fn idle_producers_expire_unless_a_transaction_is_open() {
     let mut log = Log::default();
-    log.send(batch(0, 0, 11), 11).unwrap(); // At 0 ms.
+    log.send(batch(0, 0, 11), 11).unwrap();
     let mut other = ProducerBatch { id: ProducerId(2), ..transactional(batch(0, 0, 1)) };
-    log.send(other, 1).unwrap(); // At 110 ms.
+    log.send(other, 1).unwrap();
     assert_eq!(log.remove_expired(1_000_000), 0, "however old its records are");
     assert_eq!(log.remove_expired(1_000_099), 0);
     assert_eq!(log.send(batch(0, 11, 1), 1), Ok((12, 12)));
@@ -197,7 +197,7 @@ fn idle_producers_expire_unless_a_transaction_is_open() {
     assert_eq!(log.remove_expired(1_000_249), 0);
     assert_eq!(log.remove_expired(1_000_250), 1);
     assert_eq!(log.state.producers().map(|(id, _)| id).collect::<Vec<_>>(), [ProducerId(2)]);
-    // A producer that was forgotten may begin anywhere.
+    // An expired producer may resume at any sequence number.
     assert_eq!(log.send(batch(0, 500, 1), 1), Ok((13, 13)));
     other.first_sequence = Sequence(1);
     other.last_sequence = Sequence(1);
@@ -219,7 +219,7 @@ fn producers_beyond_the_limit_evict_those_idle_longest() {
     assert!(state.producer(ProducerId(PRODUCERS_MAX as i64)).is_some());
 }
 
-/// Batches with offsets, as a log holds them.
+/// Returns a small log of idempotent, transactional and plain batches, with offsets assigned.
 fn logged() -> Vec<Vec<u8>> {
     let mut batches = Vec::new();
     let mut end = 0;
@@ -277,7 +277,7 @@ fn compacted_batches_of_a_producer_are_still_known_after_a_truncation() {
     let batches = logged();
     let mut whole = ProducerState::default();
     replay(&mut whole, &batches);
-    // Compaction has left only the markers of the producer with transactions.
+    // Simulates a compaction that leaves only the markers of the transactional producer.
     let is_left = |bytes: &&Vec<u8>| {
         let view = BatchView::parse(bytes).unwrap();
         view.is_control() || view.producer_id() != ProducerId(11)

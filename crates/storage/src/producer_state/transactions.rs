@@ -1,29 +1,29 @@
-//! Which transactions keep readers of committed data back: those still open, and those decided by a marker that the
-//! high watermark has not passed. Also which were aborted: readers are told of these, and skip their records.
+//! Tracks the transactions that hold back the last stable offset: open ones, and those whose marker is not below the
+//! high watermark. Also lists aborted transactions, which `read_committed` consumers must skip.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use record::{Offset, ProducerId};
 
-/// A transaction with data on this partition that has ended.
+/// A committed or aborted transaction that has records on this partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct CompletedTxn {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
-    /// The offset of the marker.
+    /// The offset of the transaction marker.
     pub last_offset: Offset,
     pub aborted: bool,
 }
 
-/// A transaction whose records nobody is to see.
+/// An aborted transaction, like an entry of Kafka's transaction index.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct AbortedTransaction {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
-    /// The offset of the marker.
+    /// The offset of the abort marker.
     pub last_offset: Offset,
-    /// Transactions that end later begin at this offset or behind it.
+    /// The last stable offset after the abort: transactions that end later begin at or above it.
     pub last_stable_offset: Offset,
 }
 
@@ -31,7 +31,7 @@ pub struct AbortedTransaction {
 pub(super) struct Transactions {
     // Open transactions by their first offset, at most one for each producer.
     pub(super) open: BTreeMap<Offset, ProducerId>,
-    // Decided transactions that the high watermark still has to pass, by their first offset.
+    // Completed transactions whose markers are not yet below the high watermark, by first offset.
     pub(super) unreplicated: BTreeMap<Offset, (ProducerId, Offset)>,
     /// The aborted transactions that the log still holds, in the order of their markers.
     pub(super) aborted: Vec<AbortedTransaction>,
@@ -70,7 +70,7 @@ impl Transactions {
         self.aborted.drain(..gone);
     }
 
-    /// `gone` is in the order of the markers.
+    /// Removes these aborted transactions. `gone` must be in marker order.
     pub(super) fn forget_aborted(&mut self, gone: &[AbortedTransaction]) {
         let mut gone = gone.iter().peekable();
         self.aborted.retain(|aborted| {
@@ -79,8 +79,8 @@ impl Transactions {
         });
     }
 
-    /// The aborted transactions with records in the range, and no others: a reader that is told of one skips its
-    /// producer's records until it meets the marker.
+    /// Returns exactly the aborted transactions with records in the range. An extra one would make the consumer skip
+    /// that producer's records until it sees an abort marker.
     pub(super) fn aborted_within(&self, range: Range<Offset>) -> Vec<AbortedTransaction> {
         let ended = self.aborted.partition_point(|aborted| aborted.last_offset < range.start);
         let mut found = Vec::new();

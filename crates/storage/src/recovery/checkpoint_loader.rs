@@ -1,4 +1,4 @@
-//! Reads a directory's checkpoints, and opens its journal files, before anything is believed.
+//! The first step of recovery: reads the checkpoints and opens the journal files.
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::journal::BLOCK;
 use crate::journal::writer::{JournalFile, journal_file_path, parse_journal_file_name};
 use crate::layout;
 
-/// The checkpoint files, and what the newest sound one says.
+/// Both checkpoint files, and the content of the newest valid one.
 pub(super) struct LoadedCheckpoints {
     pub files: [Arc<dyn File>; 2],
     pub starts: [u64; 2],
@@ -20,7 +20,7 @@ pub(super) struct LoadedCheckpoints {
     pub entries: Vec<CheckpointEntry>,
 }
 
-/// Opens the file of a checkpoint, and reads all of it.
+/// Opens a checkpoint file and reads all of it.
 pub(crate) fn read_checkpoint(
     disk: &dyn Disk,
     path: &Path,
@@ -45,7 +45,7 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedChe
             other => other.map(Some).map_err(|error| io_error(&path, &error)),
         }
     };
-    // A checkpoint file that is gone is made again, empty, if the other is there. An empty one is never believed.
+    // A missing checkpoint file is recreated empty, and so invalid, provided that the other one exists.
     for (name, other) in layout::CHECKPOINTS.into_iter().zip(layout::CHECKPOINTS.into_iter().rev()) {
         let (file, bytes) = match is_there(name, false)? {
             Some(found) => found,
@@ -74,7 +74,7 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedChe
         .nth(newest)
         .and_then(Result::ok)
         .ok_or_else(|| OpenError::Checkpoints { directory: path.display().to_string(), reasons })?;
-    // The newest checkpoint may be in the cache only, and everything from here on relies on it.
+    // The newest checkpoint may be only in the page cache, so it is rewritten and synced before recovery relies on it.
     let io = |error: std::io::Error| io_error(&path.join(layout::CHECKPOINTS[newest]), &error);
     files[newest].write_all_at(&[IoSlice::new(&contents[newest])], 0).map_err(io)?;
     files[newest].sync_data().map_err(io)?;

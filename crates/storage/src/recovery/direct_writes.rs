@@ -1,4 +1,4 @@
-//! Checks direct pieces: whether the segments hold what the journal says of them.
+//! Verifies during recovery that data written straight to segments matches the checksums in the journal.
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use crate::journal::scan::{JournalScan, ScannedBody, ScannedRecord};
 use crate::layout;
 use crate::segment::{FileKind, file_name};
 
-/// Ends the journal before the first group with a torn direct piece, if no header calls that group durable. Returns the
-/// logs with pieces that were discarded.
+/// Ends the journal before the first commit batch with a torn direct write, unless that batch is known to be durable.
+/// Returns the ids of the logs whose direct writes were discarded.
 pub(crate) fn end_at_torn_direct_write(
     disk: &dyn Disk,
     root: &Path,

@@ -1,14 +1,14 @@
-//! Why a directory is not opened, in words that name the place.
+//! Errors from opening a log directory.
 use std::fmt;
 use std::path::Path;
 
 use super::plan::ReplayError;
 use crate::meta_properties::MetaError;
 
-/// Why a directory is not opened. Nothing in it was changed for the worse.
+/// Why a log directory could not be opened. The failed attempt has not harmed its data.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum OpenError {
-    /// Neither checkpoint can be believed, and without one nobody knows what was acknowledged.
+    /// Both checkpoints are invalid, so it is unknown which records were acknowledged.
     Checkpoints {
         directory: String,
         reasons: [String; 2],
@@ -17,12 +17,12 @@ pub enum OpenError {
         path: String,
         error: String,
     },
-    /// The journal does not hold what was acknowledged, or contradicts itself.
+    /// The journal lacks acknowledged records or is inconsistent.
     Journal {
         directory: String,
         error: String,
     },
-    /// Another process has the directory.
+    /// Another process has locked the directory.
     Locked {
         directory: String,
     },

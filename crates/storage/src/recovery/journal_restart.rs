@@ -1,4 +1,4 @@
-//! The end of a recovery: what was accepted is written again and synced, and a new run begins behind it.
+//! Restarts the journal during recovery: makes the accepted commit batches durable, and opens a new incarnation.
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
@@ -17,8 +17,8 @@ use crate::rare_states::RareState;
 use crate::segment::{FileKind, file_name};
 use crate::settings::Mutant;
 
-/// Groups that no header calls durable, and their direct pieces, may be in a cache only: writes and syncs them again.
-/// Nothing that they ask for may be done before.
+/// Rewrites and syncs the commit batches not known to be durable, and their direct writes, since they may be only in
+/// the page cache. This must happen before any of their operations is applied.
 pub(super) fn make_durable(
     shared: &LogDirContext,
     journal_files: &[JournalFile],
@@ -65,7 +65,7 @@ pub(super) fn make_durable(
     Ok(())
 }
 
-/// Opens a new run behind what was accepted. From here on the journal may be written.
+/// Writes the opening commit batch of this process incarnation, after which the journal accepts writes.
 pub(super) fn begin_incarnation(
     shared: &Arc<LogDirContext>,
     journal_files: &[JournalFile],
@@ -76,7 +76,7 @@ pub(super) fn begin_incarnation(
     let disk = &*shared.env.disk;
     let directory = shared.path.join(layout::JOURNAL);
     let io = |error: std::io::Error| io_error(&directory, &error);
-    // Files that are not Ottla's take their numbers too.
+    // Foreign entries that are named like journal files occupy their numbers too.
     let entries = disk.read_dir(&directory).map_err(io)?;
     let number =
         |name: &str| parse_journal_file_name(name).or_else(|| parse_journal_file_name(name.strip_suffix(".new")?));
@@ -85,7 +85,7 @@ pub(super) fn begin_incarnation(
     let mut space = space_of(shared, journal_files, heads, scanned, oldest, taken);
     let incarnation = shared.env.rng.next_u64();
     if space.used.is_empty() {
-        // The file that the checkpoint speaks of is gone.
+        // The journal file that the checkpoint refers to is missing.
         let slot = match space.free.pop_front() {
             Some(slot) => slot,
             None => create_journal_file(disk, &directory, shared.settings.journal_file_bytes, &mut space)?,
@@ -100,13 +100,13 @@ pub(super) fn begin_incarnation(
     let mut journal = JournalWriter::new(incarnation, current, scanned.end, next);
     let mut room = journal.reserve(&mut space, BLOCK as u64);
     if room == Placement::NoSpace {
-        // All files are full of groups that are needed: the opening group gets a file of its own.
+        // All journal files are full and still needed, so a new one is created for the opening commit batch.
         shared.settings.reached(RareState::JournalFileForOpening);
         let slot = create_journal_file(disk, &directory, shared.settings.journal_file_bytes, &mut space)?;
         space.free.push_back(slot);
         room = journal.reserve(&mut space, BLOCK as u64);
     }
-    // `Room::OnceSaid` is enough too: the opening group itself names the next file.
+    // `Placement::NextFile` is fine too, since the opening commit batch itself points to the next file.
     assert!(room != Placement::NoSpace, "a new file has space");
     journal.write_empty(CommitBatchKind::Opening).map_err(io)?;
     journal.file().sync_data().map_err(io)?;
@@ -119,8 +119,7 @@ pub(super) fn begin_incarnation(
     Ok(journal)
 }
 
-/// Files with accepted groups are in use, in the order of their groups, and so are those that only the older checkpoint
-/// needs; all others are free.
+/// Classifies the journal files. Those that either checkpoint needs are in use, in commit order; the rest are free.
 fn space_of(
     shared: &LogDirContext,
     journal_files: &[JournalFile],
@@ -152,7 +151,7 @@ fn space_of(
     before.sort_by_key(|(first, _)| *first);
     let mut next = start.number;
     for (first, slot) in before.into_iter().rev() {
-        // A file's last group is the one before the next file's first.
+        // The file is needed if its last commit, the one before `next`, is at least `oldest`.
         if next > oldest {
             space.used.push_front((slot.clone(), first));
         }
@@ -160,7 +159,7 @@ fn space_of(
     }
     for slot in journal_files {
         let is_used = space.used.iter().any(|(used, _)| used.number == slot.number);
-        // A file that was cut is not used again.
+        // A journal file that is too short is not reused.
         if !is_used && slot.size_bytes >= shared.settings.journal_file_bytes / BLOCK as u64 * BLOCK as u64 {
             space.free.push_back(slot.clone());
         }

@@ -1,4 +1,4 @@
-//! Makes logs of their maps, in one pass over the journal.
+//! Rebuilds the logs from their recovery plans, in one pass over the journal.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::rare_states::RareState;
 use crate::segment::{IndexSettings, OpenFiles, Segment};
 use crate::settings::{Durability, Mutant};
 
-/// Goes through the journal once, in its order, for all logs together.
+/// Repairs all logs together, reading the journal once and sequentially.
 pub(super) fn repair_all(
     shared: &Arc<LogDirContext>,
     plans: RecoveryPlans,
@@ -31,7 +31,7 @@ pub(super) fn repair_all(
     scanner: &mut JournalScanner<'_>,
     registry: &LogRegistry,
 ) -> Result<(), OpenError> {
-    // Restored tails leave half of the memory for new appends.
+    // Data restored to memory may use half of the budget. The other half is left for new appends.
     let mut tail_bytes_left = shared.settings.memory_bytes_max / 2;
     let mut ranges = Vec::new();
     let mut repairs = BTreeMap::new();
@@ -60,7 +60,7 @@ pub(super) fn repair_all(
         let mut repair = LogRepair::new(shared, directory, scanned.durable_commit, &plan, mode);
         repair.keeps_snapshot = shared.settings.has(Mutant::UseSnapshotBeyondEnd);
         repair.begin(&mut plan)?;
-        // A log's share of a group lies together, in the order of its offsets.
+        // A log's ranges in one commit batch get the same sort key, so that they stay in offset order.
         let (mut commit, mut journal_at) = (0, 0);
         for range in std::mem::take(&mut plan.ranges) {
             if range.commit != commit {
@@ -102,8 +102,7 @@ pub(super) fn repair_all(
     Ok(())
 }
 
-/// A log of which no record behind the checkpoint's start speaks. It is as the entry says, and none of its files is
-/// looked at.
+/// Restores a log that has no journal records since the checkpoint, without reading any of its files.
 fn untouched(files: &Arc<OpenFiles>, directory: &Arc<Path>, entry: CheckpointEntry) -> RepairedLog {
     let segment = |summary| Segment::new(files, directory.clone(), summary, IndexSettings::default());
     let end = LogPosition { offset: entry.end, ..entry.synced };

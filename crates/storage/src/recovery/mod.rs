@@ -1,6 +1,6 @@
-//! Recovery: reads the newest sound checkpoint and the journal behind it, maps every log, and repairs the logs. Then an
-//! opening group of a new run is written, and only then is anything said to be durable. After a crash anywhere in here
-//! the next recovery comes to the same state.
+//! Crash recovery. It reads the newest valid checkpoint and the journal after it, computes a plan for every log, and
+//! repairs the logs. Nothing counts as durable until it has written the opening commit batch of the new process
+//! incarnation. Recovery is idempotent: after a crash in it, the next one reaches the same state.
 pub(crate) mod checkpoint_loader;
 pub(crate) mod direct_writes;
 mod error;
@@ -39,9 +39,9 @@ pub(crate) struct RecoveredDirectory {
     pub checkpoints: Checkpoints,
     pub registry: LogRegistry,
     pub was_clean: bool,
-    /// A checkpoint is due at once: damage was found, a checkpoint is not sound, or the operator has accepted a loss.
+    /// Whether a checkpoint is due at once: after damage, an invalid checkpoint, or a loss that the operator accepted.
     pub wants_checkpoint: bool,
-    /// Logs may be missing of which the directory has no trace any more.
+    /// Whether journal damage may have erased all trace of some logs.
     pub may_lack_logs: bool,
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
         let count =
             plans.logs.values_mut().map(|plan| plan.accept_loss()).filter(|had_unknown_end| *had_unknown_end).count();
         tracing::warn!(logs = count, "logs go on without records that may be lost, as the file accept-loss asks");
-        // The file accept-loss is removed once a checkpoint knows of the loss.
+        // The `accept-loss` file is removed once a checkpoint has recorded the loss.
         shared.has_accepted_loss.store(true, Ordering::Relaxed);
     }
     set_orphans_aside(shared, &mut plans, header.next_log_id)?;
@@ -111,7 +111,7 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
 
     let has_damage = !scanned.damage.is_empty() || found.starts.contains(&0);
     let wants_checkpoint = has_damage || shared.has_accepted_loss.load(Ordering::Relaxed);
-    // A clean stop takes a checkpoint last, so the journal has no group that the checkpoint does not know.
+    // A clean shutdown ends with a checkpoint, so the journal has no newer commit batch.
     let was_clean = header.is_clean && scanned.end.number == header.durable_commit + 1 && scanned.damage.is_empty();
     let oldest = found.starts[0].min(found.starts[1]);
     let journal = begin_incarnation(shared, &journal_files, &scanner.heads(), &scanned, oldest)?;

@@ -1,4 +1,4 @@
-//! Log directories that no record accounts for.
+//! Handles log subdirectories that neither the checkpoint nor the journal knows.
 use std::io::ErrorKind;
 
 use super::plan::RecoveryPlans;
@@ -7,11 +7,11 @@ use crate::context::LogDirContext;
 use crate::layout;
 use crate::rare_states::RareState;
 
-/// No log of Ottla's has a higher identity. A directory whose name has one must not use them up.
+/// The highest plausible log id. A foreign directory with a larger number must not exhaust the ids.
 const LOG_ID_MAX: u64 = 1 << 48;
 
-/// Removes directories of deleted logs. Directories that no record accounts for are set aside for people to look at,
-/// and their identities are never used again.
+/// Removes the directories of deleted logs. Unknown directories are moved to `set-aside/` for the operator, and their
+/// log ids are never reused.
 pub(super) fn set_orphans_aside(
     shared: &LogDirContext,
     plans: &mut RecoveryPlans,
@@ -29,7 +29,7 @@ pub(super) fn set_orphans_aside(
             continue;
         }
         let path = root.join(&entry.name);
-        // If records of creations may be lost, a directory that the checkpoint does not know may be a log's.
+        // If creation records may have been lost, a directory unknown to the checkpoint may belong to a live log.
         let is_deleted = log_id < checkpointed_log_id || plans.deleted.contains(&log_id);
         if log_id < known_before && (is_deleted || !plans.may_lack_logs) {
             shared.settings.reached(RareState::OrphanOfDeleted);

@@ -1,5 +1,5 @@
-//! What each log is after a replay, computed before any file is touched: the checkpoint's entry, changed by the
-//! journal's records in their order. Pure: damage and contradictions are reported, not repaired.
+//! Computes a recovery plan for each log before any file is touched, by applying the journal records in order to the
+//! log's checkpoint entry. Does no I/O: damage and inconsistencies are reported, not repaired.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -15,7 +15,7 @@ use crate::log::state::LogPosition;
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
-/// One log, and where each of its bytes above S comes from.
+/// The recovery plan of one log: its state, and where to find each range above its recovery point.
 #[derive(Debug)]
 pub(crate) struct RecoveryPlan {
     pub log_id: u64,
@@ -23,51 +23,50 @@ pub(crate) struct RecoveryPlan {
     pub name: TopicPartition,
     pub durability: Durability,
     pub log_start: Offset,
-    /// Where a log that is younger than the checkpoint began.
+    /// The first offset of a log that was created or reset after the checkpoint.
     pub base: Offset,
     pub high_watermark: Offset,
-    /// `None` if the log is younger than the checkpoint.
+    /// The log's checkpoint entry, or `None` if the log was created after the checkpoint.
     pub entry: Option<CheckpointEntry>,
-    /// S, lowered by later truncations. The place belongs to the offset only if `cut` lies above the offset.
+    /// The recovery point. A truncation lowers only its offset, and the byte position is then stale.
     pub synced: LogPosition,
-    /// The lowest end to which a truncation behind the entry has cut the log.
+    /// The lowest offset to which the log was truncated after the checkpoint.
     pub truncated_to: Option<Offset>,
-    /// What the truncation to `cut` has left of the log's last segment, if its record says so.
+    /// The last segment after the truncation to `truncated_to`, if the journal record describes it.
     pub left: Option<SegmentSummary>,
-    /// The log was reset behind the entry: `entry` is `None` then.
+    /// Whether the log was reset after the checkpoint. `entry` is then `None`.
     pub is_reset: bool,
-    /// The number of the directory for committed records that the last truncation or reset has cut off; 0 if there are
-    /// none.
+    /// The number of the backup directory in `set-aside/` for the last truncation or reset, or 0 if there is none.
     pub set_aside: u32,
-    /// The last truncation behind the entry, if no `synced` record has followed it. The files of a relaxed log may
-    /// still hold the records that it cut.
+    /// The offset of the last truncation, unless a `synced` record followed it. The files of a `durability=relaxed` log
+    /// may still hold the truncated records.
     pub unsynced_truncation: Option<Offset>,
-    /// What the journal has of the log from S on, contiguous and in order.
+    /// The log's journaled ranges above the recovery point, contiguous and in order.
     pub ranges: Vec<JournaledRange>,
-    /// The newest group with a record of this log.
+    /// The newest journal commit with a record for this log.
     pub lsn: u64,
-    /// Ranges that are known to be damaged.
+    /// Offset ranges that are known to be damaged.
     pub faulty: Vec<Range<Offset>>,
-    /// The newest group with a sound record of this log, which proves the log's end before it.
+    /// The newest journal commit with a valid record for this log, which confirms the log's end offset at that point.
     confirmed_commit: u64,
-    /// Acknowledged records may have followed the log's end, and nothing says how many.
+    /// Whether an unknown number of acknowledged records may have been lost from the end of the log.
     pub has_unknown_end: bool,
-    /// Everything below has been compacted.
+    /// Everything below this offset has been compacted.
     pub compacted_end: Offset,
-    /// A group behind the checkpoint's start has a record of this log.
+    /// Whether the replayed part of the journal has any record for this log.
     pub is_touched: bool,
 }
 
-/// A range of a log of which the journal has a record.
+/// A range of a log's offsets that one journal record covers.
 #[derive(Clone, Debug)]
 pub(crate) struct JournaledRange {
     pub commit: u64,
     pub from: Offset,
     pub to: Offset,
-    /// Where the batch at `from` lies.
+    /// The segment position of the batch at offset `from`.
     pub place: SegmentPosition,
     pub source: RangeSource,
-    /// The size of the piece, with what a truncation has cut off at its end.
+    /// The size of the range as it was written, including any part that was truncated later.
     pub size_bytes: u32,
     pub is_truncated: bool,
 }
@@ -75,16 +74,16 @@ pub(crate) struct JournaledRange {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RangeSource {
     Journal(JournalPosition),
-    /// The piece went straight to its segment, and has this checksum.
+    /// The data was written straight to its segment, and has this checksum.
     Direct {
         crc: u32,
     },
-    /// The journal has lost the piece; the segments may have it.
+    /// The journal record is lost, but the segments may have the data.
     Lost,
 }
 
 impl RecoveryPlan {
-    /// Some of its segments lie wholly below the log start.
+    /// Whether some of the log's segments lie entirely below the log start offset.
     pub fn drops_segments(&self) -> bool {
         let entry = self.entry.iter().flat_map(|entry| entry.segments.iter().map(|summary| summary.base_offset));
         let ranges = self.ranges.iter().filter(|range| !matches!(range.source, RangeSource::Lost));
@@ -96,7 +95,7 @@ impl RecoveryPlan {
 }
 
 impl JournaledRange {
-    /// Where the piece lies in its journal file; 0 if it is not in the journal.
+    /// The position of the data in its journal file, or 0 if it is not in the journal.
     pub fn journal_at(&self) -> u64 {
         match self.source {
             RangeSource::Journal(journal) => journal.at,
@@ -105,10 +104,10 @@ impl JournaledRange {
     }
 }
 
-/// The journal contradicts itself or the checkpoint.
+/// An inconsistency within the journal, or between the journal and the checkpoint.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum ReplayError {
-    /// Records were acknowledged up to `expected`, and the journal ends before.
+    /// Records were acknowledged up to `expected`, but the journal ends earlier.
     EndsEarly {
         log_id: u64,
         expected: Offset,
@@ -124,12 +123,12 @@ pub(crate) enum ReplayError {
         log_id: u64,
         commit: u64,
     },
-    /// Compaction has replaced segments that the checkpoint does not know to be synced.
+    /// Compaction replaced segments that are not synced according to the checkpoint.
     Replaced {
         log_id: u64,
         commit: u64,
     },
-    /// A kind of record that this build does not write.
+    /// The journal has a record kind that this build does not support.
     Unsupported {
         commit: u64,
     },
@@ -139,14 +138,13 @@ pub(crate) struct RecoveryPlans {
     pub logs: BTreeMap<u64, RecoveryPlan>,
     pub deleted: BTreeSet<u64>,
     pub next_log_id: u64,
-    /// Logs of which there are records, but not that of their creation.
+    /// Ids of logs that have journal records, but whose creation record is missing.
     pub without_creation: BTreeSet<u64>,
-    /// Records of creations may be lost: a log that is missing here may have existed.
+    /// Whether creation records may have been lost, so that a log that is absent here may have existed.
     pub may_lack_logs: bool,
 }
 
-/// How far the journal's records have brought each log, by its identity. Records below S are not in the map, but must
-/// fit too.
+/// The end offset that replay has reached, by log id. It also checks continuity below the recovery point.
 type ReplayedEnds = BTreeMap<u64, Offset>;
 
 impl RecoveryPlans {
@@ -155,7 +153,7 @@ impl RecoveryPlans {
         Self { logs, deleted: BTreeSet::new(), next_log_id, without_creation: BTreeSet::new(), may_lack_logs: false }
     }
 
-    /// `damage` is where the journal is not whole. What does not fit behind it was lost there, and is no contradiction.
+    /// Applies the journal records. A gap after one of the places in `damage` counts as data loss, not as an error.
     pub fn replay<'a>(
         &mut self,
         records: impl Iterator<Item = &'a ScannedRecord>,
@@ -204,7 +202,7 @@ impl RecoveryPlans {
         self.may_lack_logs = unattributed.is_some() || !self.without_creation.is_empty();
         for plan in self.logs.values_mut() {
             plan.settle(!damage.is_empty())?;
-            // The journal says little of a relaxed log: its files show the rest.
+            // An old `durability=relaxed` log was not journaled, so its end is found from its files instead.
             let is_confirmed = unattributed.is_none_or(|commit| plan.confirmed_commit.max(plan.entry_lsn()) > commit);
             plan.has_unknown_end |= !is_confirmed && plan.durability == Durability::Flush;
         }
@@ -272,7 +270,7 @@ impl RecoveryPlan {
         }
     }
 
-    /// The operator accepts that records may be lost. Returns whether any may be.
+    /// Clears the log's unknown-end mark, because the operator accepts the loss. Returns whether the mark was set.
     pub fn accept_loss(&mut self) -> bool {
         let marks = self.faulty.len();
         self.faulty.retain(|range| range.end < Offset(i64::MAX));
@@ -289,7 +287,7 @@ impl RecoveryPlan {
         self.entry.as_ref().map_or(0, |entry| entry.lsn)
     }
 
-    /// Takes note of a damaged record, if it can be this log's. False if it may be of any log.
+    /// Attributes a damaged journal record to this log if its offset fits. Returns false if it does not.
     fn lose(
         &mut self,
         record: &ScannedRecord,
@@ -312,7 +310,7 @@ impl RecoveryPlan {
                 ends.insert(self.log_id, end);
                 self.lost(record.commit, from, end);
             }
-            // The record's end is unknown, and a later record may tell it. Even its kind may be wrong.
+            // The record's end offset and even its kind are uncertain. A later record may reveal the end offset.
             _ => {
                 self.has_unknown_end |= self.durability == Durability::Flush;
                 self.confirmed_commit = self.confirmed_commit.min(record.commit);
@@ -322,7 +320,7 @@ impl RecoveryPlan {
         true
     }
 
-    /// The journal has lost everything from `from` to `to`.
+    /// Records that the journal has lost the offsets `from..to`.
     fn lost(&mut self, commit: u64, from: Offset, to: Offset) {
         self.is_touched = true;
         let place = SegmentPosition { segment: from, position: 0 };
@@ -337,14 +335,14 @@ impl RecoveryPlan {
         });
     }
 
-    /// Whether the entry speaks of the log as it was before this group.
+    /// Whether this journal commit is newer than the log's checkpoint entry.
     fn is_behind_entry(&self, commit: u64) -> bool {
         self.entry.as_ref().is_none_or(|entry| commit > entry.lsn)
     }
 
     fn apply(&mut self, record: &ScannedRecord, ends: &mut ReplayedEnds, has_damage: bool) -> Result<(), ReplayError> {
         let commit = record.commit;
-        // A sound record tells the log's end before it, whatever was lost earlier.
+        // A valid record carries the log's previous end offset, so the end is known again despite earlier losses.
         self.has_unknown_end = false;
         let from = record.previous_end;
         let range = |to, place, size_bytes, source| JournaledRange {
@@ -420,7 +418,7 @@ impl RecoveryPlan {
             if from > expected {
                 self.lost(commit, expected, from);
             }
-            // A damaged record has claimed too large an end: its range is shortened.
+            // A damaged record claimed too large an end offset, so its range is shortened.
             while self.ranges.last().is_some_and(|last| matches!(last.source, RangeSource::Lost) && last.to > from) {
                 let last = self.ranges.pop().expect("checked above");
                 if last.from < from {
@@ -432,8 +430,8 @@ impl RecoveryPlan {
         Ok(())
     }
 
-    /// Puts a compacted segment in the place of those that begin in `range`. False if that cannot be: both checkpoints
-    /// knew the old segments to be synced when the replacement was recorded.
+    /// Replaces the segments that begin in `range` with a compacted one. Returns false if they are not below the
+    /// recovery point, which both checkpoints guaranteed when the replacement was journaled.
     fn replace(&mut self, range: Range<Offset>, compacted_end: Offset, summary: &SegmentSummary) -> bool {
         let Some(entry) = &mut self.entry else { return false };
         if summary.base_offset != range.start || summary.end_offset > range.end || range.end > self.synced.place.segment
@@ -451,7 +449,7 @@ impl RecoveryPlan {
         self.truncate_ranges(to);
         ends.insert(self.log_id, to);
         if !self.is_behind_entry(commit) {
-            return; // The entry was taken after this cut.
+            return; // The checkpoint entry already includes this truncation.
         }
         self.faulty.retain_mut(|range| {
             range.end = range.end.min(to);
@@ -466,7 +464,7 @@ impl RecoveryPlan {
         self.synced.offset = self.synced.offset.min(to);
     }
 
-    /// The log was reset: nothing from before counts.
+    /// Applies a reset of the log, which discards all earlier state.
     fn restart(&mut self, log_start: Offset, base: Offset, set_aside: u32) {
         self.entry = None;
         (self.log_start, self.base, self.high_watermark) = (log_start, base, log_start);
@@ -487,7 +485,7 @@ impl RecoveryPlan {
         }
     }
 
-    /// Keeps the pieces above S. They must reach the acknowledged end without a gap.
+    /// Keeps only the ranges above the recovery point, and checks that they reach the acknowledged end without a gap.
     fn settle(&mut self, has_damage: bool) -> Result<(), ReplayError> {
         let synced = self.synced.offset;
         self.ranges.retain(|range| range.to > synced);

@@ -1,5 +1,5 @@
-//! Finds the damaged parts of a segment's file. The whole file is gone through, since the batch at which something does
-//! not fit need not be the damaged one. Then walks step over the damage, and everything else is served.
+//! Scans a segment file for damaged ranges. The whole file is read, since the batch at which a check fails need not be
+//! the damaged one. Later reads skip these ranges and serve everything else.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -12,24 +12,23 @@ use super::scan::{ScanBuffer, check_next};
 use super::{FilePosition, Segment, SegmentError};
 use crate::leader_epochs::LeaderEpochs;
 
-/// A damaged stretch of the file, from where a batch must begin up to where the next sound one does.
+/// A damaged byte range of a segment file, from an expected batch start to the next valid batch.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Damage {
     pub positions: Range<u32>,
-    /// The offsets that are lost with it.
+    /// The offsets of the records that were in the range.
     pub offsets: Range<Offset>,
 }
 
-/// Damage ends where this many sound batches follow one another, or all that are left. Fewer may be the content of a
-/// record.
+/// A damaged range ends where this many valid batches follow in a row. Fewer could be a record's payload.
 const CHAIN_BATCHES: usize = 16;
-/// Where a header has the format of its batch.
+/// The position of the magic byte in a batch header.
 const MAGIC_AT: usize = 16;
-/// The format of Kafka's batches since 0.11.
+/// The magic of Kafka's record batches since version 0.11.
 const MAGIC: u8 = 2;
 
 impl Segment {
-    /// Reads the file through and changes nothing. Returns each damaged part, with the first fault in it.
+    /// Scans the file without changing any state. Returns each damaged range with its first fault.
     pub(crate) fn find_damage(
         &self,
         file: &dyn File,
@@ -39,7 +38,7 @@ impl Segment {
         DamageScan { segment: self, file, written, epochs }.run()
     }
 
-    /// Reads the file through and takes note of what is damaged. Waits for the disk.
+    /// Scans the file (blocking), and remembers the damaged ranges so that reads skip them.
     pub fn scan_for_damage(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<Vec<Damage>, SegmentError> {
         let truncations = self.state.lock().truncations;
         let all = Damage { positions: 0..written.position, offsets: self.base_offset..written.offset };
@@ -49,9 +48,9 @@ impl Segment {
             Err(error) => return Err(error),
         };
         if found != self.damage() {
-            // The indexes may have been made by walks that ended at the damage, or may be wrong themselves.
+            // The indexes are rebuilt below, since they may stop at the damage or be wrong themselves.
             if self.state.lock().truncations != truncations {
-                return Ok(Vec::new()); // The segment was cut meanwhile: the damage may be gone.
+                return Ok(Vec::new()); // The segment was truncated during the scan, so the damage may be gone.
             }
             self.invalidate_indexes(written)?;
             self.state.lock().damage = found.clone();
@@ -64,8 +63,8 @@ impl Segment {
     }
 }
 
-/// What is wrong with a batch, if anything. The checksum covers neither its offset nor its leader epoch, but the
-/// batches around it and the log's epochs tell what these must be.
+/// Returns what is wrong with a batch, if anything. The CRC covers neither its base offset nor its leader epoch, so
+/// these are checked against the neighbouring batches and the leader epoch cache.
 pub(crate) fn fault_of(
     batch: &BatchView<'_>,
     expected_min: Offset,
@@ -114,7 +113,7 @@ impl DamageScan<'_> {
         Ok(damage)
     }
 
-    /// Where the batch ends, if it is sound. The inner error is what is wrong with it.
+    /// Returns the end of the batch at `at` if it is valid. The inner error says why it is not.
     fn batch(
         &self,
         buffer: &mut ScanBuffer<'_>,
@@ -132,7 +131,7 @@ impl DamageScan<'_> {
             let end = FilePosition { position: at.position + batch.size_bytes() as u32, offset: batch.next_offset() };
             (end, batch.base_offset() > at.offset)
         };
-        // Compaction leaves gaps, and an offset that is too large looks the same: the next batch tells.
+        // A gap may come from compaction or from a corrupted base offset. The next batch shows which.
         if has_gap && end.position < self.written.position {
             let next = match buffer.header_at(end.position) {
                 Ok(header) => header.base_offset(),
@@ -146,10 +145,10 @@ impl DamageScan<'_> {
         Ok(Ok(end))
     }
 
-    /// The beginning of the next sound batch behind the damage at `at`.
+    /// Finds the next valid batch after the damage at `at`.
     fn next_valid(&self, buffer: &mut ScanBuffer<'_>, at: FilePosition) -> Result<FilePosition, SegmentError> {
         let limit = self.written.position;
-        // Most probably only the body is damaged, and the header says where the next batch is.
+        // Most likely only the body is damaged, and the header's length still leads to the next batch.
         if let Ok(header) = buffer.header_at(at.position) {
             let next = u64::from(at.position) + header.size_bytes() as u64;
             if next == u64::from(limit) {
@@ -185,7 +184,7 @@ impl DamageScan<'_> {
         Ok(self.written)
     }
 
-    /// Where the batch at `position` begins, if `chain` batches from there on are sound.
+    /// Returns the start of the batch at `position`, if `chain` consecutive batches from there are valid.
     fn candidate(
         &self,
         buffer: &mut ScanBuffer<'_>,
@@ -218,7 +217,7 @@ impl ScanBuffer<'_> {
         Ok(BatchHeader::parse(self.from(position))?)
     }
 
-    /// The bytes from `position` on, as many as one read brings.
+    /// Returns the bytes from `position` on, as many as one read yields.
     fn window(&mut self, position: u32) -> std::io::Result<&[u8]> {
         match self.fill(position, HEADER_BYTES) {
             Ok(()) => Ok(self.from(position)),

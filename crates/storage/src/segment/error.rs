@@ -1,4 +1,4 @@
-//! What can go wrong with a segment's file: which one, where in it, and why.
+//! Errors of segment files, with the file, the position and the cause.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -9,27 +9,27 @@ use record::{BatchError, CompressionError, LeaderEpoch, Offset, RecordError};
 #[derive(Debug)]
 pub struct SegmentError {
     pub path: PathBuf,
-    /// The byte of the file at which the fault is, if that is known.
+    /// The byte position of the fault in the file, if it is known.
     pub position: Option<u64>,
     pub fault: Fault,
 }
 
 #[derive(Debug)]
 pub enum Fault {
-    /// There is no batch where one must begin.
+    /// There is no valid batch header where a batch must begin.
     Batch(BatchError),
     Compression(CompressionError),
     Crc {
         stored: u32,
         computed: u32,
     },
-    /// The batch names another leader epoch than the one that wrote this part of the log.
+    /// The batch's leader epoch differs from the one in the leader epoch cache.
     Epoch {
         expected: LeaderEpoch,
         found: LeaderEpoch,
     },
     Io(io::Error),
-    /// The batch's offsets do not fit between those around it, or end before they begin.
+    /// The batch's offsets overlap those of its neighbours, or its last offset is below its base offset.
     Offsets {
         expected_min: Offset,
         base: Offset,
@@ -39,7 +39,7 @@ pub enum Fault {
 }
 
 impl SegmentError {
-    /// The kind of error of a call to the disk; every other fault is damage.
+    /// The kind of I/O error, or `None` if the fault is damaged data.
     pub fn io_kind(&self) -> Option<io::ErrorKind> {
         match &self.fault {
             Fault::Io(error) => Some(error.kind()),
@@ -47,18 +47,17 @@ impl SegmentError {
         }
     }
 
-    /// Whether the disk has no room left, or the process no file descriptor. The same call may succeed later.
+    /// Whether disk space or file descriptors ran out, so that a later retry may succeed.
     pub fn is_out_of_space(&self) -> bool {
         matches!(&self.fault, Fault::Io(error) if is_exhausted(error))
     }
 
-    /// The error of the disk, if the disk was at fault.
+    /// The underlying I/O error, if there is one.
     pub fn io(&self) -> Option<&std::io::Error> {
         if let Fault::Io(error) = &self.fault { Some(error) } else { None }
     }
 
-    /// Whether the content of the file is at fault: its bytes are not those that were written, or no batch begins at
-    /// the position.
+    /// Whether the file's content is invalid, as opposed to an I/O error.
     pub fn is_damage(&self) -> bool {
         !matches!(self.fault, Fault::Io(_))
     }

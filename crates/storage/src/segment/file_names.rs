@@ -1,9 +1,9 @@
-//! What the files of a segment are called: exactly as Kafka calls them, so that its tools find what they expect. What
-//! compaction writes in a segment's place has its generation in the name: old and new are never taken for each other.
+//! The names of segment files. They are the same as Kafka's, so that its tools work. A compacted segment also has a
+//! generation number in its name, so that it is never confused with the segment that it replaces.
 
 use record::Offset;
 
-/// The files that share the name of a segment.
+/// The kinds of files that are named after an offset.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum FileKind {
     Log,
@@ -13,7 +13,7 @@ pub enum FileKind {
     TransactionIndex,
 }
 
-/// The greatest offset has this many digits.
+/// The number of digits in the offset part of a file name.
 const DIGITS: usize = 20;
 
 impl FileKind {
@@ -36,16 +36,16 @@ impl FileKind {
     }
 }
 
-/// `00000000000000000042.log`, or `00000000000000000042.3.log` after the third compaction.
+/// For example `00000000000000000042.log`, or `00000000000000000042.3.log` after the third compaction.
 pub fn file_name(base: Offset, generation: u32, kind: FileKind) -> String {
     let suffix = kind.suffix();
     if generation == 0 { format!("{:020}{suffix}", base.0) } else { format!("{:020}.{generation}{suffix}", base.0) }
 }
 
-/// The inverse of `file_name`; `None` for every other name.
+/// The inverse of `file_name`. Returns `None` for any other name.
 pub fn parse_file_name(name: &str) -> Option<(Offset, u32, FileKind)> {
     let (digits, rest) = name.split_at_checked(DIGITS)?;
-    // `parse` would take a sign.
+    // `parse` alone would accept a leading sign.
     let all_digits = |text: &str| text.bytes().all(|digit| digit.is_ascii_digit());
     let base = digits.parse().ok().filter(|_| all_digits(digits))?;
     let find = |suffix: &str| FileKind::ALL.into_iter().find(|kind| kind.suffix() == suffix);

@@ -1,4 +1,4 @@
-//! Making, writing, syncing, closing and removing the files of a segment. Every call here waits for the disk.
+//! Creates, writes, syncs, closes and removes the files of a segment. All of these calls block on the disk.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
@@ -11,15 +11,15 @@ use super::index::{self, SparseIndex, StoredEntries};
 use super::index_entry::IndexEntry;
 use super::{FileKind, FilePosition, Segment, SegmentError, SegmentState, file_name};
 
-/// This many entries are worth a write: 4 KiB apart, they cover 256 KiB.
+/// Index entries are written once this many are pending. At 4 KiB apart, they cover 256 KiB of the log.
 const ENTRIES_DUE: usize = 64;
 
-/// The files that belong to a segment alone; producer snapshots have their own life.
+/// The files that are removed with a segment. Producer snapshots are managed separately.
 const OWN_FILES: [FileKind; 4] =
     [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
 
 impl Segment {
-    /// Makes the log file, which must not be there. Its name is durable once the directory is synced.
+    /// Creates the `.log` file, which must not exist. The caller must sync the directory to make it durable.
     pub fn create(&self) -> Result<(), SegmentError> {
         let file = self.open_file(FileKind::Log, OpenOptions::CREATE_NEW)?;
         self.state.lock().log = Some(file);
@@ -27,7 +27,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Opens the log file, or makes it. Returns whether it was made.
+    /// Opens or creates the `.log` file. Returns whether it was created.
     pub fn open_or_create(&self) -> Result<bool, SegmentError> {
         match self.file() {
             Ok(_) => Ok(false),
@@ -36,27 +36,27 @@ impl Segment {
         }
     }
 
-    /// The log file, opened if it is not.
+    /// Returns the `.log` file, opening it if necessary.
     pub fn file(&self) -> Result<Arc<dyn File>, SegmentError> {
         if let Some(file) = self.state.lock().log.clone() {
             return Ok(file);
         }
         let opened = self.open_file(FileKind::Log, OpenOptions::WRITE)?;
-        // Another thread may have been faster. The handle that writes went through is the one that must be synced.
+        // If another thread opened the file first, its handle is kept: syncs must use the handle that was written to.
         let file = self.state.lock().log.get_or_insert(opened).clone();
         self.note_open();
         Ok(file)
     }
 
-    /// Tells `OpenFiles`, which counts descriptors, that this segment has a file open.
+    /// Registers this segment with `OpenFiles`, which limits the number of open file descriptors.
     pub(super) fn note_open(&self) {
         if !std::mem::replace(&mut self.state.lock().is_open, true) {
             self.files.note(&self.me);
         }
     }
 
-    /// Writes bytes of batches that have been noted. The file stays open until they are synced: the kernel forgets a
-    /// failed write-back of a file that nobody has open.
+    /// Writes batches that were already registered with `note`. The file stays open until it is synced, because the
+    /// kernel forgets a writeback error of a file that nobody has open.
     pub fn write_at(&self, parts: &[IoSlice<'_>], position: u32) -> Result<(), SegmentError> {
         let file = self.file()?;
         let size_bytes = parts.iter().map(|part| part.len()).sum::<usize>() as u32;
@@ -68,8 +68,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Changes the file, durably with the next `sync`. The change is counted before it begins, so that the file stays
-    /// open, and again when it is done: a sync that began in between may have missed it.
+    /// Runs a modification of the file and marks it dirty: once before, so that the file stays open, and again after,
+    /// since a concurrent sync may have missed the modification.
     pub(super) fn change(&self, file: &Arc<dyn File>, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         {
             let mut state = self.state.lock();
@@ -81,7 +81,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Asks the kernel to begin writing; promises nothing.
+    /// Asks the kernel to start writeback. This guarantees no durability.
     pub fn start_writeback(&self, range: Range<u32>) -> Result<(), SegmentError> {
         let position = range.start;
         self.file()?
@@ -89,7 +89,7 @@ impl Segment {
             .map_err(|error| self.error_at(position, error))
     }
 
-    /// All that was written before is durable once this returns without an error.
+    /// Makes all earlier writes to the `.log` file durable.
     pub fn sync(&self) -> Result<(), SegmentError> {
         let file = self.file()?;
         let writes = self.state.lock().writes;
@@ -100,27 +100,26 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether something was written and not synced.
+    /// Whether the file has unsynced writes.
     pub fn is_dirty(&self) -> bool {
         self.state.lock().is_dirty()
     }
 
-    /// Whether `write_indexes` has enough to do.
+    /// Whether enough index entries are pending to be worth calling `write_indexes`.
     pub fn indexes_due(&self, written: FilePosition) -> bool {
         let state = self.state.lock();
         state.offsets.due(self.base_offset, &written) >= ENTRIES_DUE
     }
 
-    /// Moves the entries of batches below `written` from memory to the index files, without a sync: lost entries are
-    /// found again in the log.
+    /// Writes the pending index entries below `written`. They are not synced, since they can be rebuilt from the log.
     pub fn write_indexes(&self, written: FilePosition) -> Result<(), SegmentError> {
         self.load(written)?;
         self.write_index(FileKind::OffsetIndex, written, |state| &mut state.offsets)?;
         self.write_index(FileKind::TimeIndex, written, |state| &mut state.times)
     }
 
-    /// Seals a segment that takes no more batches: adds the last entry to the time index
-    /// (`LogSegment.onBecomeInactiveSegment`) and writes what is pending. The whole segment must be in its file.
+    /// Finishes an inactive, completely written segment: adds the last time index entry
+    /// (`LogSegment.onBecomeInactiveSegment`) and writes the pending entries.
     pub fn seal(&self) -> Result<(), SegmentError> {
         let written = {
             let state = &mut *self.state.lock();
@@ -132,7 +131,7 @@ impl Segment {
         self.write_indexes(written)
     }
 
-    /// Closes the files unless something in them is not synced, or somebody reads. True if nothing is open any more.
+    /// Closes the files unless they have unsynced writes or a reader. Returns true if they are closed.
     pub fn close_if_idle(&self) -> bool {
         let state = &mut *self.state.lock();
         if state.is_dirty() || state.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1) {
@@ -153,13 +152,13 @@ impl Segment {
             + index(state.times.stored.as_ref().is_some_and(|stored| stored.file.is_some()))
     }
 
-    /// Closes this segment's files, and removes those that exist. The directory is not synced.
+    /// Closes and deletes this segment's files. Does not sync the directory.
     pub fn remove_files(&self) -> Result<(), SegmentError> {
         self.close_for_good();
         OWN_FILES.into_iter().try_for_each(|kind| self.remove_file(kind))
     }
 
-    /// Closes the files for good. Only readers that have them open go on.
+    /// Closes the files permanently. Readers that already have them open can continue.
     pub fn close_for_good(&self) {
         let state = &mut *self.state.lock();
         state.log = None;
@@ -167,7 +166,7 @@ impl Segment {
         state.synced = state.writes;
     }
 
-    /// Moves the log file to another directory, and removes the others. Neither directory is synced.
+    /// Moves the `.log` file to a backup directory and deletes the indexes. Syncs neither directory.
     pub fn set_aside(&self, directory: &Path) -> Result<(), SegmentError> {
         let name = file_name(self.base_offset, self.generation, FileKind::Log);
         match self.files.disk.rename(&self.path(FileKind::Log), &directory.join(name)) {
@@ -187,8 +186,8 @@ impl Segment {
         self.files.open(&self.path(kind), options).map_err(|error| self.error(kind, error))
     }
 
-    /// Writes pending entries, in one write. If a cut or another writer came in between, the file holds too much, and
-    /// is cut before the next write.
+    /// Writes the pending entries of one index. If a truncation or another writer interfered, the file has extra
+    /// entries, which the next write truncates.
     pub(super) fn write_index<E: IndexEntry>(
         &self,
         kind: FileKind,

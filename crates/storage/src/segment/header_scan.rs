@@ -1,5 +1,5 @@
-//! Walks from header to header through a log file, and reads no more than is needed to see the next one. Steps over
-//! known damage; a batch that does not follow on the one before it is a fault.
+//! Scans the batch headers of a segment file without reading the bodies. Known damage is skipped, and a batch whose
+//! offsets do not follow the previous batch's is reported as a fault.
 
 use env::File;
 use record::{BatchError, BatchHeader, HEADER_BYTES, LeaderEpoch, Offset};
@@ -8,42 +8,42 @@ use super::damage_scan::Damage;
 use super::error::Fault;
 use super::{Access, BatchPosition, FilePosition, Segment};
 
-/// A walk over the batches below a limit. Reads ahead by steps, so that small batches share a read.
+/// An iterator over the batch headers below a limit. It reads ahead, so that small batches share one read.
 pub(super) struct HeaderScan<'a> {
     segment: &'a Segment,
     file: &'a dyn File,
     access: Access,
-    // Where the next header is.
+    // The position of the next header.
     position: u32,
-    // The least offset at which the next batch may begin.
+    // The lowest offset at which the next batch may begin.
     expected: Offset,
     limit: u32,
     damage: Vec<Damage>,
-    // The first `filled` bytes are the file's from `start` on.
+    // The read buffer. Its first `filled` bytes are the file's content from position `start` on.
     bytes: Vec<u8>,
     filled: usize,
     start: u32,
     step_bytes: usize,
-    // The leader epoch of the last batch.
+    // The leader epoch of the batch returned last.
     epoch: LeaderEpoch,
 }
 
-/// What a walk meets next.
+/// The result of advancing a header scan.
 pub(super) enum HeaderStep {
     Batch(BatchPosition),
     Cold,
     End,
-    /// There is no batch here that ends at the limit or before, and follows on the last one.
+    /// The next batch is unparsable, extends beyond the limit, or has offsets that do not follow the previous batch's.
     Fault(Fault),
 }
 
-/// How much a lookup reads at once, since it needs only a few batches.
+/// The read size for an offset lookup, which needs only a few batch headers.
 pub(super) const LOOKUP_STEP_BYTES: usize = 8 << 10;
-/// How much a rebuild reads at once, since it needs all batches.
+/// The read size for an index rebuild, which needs all batch headers.
 pub(super) const REBUILD_STEP_BYTES: usize = 256 << 10;
 
 impl Segment {
-    /// A walk from the batch at `position` on.
+    /// Starts a header scan at the batch at `position`.
     pub(super) fn scan_headers<'a>(
         &'a self,
         file: &'a dyn File,
@@ -72,7 +72,7 @@ impl Segment {
         }
     }
 
-    /// Visits every batch below `written` and outside of `damage`, by the headers alone.
+    /// Visits the header of every batch below `written`, skipping the ranges in `damage`.
     pub(crate) fn each_batch(
         &self,
         file: &dyn File,
@@ -89,7 +89,6 @@ impl Segment {
 }
 
 impl HeaderScan<'_> {
-    /// The position that the walk has reached.
     pub fn position(&self) -> u32 {
         self.position
     }
@@ -126,7 +125,7 @@ impl HeaderScan<'_> {
         HeaderStep::Batch(place)
     }
 
-    /// Brings the header at `position` into `bytes`, as far as the file has it. False if it is cold.
+    /// Buffers the header at `position`, as far as the file has it. Returns false if the read would block.
     fn fill(&mut self) -> std::io::Result<bool> {
         let end = u64::from(self.start) + self.filled as u64;
         if self.position >= self.start && u64::from(self.position) + HEADER_BYTES as u64 <= end {

@@ -1,5 +1,5 @@
-//! An index file as far as it is in memory: entries that are not in the file yet, and the first entry of each page in
-//! the file. A lookup costs at most one read of one page. Knows neither the log nor what its entries mean.
+//! The in-memory part of a sparse index: entries not yet written, and the first entry of each page of the file. A
+//! lookup reads at most one page. The code is generic over offset and time index entries.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use super::summary::FilePosition;
 
 #[derive(Clone)]
 pub(super) struct SparseIndex<E> {
-    // Each entry follows on the one before it, and the first on `stored.last`.
+    // Entries that are not in the file yet, in ascending order and above `stored.last`.
     pub pending: Vec<E>,
-    /// `None` until the file was read and checked.
+    /// `None` until the index file has been read and validated.
     pub stored: Option<StoredEntries<E>>,
 }
 
-/// The entries in the file.
+/// What is kept in memory about the entries in an index file.
 #[derive(Clone)]
 pub(super) struct StoredEntries<E> {
-    /// `None` as long as there are no entries.
+    /// `None` while the index has no entries.
     pub file: Option<Arc<dyn File>>,
     pub count: u32,
     // The first entry of each page.
@@ -30,7 +30,7 @@ pub(super) struct StoredEntries<E> {
     pub last: Option<E>,
 }
 
-/// Where the last entry is that is not beyond what is looked for.
+/// Where to find the last index entry that is at or below the search target.
 pub(super) enum EntryLookup<E> {
     Here(E),
     Nowhere,
@@ -38,21 +38,21 @@ pub(super) enum EntryLookup<E> {
     Unloaded,
 }
 
-/// A part of the file that must be read to find the entry.
+/// A page of the index file that must be read to find an entry.
 pub(super) struct Page {
     file: Arc<dyn File>,
     position: u64,
     size_bytes: usize,
 }
 
-/// A file's entries, checked.
+/// The validated entries of an index file.
 pub(super) struct CheckedEntries<E> {
     pub entries: Vec<E>,
-    /// The file holds something that cannot be an entry: none of it is believed.
+    /// Whether the file is corrupt, so that none of its entries can be trusted.
     pub is_invalid: bool,
 }
 
-/// How much a lookup reads at once.
+/// How many bytes a lookup reads at once.
 const PAGE_BYTES: usize = 4096;
 
 impl<E: IndexEntry> SparseIndex<E> {
@@ -64,7 +64,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         SparseIndex { pending: Vec::new(), stored: Some(StoredEntries::default()) }
     }
 
-    /// `reached` is true for all entries up to the one that is looked for, and false for all after it.
+    /// Locates the last entry for which `reached` is true. It must be true for all earlier entries too.
     pub fn find(&self, reached: impl Fn(&E) -> bool) -> EntryLookup<E> {
         if let Some(entry) = last_reached(&self.pending, &reached) {
             return EntryLookup::Here(entry);
@@ -78,7 +78,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         }
     }
 
-    /// How many of the pending entries lie below `limit`.
+    /// How many pending entries lie below `limit`.
     pub fn due(&self, base: Offset, limit: &FilePosition) -> usize {
         self.pending.partition_point(|entry| entry.is_within(base, limit))
     }
@@ -87,13 +87,13 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.pending.len() as u32 + self.stored.as_ref().map_or(0, |stored| stored.count)
     }
 
-    /// The file and how much of it is entries.
+    /// Returns the index file and the size of its valid entries in bytes.
     pub fn file_size(&self) -> Option<(Arc<dyn File>, u64)> {
         let stored = self.stored.as_ref()?;
         Some((stored.file.clone()?, u64::from(stored.count) * E::BYTES as u64))
     }
 
-    /// Puts the entries that were found before the pending ones.
+    /// Installs the loaded entries `stored` and the rebuilt entries `found` ahead of the pending ones.
     pub fn precede(&mut self, stored: StoredEntries<E>, mut found: Vec<E>) {
         let mut last = found.last().copied().or(stored.last);
         for entry in std::mem::take(&mut self.pending) {
@@ -106,7 +106,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.stored = Some(stored);
     }
 
-    /// The first `count` pending entries are now in `file`, behind the older ones.
+    /// Records that the first `count` pending entries have been appended to `file`.
     pub fn moved_to_file(&mut self, count: usize, file: Arc<dyn File>) {
         let stored = self.stored.as_mut().expect("an index is loaded before it is written");
         stored.file = Some(file);
@@ -114,17 +114,17 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.pending.shrink_to(count);
     }
 
-    /// Lets go of the file, if there is one.
+    /// Closes the index file, if there is one. It is loaded again on the next lookup.
     pub fn close(&mut self) {
         if self.stored.as_ref().is_some_and(|stored| stored.file.is_some()) {
             self.stored = None;
         }
     }
 
-    /// Forgets everything at or beyond `limit`.
+    /// Discards the entries at or beyond `limit`.
     pub fn truncate(&mut self, base: Offset, limit: &FilePosition) {
         self.pending.truncate(self.due(base, limit));
-        // Which of the file's entries are left is known once it is read again.
+        // The file must be loaded again to find out which of its entries remain.
         self.stored = None;
     }
 }
@@ -165,7 +165,7 @@ impl<E: IndexEntry> StoredEntries<E> {
 }
 
 impl Page {
-    /// Searches the page. `Ok(None)` if that would have to wait for the disk; the inner `None` if the file has changed.
+    /// Searches the page. Returns `Ok(None)` if the read would block, and an inner `None` if the file has changed.
     pub fn search<E: IndexEntry>(
         &self,
         base: Offset,
@@ -180,7 +180,7 @@ impl Page {
     }
 }
 
-/// The entries of a whole file, as far as they are of batches below `limit`.
+/// Decodes and validates an index file, keeping only the entries below `limit`.
 pub(super) fn check<E: IndexEntry>(bytes: &[u8], base: Offset, limit: &FilePosition) -> CheckedEntries<E> {
     let mut entries: Vec<E> = Vec::with_capacity(bytes.len() / E::BYTES);
     for bytes in bytes.chunks_exact(E::BYTES) {
@@ -189,7 +189,7 @@ pub(super) fn check<E: IndexEntry>(bytes: &[u8], base: Offset, limit: &FilePosit
             return CheckedEntries { entries: Vec::new(), is_invalid: true };
         }
         if !entry.is_within(base, limit) {
-            // This entry is of a batch that was cut off or written only in part. What may follow is not looked at.
+            // This entry refers to a truncated or partly written batch. It and all later entries are ignored.
             break;
         }
         entries.push(entry);
@@ -197,7 +197,7 @@ pub(super) fn check<E: IndexEntry>(bytes: &[u8], base: Offset, limit: &FilePosit
     CheckedEntries { entries, is_invalid: false }
 }
 
-/// Writes entries behind the `count` that the file holds already, and cuts off whatever else follows these.
+/// Writes entries after the first `count` in the file, truncating anything else that follows them.
 pub(super) fn write<E: IndexEntry>(file: &dyn File, base: Offset, count: u32, entries: &[E]) -> io::Result<()> {
     let at = u64::from(count) * E::BYTES as u64;
     if file.len()? > at {

@@ -1,11 +1,11 @@
-//! One entry of Kafka's offset index and one of its time index, and which batches get one.
-//! Both hold offsets as 31-bit distances from the segment's base; keys rise strictly in each.
+//! The entries of Kafka's offset index and time index, and the rule for which batches get one. Both store offsets as
+//! 31-bit deltas from the segment's base offset, and their keys increase strictly.
 
 use record::{Offset, Timestamp};
 
 use super::summary::{BatchPosition, FilePosition};
 
-/// What both indexes have in common.
+/// An entry of the offset index or the time index.
 pub(super) trait IndexEntry: Copy {
     const BYTES: usize;
 
@@ -13,25 +13,25 @@ pub(super) trait IndexEntry: Copy {
     /// Decodes exactly `BYTES` bytes.
     fn take(base: Offset, bytes: &[u8]) -> Self;
     fn follows(&self, before: &Self) -> bool;
-    /// Whether the entry is of a batch at or above `base` and below `limit`.
+    /// Whether the entry refers to a batch at or above `base` and below `limit`.
     fn is_within(&self, base: Offset, limit: &FilePosition) -> bool;
 }
 
-/// The batch that begins at `position` ends with `offset`.
+/// An offset index entry: the batch at byte `position` has the last offset `offset`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct OffsetEntry {
     pub offset: Offset,
     pub position: u32,
 }
 
-/// No record up to `offset` has a greater timestamp; the batch that ends with it is the first that has this one.
+/// A time index entry: `timestamp` is the maximum so far, first reached by the batch whose last offset is `offset`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct TimeEntry {
     pub timestamp: Timestamp,
     pub offset: Offset,
 }
 
-/// Decides which batches get entries, as `LogSegment.append` does.
+/// Decides which batches get index entries, as `LogSegment.append` does.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Indexer {
     pub interval_bytes: u32,
@@ -91,19 +91,19 @@ impl IndexEntry for TimeEntry {
     }
 }
 
-/// The entries of an offset index, unchecked: offsets and positions.
+/// Decodes an offset index into offsets and positions, without validating it.
 pub(crate) fn entries_of_offsets(base: Offset, bytes: &[u8]) -> Vec<(Offset, u32)> {
     let entries = bytes.chunks_exact(OffsetEntry::BYTES).map(|bytes| OffsetEntry::take(base, bytes));
     entries.map(|entry| (entry.offset, entry.position)).collect()
 }
 
-/// The entries of a time index, unchecked: timestamps and offsets.
+/// Decodes a time index into timestamps and offsets, without validating it.
 pub(crate) fn entries_of_times(base: Offset, bytes: &[u8]) -> Vec<(Timestamp, Offset)> {
     let entries = bytes.chunks_exact(TimeEntry::BYTES).map(|bytes| TimeEntry::take(base, bytes));
     entries.map(|entry| (entry.timestamp, entry.offset)).collect()
 }
 
-/// The distance has 31 bits: a log rolls before it needs more.
+/// The delta fits into 31 bits, because the log rolls a new segment before it would not.
 fn relative(base: Offset, offset: Offset) -> i32 {
     i32::try_from(offset - base).expect("a segment's offsets are less than 2^31 apart")
 }
@@ -113,7 +113,7 @@ fn absolute(base: Offset, bytes: &[u8]) -> Offset {
 }
 
 impl Indexer {
-    /// Goes on behind batches with this greatest timestamp, which was first reached at this offset.
+    /// Continues indexing a segment whose max timestamp so far, and its offset, are given.
     pub fn new(interval_bytes: u32, max_timestamp: Timestamp, max_timestamp_offset: Offset) -> Indexer {
         Indexer {
             interval_bytes,
@@ -124,7 +124,7 @@ impl Indexer {
         }
     }
 
-    /// Takes note of the next batch.
+    /// Returns the index entries for the next batch, if any are due.
     pub fn add(&mut self, place: &BatchPosition) -> (Option<OffsetEntry>, Option<TimeEntry>) {
         if place.max_timestamp > self.max_timestamp {
             (self.max_timestamp, self.max_timestamp_offset) = (place.max_timestamp, place.last_offset);
@@ -140,7 +140,7 @@ impl Indexer {
         (Some(OffsetEntry { offset: place.last_offset, position: place.position }), self.time_entry())
     }
 
-    /// The entry of all batches so far, if it says more than the last one did.
+    /// Returns a time index entry if the max timestamp has increased since the last one.
     pub fn time_entry(&mut self) -> Option<TimeEntry> {
         if self.max_timestamp <= self.last_time_entry {
             return None;

@@ -1,8 +1,8 @@
-//! Reads the index files, and makes them anew from the log where they are missing or cannot be believed.
+//! Loads a segment's index files, and rebuilds them from the log if they are missing or invalid.
 //!
-//! An entry of the offset index is true if a batch that ends with its offset begins at its position; that is looked up
-//! each time it is used. A missing entry of the time index makes a search longer, never wrong; a false one is found out
-//! like one of the offset index. So a file that was not synced before a power loss does no harm.
+//! An offset index entry is verified on each use: the batch at its position must have its last offset. A missing time
+//! index entry only makes a search slower, and a wrong one is detected in the same way. So an index file that was not
+//! synced before a power loss does no harm.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use super::index::{self, CheckedEntries, SparseIndex, StoredEntries};
 use super::index_entry::{IndexEntry, Indexer, OffsetEntry, TimeEntry};
 use super::{Access, FileKind, FilePosition, Segment, SegmentError};
 
-/// An index file as it was found.
+/// An index file as it was read from disk.
 struct IndexFile<E> {
     file: Option<Arc<dyn File>>,
     checked: CheckedEntries<E>,
 }
 
-/// Entries for a part of the log that the index files do not cover.
+/// Index entries rebuilt for a part of the log that the index files do not cover.
 #[derive(Default)]
 struct RebuiltEntries {
     offsets: Vec<OffsetEntry>,
@@ -28,7 +28,7 @@ struct RebuiltEntries {
 }
 
 impl Segment {
-    /// Sees to it that both indexes are known for everything below `written`.
+    /// Ensures that both indexes are loaded for all batches below `written`.
     pub(super) fn load(&self, written: FilePosition) -> Result<(), SegmentError> {
         loop {
             let (limit, truncations, interval_bytes) = {
@@ -36,7 +36,7 @@ impl Segment {
                 if state.offsets.stored.is_some() && state.times.stored.is_some() {
                     return Ok(());
                 }
-                // The pending entries continue those in the files.
+                // The files need to cover only the batches before the first pending entry.
                 let first = state.offsets.pending.first();
                 let first =
                     first.map_or(written, |entry| FilePosition { position: entry.position, offset: entry.offset });
@@ -51,7 +51,7 @@ impl Segment {
                 Some(log) if self.is_plausible(&*log, &offsets, &times, limit) => {
                     let from = offsets.checked.entries.last().copied();
                     let gap = self.rebuild(&*log, from, limit, interval_bytes);
-                    // The greatest timestamp before the gap is not known, so no time entry is made.
+                    // No time index entries are added, since the max timestamp before the gap is unknown.
                     RebuiltEntries { offsets: gap.offsets, times: Vec::new() }
                 }
                 Some(log) => {
@@ -71,7 +71,7 @@ impl Segment {
             }
             self.note_open();
             if is_rebuilt {
-                // Written entries need not be rebuilt again, and free memory. If the disk is full they stay in memory.
+                // Writing the entries frees memory and saves another rebuild. If it fails, they stay in memory.
                 let _ = self.write_index(FileKind::OffsetIndex, limit, |state| &mut state.offsets);
                 let _ = self.write_index(FileKind::TimeIndex, limit, |state| &mut state.times);
             }
@@ -79,7 +79,7 @@ impl Segment {
         }
     }
 
-    /// An index has turned out false: removes both files, and the next `load` makes them anew.
+    /// Deletes both index files after one proved wrong. The next `load` rebuilds them.
     pub(super) fn invalidate_indexes(&self, written: FilePosition) -> Result<(), SegmentError> {
         self.remove_file(FileKind::OffsetIndex)?;
         self.remove_file(FileKind::TimeIndex)?;
@@ -101,7 +101,7 @@ impl Segment {
             Err(error) => return Err(error),
         };
         let read = || {
-            // There is at most one entry for each batch, whatever length the file claims.
+            // The read is limited to one entry per possible batch, however long the file is.
             let entries_max = u64::from(limit.position) / record::HEADER_BYTES as u64 + 1;
             let mut bytes = vec![0; file.len()?.min(entries_max * E::BYTES as u64) as usize];
             let read = file.read_at(&mut bytes, 0)?;
@@ -111,7 +111,7 @@ impl Segment {
         Ok(IndexFile { file: Some(file), checked })
     }
 
-    /// Whether both files look like indexes, and the last entry is true.
+    /// Whether both index files are well-formed, and the last offset index entry matches the log.
     fn is_plausible(
         &self,
         log: &dyn File,
@@ -127,8 +127,7 @@ impl Segment {
         matches!(headers.next(), HeaderStep::Batch(place) if place.last_offset == last.offset)
     }
 
-    /// Entries for the batches between `from` and `limit`. Ends early where the log cannot be read: whoever reads
-    /// there will say so.
+    /// Rebuilds the entries for the batches from `from` to `limit`. Stops at damage, which a later read will report.
     fn rebuild(
         &self,
         log: &dyn File,
@@ -154,7 +153,7 @@ impl Segment {
 
 fn install<E: IndexEntry>(index: &mut SparseIndex<E>, found: IndexFile<E>, rebuilt: Vec<E>) {
     if index.stored.is_some() {
-        return; // Another thread was faster.
+        return; // Another thread has loaded the index meanwhile.
     }
     let stored = match found.file {
         Some(file) => StoredEntries::new(file, &found.checked.entries),

@@ -1,7 +1,6 @@
-//! One segment of a log: a `.log` file of batches as Kafka lays them out, and two sparse indexes over it. Whoever
-//! appends tells what is in it (`Summary`), in order and without the disk; the bytes come to the file later, in pieces,
-//! in any order. The indexes are derived: read when needed, checked before they are believed, rebuilt on any doubt.
-//! Knows no tail, no journal, no partition; does not decide when to roll, sync or delete.
+//! A log segment: a `.log` file in Kafka's format, with an offset index and a time index. The appender registers each
+//! batch in memory, in order; the bytes are written to the file later, in any order. Indexes are loaded on demand,
+//! verified on use, and rebuilt if wrong. The caller decides when to roll, sync or delete.
 
 mod damage_scan;
 mod error;
@@ -45,7 +44,7 @@ pub use verified_ranges::VerifiedRanges;
 
 use crate::roll::RollState;
 
-/// Shared by appender, flusher, committer and readers; each call locks it for a moment and never around the disk.
+/// A log segment, shared between threads. Its lock is held only briefly, and never during disk I/O.
 pub struct Segment {
     me: Weak<Segment>,
     files: Arc<OpenFiles>,
@@ -62,26 +61,26 @@ struct SegmentState {
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
     log: Option<Arc<dyn File>>,
-    // Whether `OpenFiles` counts this segment.
+    // Whether this segment is registered with `OpenFiles`.
     is_open: bool,
-    // Counts writes, so that a sync takes note only of those before it.
+    // Counts writes to the file, so that a sync is credited only with those that preceded it.
     writes: u64,
-    // synced <= writes
+    // The value of `writes` that the last sync covered. `synced <= writes`
     synced: u64,
-    // Rises with every cut, so that what was read from a file before is not taken for true after.
+    // Increases with each truncation or index invalidation, so that results of concurrent file reads can be discarded.
     truncations: u64,
-    // Known damage, which walks step over.
+    // Known damaged ranges, which scans skip.
     damage: Vec<Damage>,
 }
 
-/// Whether a call may wait for the disk. On a runtime thread it may not, and answers that the pages are cold.
+/// Whether a read may block on the disk. Async runtime threads may not, and get only data in the page cache.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Access {
     Blocking,
     Cached,
 }
 
-/// `index.interval.bytes`: how many bytes lie between two entries of an index, at least.
+/// `index.interval.bytes`: the minimum number of log bytes between two index entries.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IndexSettings {
     pub interval_bytes: u32,
@@ -94,7 +93,7 @@ impl Default for IndexSettings {
 }
 
 impl Segment {
-    /// Touches no file. `summary` is that of an empty segment, or what a checkpoint or `summary_of` says.
+    /// Creates the in-memory state without touching a file. `summary` is empty, or comes from a checkpoint or a scan.
     pub fn new(
         files: &Arc<OpenFiles>,
         directory: Arc<Path>,
@@ -102,8 +101,7 @@ impl Segment {
         settings: IndexSettings,
     ) -> Arc<Segment> {
         let indexer = Indexer::new(settings.interval_bytes, summary.max_timestamp, summary.max_timestamp_offset);
-        // An empty segment is known without its index files; whatever is left of earlier ones is cut when they are
-        // written.
+        // An empty segment needs no index files. Stale ones are truncated when entries are first written.
         let is_new = summary.size_bytes == 0;
         let state = SegmentState {
             summary,
@@ -134,7 +132,7 @@ impl Segment {
         self.base_offset
     }
 
-    /// Which parts of the file may be sent without a check.
+    /// The byte ranges of the file that may be sent without checking their CRCs.
     pub fn verified(&self) -> &VerifiedRanges {
         &self.verified
     }
@@ -159,7 +157,7 @@ impl Segment {
         self.state.lock().indexer.interval_bytes = settings.interval_bytes;
     }
 
-    /// Takes note of the batch that is appended next. Its bytes may come to the file whenever they like.
+    /// Registers the next appended batch in the summary and the indexes. Its bytes may be written at any later time.
     pub fn note(&self, place: &BatchPosition) {
         let state = &mut *self.state.lock();
         state.summary.add(place);
@@ -168,7 +166,7 @@ impl Segment {
         state.times.pending.extend(time_entry);
     }
 
-    /// The file is damaged up to `end`, and goes on there.
+    /// Marks the file as damaged from the segment's current end up to `end`, and continues the segment there.
     pub fn skip_to(&self, end: FilePosition) {
         let state = &mut *self.state.lock();
         let start = state.summary.end();
@@ -181,7 +179,7 @@ impl Segment {
         }
     }
 
-    /// For `roll::should_roll`. Entries of an index that was not read yet are not counted.
+    /// The input for `roll::should_roll`. Entries of an index that has not been loaded are not counted.
     pub fn roll_state(&self) -> RollState {
         let state = self.state.lock();
         RollState {
@@ -208,7 +206,7 @@ impl Segment {
 }
 
 impl Access {
-    /// `None` if the read would have to wait.
+    /// Returns `None` if the read would block and may not.
     fn read_at(self, file: &dyn File, bytes: &mut [u8], at: u64) -> io::Result<Option<usize>> {
         match self {
             Access::Blocking => file.read_at(bytes, at).map(Some),

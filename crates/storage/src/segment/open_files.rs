@@ -1,6 +1,5 @@
-//! Which segments have files open, oldest first, so that there are never too many: the rest of the process needs
-//! descriptors too, and a directory that cannot open a file cannot keep what it has promised. Kafka keeps every file of
-//! every segment open and asks for a limit of 100,000; here any limit will do.
+//! Limits how many segments have open files, closing the oldest first, so that the process does not run out of file
+//! descriptors. Kafka keeps all segment files open and needs a limit of about 100,000; here any limit works.
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
@@ -15,12 +14,11 @@ use super::Segment;
 pub struct OpenFiles {
     pub(super) disk: Arc<dyn Disk>,
     segments_max: usize,
-    /// Segments that have opened a file since they were last closed, each at most once.
+    /// The segments that have open files, oldest first. Each appears at most once.
     opened: Mutex<VecDeque<Weak<Segment>>>,
 }
 
-/// How many segments are asked to close their files when one opens a file. A segment with unsynced bytes or a reader
-/// cannot.
+/// How many segments one open may try to close. A segment with unsynced writes or a reader stays open.
 const ASKED_MAX: usize = 16;
 
 impl OpenFiles {
@@ -28,7 +26,7 @@ impl OpenFiles {
         Arc::new(Self { disk, segments_max, opened: Mutex::default() })
     }
 
-    /// Opens a file. If there is no descriptor left, idle segments give theirs back first.
+    /// Opens a file. If file descriptors have run out, closes the files of idle segments and retries.
     pub(super) fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Arc<dyn File>> {
         match self.disk.open(path, options) {
             Err(error) if is_out_of_descriptors(&error) => {
@@ -44,7 +42,7 @@ impl OpenFiles {
         self.close_idle(self.segments_max, ASKED_MAX);
     }
 
-    /// Closes idle segments until at most `segments_max` are open, or `asked_max` were asked.
+    /// Closes idle segments until at most `segments_max` are open, or `asked_max` have been tried.
     fn close_idle(&self, segments_max: usize, asked_max: usize) {
         let mut opened = self.opened.lock();
         for _ in 0..asked_max.min(opened.len()) {

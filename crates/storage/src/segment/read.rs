@@ -1,5 +1,5 @@
-//! Finds where in the file the batches of a fetch lie. A lookup costs two small reads, and so does finding the boundary
-//! of a batch to end at; with `Access::Cached` none of them waits.
+//! Locates the byte range of a fetch in a segment file. Finding each end of the range costs two small reads, and with
+//! `Access::Cached` none of them blocks.
 
 use std::sync::Arc;
 
@@ -13,29 +13,29 @@ use super::{Access, BatchPosition, FilePosition, Segment, SegmentError};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ReadRequest {
-    /// The read begins with the batch that holds this offset or, if none does, with the next.
+    /// The read begins with the batch that contains this offset or, if there is none, with the next batch.
     pub from: Offset,
-    /// The read has no batch that reaches this offset or lies beyond it.
+    /// Only batches entirely below this offset are returned.
     pub up_to: Offset,
-    /// The read has no more than this, in whole batches.
+    /// The size limit of the result, which consists of whole batches.
     pub bytes_max: u32,
-    /// The read has the first batch in any case, however large it is.
+    /// Whether the first batch is returned even if it exceeds `bytes_max`.
     pub at_least_one: bool,
     pub written: FilePosition,
 }
 
-/// What a read has found in the file.
+/// The result of locating a fetch in a segment file.
 pub enum ReadResult {
     At(FileRange),
-    /// The disk must be asked: try again with `Access::Blocking` on a thread that may wait.
+    /// The data is not in the page cache. Retry with `Access::Blocking` on a thread that may block.
     Cold,
-    /// No batch of the file is at or above `from` and below `up_to`.
+    /// The file has no batch between `from` and `up_to`.
     End,
-    /// The first batch alone is more than `bytes_max`.
+    /// The first batch alone exceeds `bytes_max`.
     TooLarge,
 }
 
-/// Whole batches in a file.
+/// A range of whole batches in a segment file.
 #[derive(Clone)]
 pub struct FileRange {
     pub file: Arc<dyn File>,
@@ -43,14 +43,14 @@ pub struct FileRange {
     pub size_bytes: u32,
     /// The base offset of the first batch.
     pub base_offset: Offset,
-    /// No batch reaches beyond this offset.
+    /// No batch in the range extends beyond this offset.
     pub end: Offset,
 }
 
-/// Where a range of whole batches ends.
+/// The end of a range of whole batches.
 struct Boundary {
     position: u32,
-    /// The base offset of the batch behind the boundary, if that was looked at.
+    /// The base offset of the batch after the boundary, if its header was read.
     next: Option<Offset>,
 }
 
@@ -60,7 +60,7 @@ impl Boundary {
     }
 }
 
-/// The outcome of a walk that may have to wait, or find that the index was wrong.
+/// The outcome of an index lookup, which may find that it would block or that the index is wrong.
 pub(super) enum Search<T> {
     Cold,
     IndexMismatch,
@@ -80,7 +80,7 @@ impl Segment {
         self.invalidate_indexes(request.written)?;
         match self.try_read(request, access)? {
             Search::Done(located) => Ok(located),
-            // Another thread has doubted the index again in between, or the file is changing.
+            // Another thread has invalidated the index again meanwhile, or the file is changing.
             Search::Cold | Search::IndexMismatch => Ok(ReadResult::Cold),
         }
     }
@@ -103,7 +103,7 @@ impl Segment {
                 Search::IndexMismatch => return Ok(Search::IndexMismatch),
             }
         };
-        // The range ends at damage. Whoever reads on behind it steps over the damage.
+        // The range stops at the next damaged part, which the following read skips.
         let damage = self.damage().into_iter().map(|damage| damage.positions.start);
         let limit = damage.filter(|start| *start > first.position).fold(limit, u32::min);
         if first.position >= limit {
@@ -124,7 +124,7 @@ impl Segment {
         Ok(Search::Done(ReadResult::At(FileRange { file, position, size_bytes, base_offset: first.base_offset, end })))
     }
 
-    /// The log file; `None` if it would have to be opened, and the call may not wait.
+    /// Returns the `.log` file, or `None` if it would have to be opened and the call may not block.
     pub(super) fn file_for(&self, access: Access) -> Result<Option<Arc<dyn File>>, SegmentError> {
         match access {
             Access::Blocking => self.file().map(Some),
@@ -132,7 +132,7 @@ impl Segment {
         }
     }
 
-    /// The first batch that ends at `offset` or beyond.
+    /// Finds the first batch whose last offset is at least `offset`.
     pub(super) fn first_reaching(
         &self,
         file: &dyn File,
@@ -166,7 +166,7 @@ impl Segment {
         }
     }
 
-    /// As `first_reaching`, but asks no index.
+    /// Like `first_reaching`, but scans from the start of the file instead of using the index.
     pub(super) fn scan_to(
         &self,
         file: &dyn File,
@@ -185,8 +185,7 @@ impl Segment {
         }
     }
 
-    /// The greatest boundary between batches that is at most `bytes_max` behind the beginning of `first`, and at most
-    /// `limit`.
+    /// Finds the last batch boundary that is within `bytes_max` of the start of `first`, and not beyond `limit`.
     fn last_boundary(
         &self,
         file: &dyn File,
@@ -235,8 +234,8 @@ impl Segment {
         }
     }
 
-    /// The last entry for which `reached` is true. It must be of a batch below `written`: other batches may be in the
-    /// tail only. Loads the index if the call may wait.
+    /// Finds the last offset index entry for which `reached` is true. `reached` must exclude batches beyond `written`,
+    /// which may be only in memory. Loads the index if the call may block.
     pub(super) fn find_offset_entry(
         &self,
         written: FilePosition,
@@ -254,7 +253,7 @@ impl Segment {
         match place {
             EntryLookup::Here(entry) => Ok(Search::Done(Some(entry))),
             EntryLookup::Nowhere => Ok(Search::Done(None)),
-            // A cut has unloaded the index again.
+            // A concurrent truncation has unloaded the index again.
             EntryLookup::Unloaded => Ok(Search::Cold),
             EntryLookup::Page(page) => {
                 let found = page
@@ -263,7 +262,7 @@ impl Segment {
                 match found {
                     None => Ok(Search::Cold),
                     Some(Some(entry)) => Ok(Search::Done(Some(entry))),
-                    // The page's first entry was reached when the index was loaded.
+                    // The page's first entry matched when the index was loaded, so the file has changed since.
                     Some(None) => Ok(Search::IndexMismatch),
                 }
             }
@@ -271,7 +270,7 @@ impl Segment {
     }
 }
 
-/// Whether the batch at the entry's position confirms the entry. A cold page says nothing against it.
+/// Whether the batch at the index entry's position matches the entry. An uncached page counts as a match.
 fn is_true(entry: &OffsetEntry, step: &HeaderStep) -> bool {
     match step {
         HeaderStep::Batch(place) => place.last_offset == entry.offset,

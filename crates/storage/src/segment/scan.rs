@@ -1,5 +1,5 @@
-//! Reads a log file through, batch by batch, and checks everything: for recovery, and for whoever rebuilds what is
-//! derived from the log. Says where the file stops being a log, and why; decides nothing about what is behind.
+//! Reads a segment file sequentially and validates every batch, for recovery, compaction and rebuilding producer state.
+//! A scan reports where and why the valid data ends; the caller decides what to do about it.
 
 use std::ops::ControlFlow;
 
@@ -10,25 +10,24 @@ use super::error::Fault;
 use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
 use super::{Access, BatchPosition, FilePosition, Segment, SegmentError, SegmentSummary};
 
-/// What a scan has come to.
 #[derive(Debug)]
 pub struct ScanResult {
     /// The end of the last batch that was visited.
     pub end: FilePosition,
-    /// `None` if the scan came to its limit, or the visitor ended it.
+    /// Why the scan stopped early, or `None` if it reached its limit or the visitor ended it.
     pub stop: Option<ScanStop>,
 }
 
-/// Why the next batch is not sound.
+/// Why the batch at which a scan stopped is invalid.
 #[derive(Debug)]
 pub struct ScanStop {
     pub fault: Fault,
 }
 
-/// How much is read at once. A larger batch is read alone.
+/// How many bytes are read at once, unless a single batch is larger.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The part of the file that is in memory.
+/// A read buffer over a part of a segment file.
 pub(super) struct ScanBuffer<'a> {
     file: &'a dyn File,
     limit: u32,
@@ -37,8 +36,7 @@ pub(super) struct ScanBuffer<'a> {
 }
 
 impl Segment {
-    /// Visits all batches from `from` on up to the position `up_to`, each whole, with its checksum right and its
-    /// offsets behind those of the one before.
+    /// Visits each batch from `from` up to byte position `up_to`, after checking its CRC and that its offsets increase.
     pub fn scan(
         &self,
         from: FilePosition,
@@ -51,7 +49,7 @@ impl Segment {
         self.scan_file(&*self.file()?, from, up_to, visit)
     }
 
-    /// As [`Self::scan`], in a file that somebody else has opened.
+    /// Like [`Self::scan`], but on a file that the caller has opened.
     pub(crate) fn scan_file(
         &self,
         file: &dyn File,
@@ -79,7 +77,7 @@ impl Segment {
         Ok(ScanResult { end, stop: None })
     }
 
-    /// What the first `size_bytes` of the file hold, from the headers alone.
+    /// Computes the summary of the first `size_bytes` of the file, reading only batch headers.
     pub(crate) fn summary_of(
         &self,
         file: &dyn File,
@@ -91,7 +89,7 @@ impl Segment {
         Ok(summary)
     }
 
-    /// Adds what the file holds from the end of the summary up to `position`, from the headers alone.
+    /// Extends the summary with the batches from its end up to `position`, reading only their headers.
     pub(super) fn add_to(
         &self,
         summary: &mut SegmentSummary,
@@ -110,8 +108,7 @@ impl Segment {
     }
 }
 
-/// Checks that the next batch of a log, on the disk or sent by a leader, is sound, and that its offsets follow.
-/// Compaction leaves gaps before a batch and in it, and never removes its last offset.
+/// Checks a batch's CRC, and that it begins at or after `expected_min`. Gaps are allowed, since compaction leaves them.
 pub(crate) fn check_next(batch: &BatchView<'_>, expected_min: Offset) -> Result<(), Fault> {
     let (stored, computed) = (batch.crc(), batch.computed_crc());
     if stored != computed {
@@ -132,7 +129,7 @@ impl<'a> ScanBuffer<'a> {
     pub fn batch_at(&mut self, position: u32) -> Result<BatchView<'_>, Fault> {
         self.fill(position, HEADER_BYTES)?;
         let size = BatchHeader::parse(self.from(position))?.size_bytes();
-        // A size beyond the limit leaves the batch cut off, and allocates nothing.
+        // A size beyond the limit causes no large allocation, and makes the batch fail to parse.
         self.fill(position, size)?;
         Ok(BatchView::parse(self.from(position))?)
     }
@@ -141,7 +138,7 @@ impl<'a> ScanBuffer<'a> {
         &self.bytes[(position - self.start) as usize..]
     }
 
-    /// Sees to it that `wanted` bytes from `position` on are here, as far as the file has them below the limit.
+    /// Ensures that `wanted` bytes from `position` on are buffered, as far as the file has them below the limit.
     pub fn fill(&mut self, position: u32, wanted: usize) -> Result<(), Fault> {
         let left = (self.limit - position) as usize;
         let end = self.start as usize + self.bytes.len();

@@ -1,8 +1,8 @@
-//! Plain facts about a segment and its batches, as they go from the appender to the files and into a checkpoint.
+//! Plain metadata about a segment and its batches, as used by appends, indexes and checkpoints.
 
 use record::{BatchHeader, BatchView, Offset, Timestamp};
 
-/// Where a batch lies, and what indexes and retention need of it.
+/// The position of a batch in its segment, with the header fields that indexes and retention need.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct BatchPosition {
     pub base_offset: Offset,
@@ -12,26 +12,26 @@ pub struct BatchPosition {
     pub size_bytes: u32,
 }
 
-/// All that must be known of a segment without opening its files.
+/// The metadata of a segment that is available without opening its files.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SegmentSummary {
     pub base_offset: Offset,
-    /// How often compaction has written the segment anew: part of its files' names.
+    /// How many times compaction has rewritten the segment. The number is part of its file names.
     pub generation: u32,
-    /// The offset behind the last batch; the base of an empty segment.
+    /// The offset after the last batch, or the base offset if the segment is empty.
     pub end_offset: Offset,
     pub size_bytes: u32,
     pub created: Timestamp,
-    /// The greatest timestamp of the first batch: time-based rolling goes by it. NONE if there is none.
+    /// The max timestamp of the first batch, which time-based rolling uses, or `NONE` if there is none.
     pub first_timestamp: Timestamp,
-    /// NONE if no record has a timestamp.
+    /// `NONE` if no record has a timestamp.
     pub max_timestamp: Timestamp,
     /// The last offset of the first batch that has `max_timestamp`.
     pub max_timestamp_offset: Offset,
 }
 
-/// How far the file reaches without a hole: a boundary of batches. What lies beyond is in the tail, or was written
-/// while something before it was not.
+/// A batch boundary in a segment file, as byte position and offset. It usually marks how far the file has been written
+/// without a gap.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct FilePosition {
     pub position: u32,
@@ -49,7 +49,7 @@ impl BatchPosition {
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp(),
             position,
-            // A length field has 31 bits, and a segment's positions too.
+            // The cast is safe, since a batch's length field has only 31 bits.
             size_bytes: header.size_bytes() as u32,
         }
     }
@@ -73,7 +73,7 @@ impl SegmentSummary {
         }
     }
 
-    /// Takes note of the batch that follows.
+    /// Updates the summary with the next batch.
     pub fn add(&mut self, place: &BatchPosition) {
         assert_eq!(place.position, self.size_bytes, "a batch goes where the one before it ended");
         if self.size_bytes == 0 {
@@ -86,13 +86,12 @@ impl SegmentSummary {
         (self.size_bytes, self.end_offset) = (end.position, end.offset);
     }
 
-    /// The end of the whole segment.
     pub fn end(&self) -> FilePosition {
         FilePosition { position: self.size_bytes, offset: self.end_offset }
     }
 
-    /// Retention goes by this. Where no record has a timestamp, Kafka takes the time of the file's last change, and
-    /// Ottla the time of its making, which is known without the disk.
+    /// The timestamp that retention uses. If no record has one, Kafka uses the file's modification time, and Ottla the
+    /// segment's creation time, which is known without disk I/O.
     pub fn largest_timestamp(&self) -> Timestamp {
         if self.max_timestamp.is_none() { self.created } else { self.max_timestamp }
     }

@@ -1,5 +1,5 @@
-//! Holds a segment against a list of batches, on a simulated disk: both must say the same, whatever has become of the
-//! index files.
+//! Tests that compare a segment on a simulated disk with a plain list of its batches, whatever state its indexes are
+//! in.
 
 mod index_corruption;
 mod model;
@@ -19,13 +19,13 @@ use super::*;
 #[test]
 fn an_index_entry_comes_with_the_first_batch_after_more_than_the_interval() {
     let mut model = Model::new(1);
-    // 1000 bytes each: the batch at 5000 is the first to see more than 4096 behind it, then that at 10000.
+    // With batches of 1000 bytes and an interval of 4096, the batches at positions 5000 and 10000 get entries.
     for timestamp in [5, 9, 7, 7, 8, 1, 1, 1, 1, 1, 20, 1] {
         model.append_sized(1, Timestamp(timestamp), 1000);
     }
     model.write_all();
     model.segment.seal().unwrap();
-    // Relative last offset and position; then greatest timestamp and the offset of its batch.
+    // The offset index has relative last offsets and positions. The time index has timestamps and relative offsets.
     assert_eq!(
         model.file(FileKind::OffsetIndex),
         [[0, 0, 0, 5], [0, 0, 0x13, 0x88], [0, 0, 0, 10], [0, 0, 0x27, 0x10]].concat()
@@ -81,7 +81,7 @@ fn writes_may_come_in_any_order_and_only_what_is_written_is_read() {
     for _ in 0..30 {
         model.append_sized(1, Timestamp(1), 1000);
     }
-    // A direct piece over a hole.
+    // Later batches are written first, as a direct write may do, which leaves a gap in the file.
     model.write(20..30);
     assert!(matches!(model.read_at(25, 0), ReadResult::End));
     model.write(0..10);
@@ -136,7 +136,7 @@ fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
     segments[40..].iter().for_each(|segment| drop(segment.file().unwrap()));
     assert_eq!(open(), 10);
 
-    // If no descriptor is left, idle segments give theirs back, and the file is opened again.
+    // When file descriptors run out, idle segments close their files, and the open is retried.
     let last = segment(100);
     disk.inject(DiskFault::no_descriptors(Call::CreateFile));
     last.create().unwrap();
@@ -178,7 +178,7 @@ fn a_scan_visits_valid_batches_and_says_what_stopped_it() {
     assert_eq!(scanned.end, FilePosition { position: 2500, offset: Model::BASE + 10 });
     assert!(scanned.stop.is_none());
 
-    // The file ends, or is to be read only, in the middle of a batch.
+    // The scan limit falls within a batch, or beyond the end of the file.
     for (up_to, fault) in
         [(2499, "a batch needs 500 bytes, there are 499"), (2600, "a batch needs 61 bytes, there are 0")]
     {

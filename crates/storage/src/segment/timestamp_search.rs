@@ -1,5 +1,5 @@
-//! Finds offsets by timestamp, for ListOffsets: `LogSegment.findOffsetByTimestamp` and what answers -3. Reads and
-//! decompresses single batches; always waits for the disk.
+//! Finds offsets by timestamp in a segment, for ListOffsets (`LogSegment.findOffsetByTimestamp` and MAX_TIMESTAMP). It
+//! reads and decompresses single batches, and always blocks on the disk.
 
 use env::File;
 use record::{
@@ -14,7 +14,7 @@ use super::index_entry::TimeEntry;
 use super::read::Search;
 use super::{Access, BatchPosition, FileKind, FilePosition, Segment, SegmentError};
 
-/// A record that was looked for by its time.
+/// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct TimestampOffset {
     pub timestamp: Timestamp,
@@ -23,8 +23,8 @@ pub struct TimestampOffset {
 }
 
 impl TimestampOffset {
-    /// The first record of a batch that is at or above `from` and not older than `target`. However large the
-    /// decompressed body is, only a piece of it is held.
+    /// Finds the first record in the batch at or above `from` whose timestamp is at least `target`. The batch is
+    /// decompressed in chunks, so memory use is bounded.
     pub fn find(
         batch: &BatchView<'_>,
         target: Timestamp,
@@ -63,7 +63,7 @@ impl TimestampOffset {
 }
 
 impl Segment {
-    /// The first record in the file that is at or above `from` and not older than `target`.
+    /// Finds the first record in the file at or above `from` whose timestamp is at least `target`.
     pub fn offset_for_timestamp(
         &self,
         target: Timestamp,
@@ -79,7 +79,8 @@ impl Segment {
             Some(start) => start,
             None => {
                 self.invalidate_indexes(written)?;
-                // If the new index is false too, the search begins at the start of the file, which only costs time.
+                // If the rebuilt index is wrong too, the search starts at the beginning of the file, which is only
+                // slower.
                 self.start_of_search(&*file, target, from, written)?.unwrap_or(0)
             }
         };
@@ -101,8 +102,8 @@ impl Segment {
         }
     }
 
-    /// The first of the records with the greatest timestamp. `None` if no record has one, or if that record is not in
-    /// the file yet (`Summary::max_timestamp_offset` tells).
+    /// Finds the first record with the max timestamp. Returns `None` if no record has a timestamp, or if that record
+    /// has not been written to the file yet.
     pub fn offset_of_max_timestamp(
         &self,
         written: FilePosition,
@@ -112,7 +113,7 @@ impl Segment {
         if summary.max_timestamp.is_none() || summary.max_timestamp_offset >= written.offset {
             return Ok(None);
         }
-        // The summary has the last offset of the batch, so the whole batch is searched.
+        // The summary has only the batch's last offset, so the records of that batch are searched.
         let file = self.file()?;
         let place = match self.first_reaching(&*file, summary.max_timestamp_offset, written, Access::Blocking)? {
             Search::Done(place) => place,
@@ -131,7 +132,7 @@ impl Segment {
         })
     }
 
-    /// Where a search for `target` may begin. `None` if the indexes do not tell the truth.
+    /// Returns the byte position at which to start searching for `target`, or `None` if an index is wrong.
     fn start_of_search(
         &self,
         file: &dyn File,
@@ -162,7 +163,7 @@ impl Segment {
         })
     }
 
-    /// The first of the batches below `kept` with the greatest timestamp, if the time index is true.
+    /// Finds the first batch with the max timestamp below `kept`, if the time index has a valid entry for it.
     pub(super) fn greatest_below(
         &self,
         file: &dyn File,
@@ -182,7 +183,8 @@ impl Segment {
         }
     }
 
-    /// The last entry for which `reached` is true. The outer `None` means that the index is in doubt.
+    /// Finds the last time index entry for which `reached` is true. The outer `None` means that the index is
+    /// unreliable.
     fn find_time_entry(
         &self,
         written: FilePosition,
@@ -202,7 +204,7 @@ impl Segment {
         }
     }
 
-    /// Reads one batch whole and checks it.
+    /// Reads one whole batch, checks its CRC, and passes it to `look`.
     fn with_batch<T>(
         &self,
         file: &dyn File,

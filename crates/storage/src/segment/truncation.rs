@@ -1,6 +1,5 @@
-//! Taking back what was appended: from the batch that holds an offset to the end (`LogSegment.truncateTo`).
-//! Planning reads, cutting changes what is in memory at once, and the files follow when the log says so: between the
-//! two lies the moment at which the truncation becomes durable in the journal.
+//! Truncates a segment (`LogSegment.truncateTo`) in three phases: planning only reads; the in-memory state changes once
+//! the truncation is durable in the journal; and the files are truncated last.
 
 use record::Offset;
 
@@ -10,8 +9,8 @@ use super::read::Search;
 use super::{Access, BatchPosition, FileKind, FilePosition, Segment, SegmentError, SegmentSummary};
 
 impl Segment {
-    /// Plans a cut: the summary of what is left below `to`. `tail` are the batches behind `written`, in order. Waits
-    /// for the disk.
+    /// Returns the summary that the segment would have after a truncation to `to` (blocking). `tail` yields the batches
+    /// after `written`, in order.
     pub fn plan_truncation(
         &self,
         to: Offset,
@@ -26,7 +25,7 @@ impl Segment {
             written
         } else {
             let first_gone = self.place_reaching(to, written)?;
-            // No checksum covers the base offset of a batch, so a damaged one may claim to lie beyond the cut.
+            // The CRC does not cover a batch's base offset, so a damaged one may be above `to`.
             first_gone
                 .map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset.min(to) })
         };
@@ -37,7 +36,7 @@ impl Segment {
         Ok(left)
     }
 
-    /// The summary of what lies below `kept`.
+    /// Computes the summary of the batches below `kept`.
     fn keep(
         &self,
         before: &SegmentSummary,
@@ -50,8 +49,8 @@ impl Segment {
         if before.max_timestamp_offset < kept.offset {
             return Ok(SegmentSummary { end_offset: kept.offset, size_bytes: kept.position, ..*before });
         }
-        // The batch with the greatest timestamp goes. The time index knows the greatest one before it, and only the
-        // headers behind that are read.
+        // The batch with the max timestamp is removed. The time index gives the previous maximum, so only the batch
+        // headers after that entry are read.
         let file = self.file()?;
         let Some(greatest) = self.greatest_below(&*file, written, kept)? else {
             return self.summary_of(&*file, kept.position, before.created);
@@ -67,7 +66,7 @@ impl Segment {
         Ok(left)
     }
 
-    /// Forgets what is not in `left`. Touches no file: until `cut_files` the files hold more than the segment does.
+    /// Truncates the in-memory state to `left`. The files keep their length until `truncate_files` is called.
     pub fn truncate(&self, left: SegmentSummary) {
         let state = &mut *self.state.lock();
         assert!(left.size_bytes <= state.summary.size_bytes, "a truncation does not grow the segment");
@@ -85,8 +84,7 @@ impl Segment {
         state.times.truncate(self.base_offset, &left.end());
     }
 
-    /// Cuts the files to what is left of the segment, as far as they are longer. Waits for the disk; durable with the
-    /// next `sync`.
+    /// Truncates the files to the segment's current size (blocking). The next `sync` makes this durable.
     pub fn truncate_files(&self) -> Result<(), SegmentError> {
         let size_bytes = self.summary().size_bytes;
         let file = self.file()?;
@@ -106,8 +104,7 @@ impl Segment {
         self.truncate_index_files()
     }
 
-    /// Cuts the index files. Entries beyond the end would be taken for those of later batches at the same place, and
-    /// found false one by one.
+    /// Truncates the index files. Stale entries would otherwise be mistaken for those of later batches.
     fn truncate_index_files(&self) -> Result<(), SegmentError> {
         self.load(self.summary().end())?;
         let (offsets, times) = {
@@ -123,7 +120,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The first batch of the file that ends at `offset` or beyond. Waits for the disk.
+    /// Finds the first batch in the file whose last offset is at least `offset` (blocking).
     pub fn place_reaching(&self, offset: Offset, written: FilePosition) -> Result<Option<BatchPosition>, SegmentError> {
         let file = self.file()?;
         for _ in 0..2 {
@@ -132,7 +129,7 @@ impl Segment {
                 Search::Cold | Search::IndexMismatch => self.invalidate_indexes(written)?,
             }
         }
-        // The indexes were wrong twice: walks the file without them.
+        // The index was wrong twice, so the file is scanned without it.
         self.scan_to(&*file, offset, written)
     }
 }

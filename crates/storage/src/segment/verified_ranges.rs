@@ -1,5 +1,5 @@
-//! Which bytes of a file are known to be what was written: this process has written or checked them, and they have not
-//! been cold since. Only these may be sent without a check (`sendfile`). Knows no batch and does no reading.
+//! Tracks which bytes of a segment file are known to be intact: this process wrote or verified them, and they have
+//! stayed in the page cache since. Only these may be sent with `sendfile`, without a CRC check.
 use std::ops::Range;
 
 use parking_lot::Mutex;
@@ -8,14 +8,14 @@ use crate::ranges::unite;
 
 #[derive(Default)]
 pub struct VerifiedRanges {
-    /// The ranges are apart from one another and in order.
+    /// The ranges are disjoint and sorted.
     ranges: Mutex<Vec<Range<u32>>>,
 }
 
-/// Most ranges that are kept. Beyond that the shortest one is forgotten, and will be checked again.
+/// The most ranges that are tracked. Beyond that the shortest is forgotten, and must be verified again.
 const RANGES_MAX: usize = 64;
-/// How much the kernel may read ahead, unasked, on a cold read. Bytes there may have left the cache unnoticed, and come
-/// back from the disk changed.
+/// The assumed maximum of kernel read-ahead. Bytes in that window may have been evicted unnoticed and reread from the
+/// disk, so they no longer count as verified.
 const READ_AHEAD_BYTES: u32 = 16 << 20;
 
 impl VerifiedRanges {
@@ -41,7 +41,7 @@ impl VerifiedRanges {
         ranges.get(index).is_some_and(|known| known.start <= range.start)
     }
 
-    /// This range was found cold or is about to be read from the disk, with what the kernel reads ahead.
+    /// Forgets a range that was evicted or is about to be read from disk, plus the kernel's read-ahead window.
     pub fn forget(&self, range: Range<u32>) {
         let (start, end) = (range.start, range.end.saturating_add(READ_AHEAD_BYTES));
         let mut ranges = self.ranges.lock();

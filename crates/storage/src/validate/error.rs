@@ -1,32 +1,32 @@
-//! Why a batch is not appended, and the words in which Kafka says it. The numbers of error codes are not known here.
+//! The reasons for rejecting a batch, with Kafka's error messages. Higher layers map them to error codes.
 
 use std::fmt;
 
 use record::compression::UnknownCompression;
 use record::{BatchError, CompressionError, Offset, ProducerId, RecordError, Sequence, Timestamp, TopicPartition};
 
-/// The error code that Kafka 4.4 answers with is named on each variant.
+/// Why a batch is rejected. Each variant names the error code that Kafka 4.4 returns.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ValidateError {
     /// INVALID_RECORD
     BaseOffset { base_offset: Offset },
-    /// UNKNOWN_SERVER_ERROR: Kafka lets the exception of the codec escape. Records that are to be written anew and
-    /// are beyond our own bound (`CompressionError::TooLarge`) are INVALID_RECORD, as a too large record is.
+    /// UNKNOWN_SERVER_ERROR, since Kafka lets the codec's exception escape. Records that exceed Ottla's limit for
+    /// recompression (`CompressionError::TooLarge`) get INVALID_RECORD, like an oversized record.
     Compression(CompressionError),
     /// INVALID_RECORD
     ControlBatch,
     /// CORRUPT_MESSAGE
     Corrupt { crc: u32 },
-    /// UNKNOWN_SERVER_ERROR: a length with which Kafka cannot count.
+    /// UNKNOWN_SERVER_ERROR: the batch length overflows Kafka's 32-bit arithmetic.
     EndlessBatch,
-    /// UNKNOWN_SERVER_ERROR: a record that is not compressed, and whose length has no end. Kafka lets the exception
-    /// escape; in a compressed batch it does not.
+    /// UNKNOWN_SERVER_ERROR: the length varint of an uncompressed record is too long. Kafka lets that exception escape
+    /// only for uncompressed batches.
     EndlessRecordSize { index: i32 },
     /// INVALID_RECORD
     ManyBatches { produce_version: i16 },
     /// INVALID_RECORD
     NoBatch { produce_version: i16 },
-    /// CORRUPT_MESSAGE: a length or magic that no format has.
+    /// CORRUPT_MESSAGE: the length or the magic is invalid in every message format.
     NotABatch(BatchError),
     /// INVALID_RECORD
     OffsetRange { first: Offset, last: Offset },
@@ -34,10 +34,10 @@ pub enum ValidateError {
     OffsetsAndCount { first: Offset, last: Offset, count: i32 },
     /// INVALID_RECORD
     OldMagic { produce_version: i16 },
-    /// UNKNOWN_SERVER_ERROR: the batch would be stored as it is, but the topic's codec asks for another, and Kafka's
-    /// `MemoryRecordsBuilder` throws at what is in it.
+    /// UNKNOWN_SERVER_ERROR: the batch must be recompressed, and Kafka's `MemoryRecordsBuilder` would reject its
+    /// content.
     NotRebuildable { reason: &'static str },
-    /// MESSAGE_TOO_LARGE: after recompression.
+    /// MESSAGE_TOO_LARGE: the batch is too large after recompression.
     RebuiltTooLarge { size_bytes: usize, size_bytes_max: usize },
     /// INVALID_RECORD
     Record(RecordError),
@@ -45,8 +45,7 @@ pub enum ValidateError {
     RecordCount { count: i32 },
     /// INVALID_RECORD
     RecordTooLarge { size_bytes: usize, size_bytes_max: usize },
-    /// INVALID_TIMESTAMP if `RecordFaults::any_timestamp`, else INVALID_RECORD. The only error whose words and
-    /// record errors go into the response.
+    /// INVALID_TIMESTAMP if `RecordFaults::any_timestamp`, else INVALID_RECORD. The response lists the record errors.
     Records(RecordFaults),
     /// INVALID_RECORD
     Sequence { base_sequence: Sequence, producer_id: ProducerId },
@@ -58,20 +57,20 @@ pub enum ValidateError {
     ZstdNotAllowed { produce_version: i16 },
 }
 
-/// The records of one batch that are at fault, by their place in it.
+/// The invalid records of one batch, by their index in it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct RecordFaults {
-    // kept.len() <= RECORD_FAULTS_MAX, in order
+    // The first `RECORD_FAULTS_MAX` faults, in order.
     kept: Vec<(i32, RecordFault)>,
     count: usize,
     any_timestamp: bool,
 }
 
-/// Kafka reports every record at fault; beyond this we only count them, so that a small compressed batch of many
-/// records cannot ask for a large answer.
+/// Kafka reports every invalid record. Beyond this limit Ottla only counts them, so that a small compressed batch
+/// cannot cause a huge response.
 pub const RECORD_FAULTS_MAX: usize = 10_000;
 
-/// `LegacyRecord.RECORD_OVERHEAD_V0`: what a batch of any format has.
+/// The minimum length of a batch in any message format (`LegacyRecord.RECORD_OVERHEAD_V0`).
 const LENGTH_MIN: i32 = 14;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -83,7 +82,7 @@ pub enum RecordFault {
         earliest: Timestamp,
         latest: Timestamp,
     },
-    /// The producer claims the time to be the broker's.
+    /// The producer has set the timestamp type to LogAppendTime.
     TimestampType {
         offset: Offset,
         timestamp: Timestamp,
@@ -106,22 +105,22 @@ impl RecordFaults {
         self.count == 0
     }
 
-    /// One fault of time makes the whole batch one of INVALID_TIMESTAMP.
+    /// Whether any record has an invalid timestamp, which makes the error code INVALID_TIMESTAMP.
     pub fn any_timestamp(&self) -> bool {
         self.any_timestamp
     }
 
-    /// `record_errors` of the response: index in the batch and message.
+    /// The `record_errors` of the Produce response: each record's index in the batch, and a message.
     pub fn record_errors<'a>(&'a self, partition: &'a TopicPartition) -> impl Iterator<Item = (i32, String)> + 'a {
         self.kept.iter().map(|(index, fault)| (*index, fault.message(partition)))
     }
 
-    /// `error_message` of the response.
+    /// The `error_message` of the Produce response.
     pub fn error_message(&self, partition: &TopicPartition) -> String {
         if self.any_timestamp {
             return "One or more records have been rejected due to invalid timestamp".to_string();
         }
-        // Java prints a list of the class `ProduceResponse.RecordError`.
+        // This imitates how Java prints a list of `ProduceResponse.RecordError`.
         let first: Vec<String> = self
             .record_errors(partition)
             .take(3)
@@ -157,10 +156,10 @@ impl RecordFault {
 }
 
 impl ValidateError {
-    /// `error_message` of the response: for most errors Kafka leaves it null.
+    /// The `error_message` of the Produce response. For most errors Kafka leaves it null.
     pub fn response_message(&self, partition: &TopicPartition) -> Option<String> {
         match self {
-            // `ByteBufferLogInputStream` throws these before anything else looks at the bytes.
+            // Kafka's `ByteBufferLogInputStream` throws these errors before any other validation.
             ValidateError::NotABatch(BatchError::UnsupportedMagic { magic }) => {
                 Some(format!("Invalid magic found in record: {magic}"))
             }
@@ -172,7 +171,7 @@ impl ValidateError {
         }
     }
 
-    /// Whether Kafka finds the error before it has a log whose start it could name (`ProduceRequest.validateRecords`).
+    /// Whether Kafka detects this error in `ProduceRequest.validateRecords`, and so returns no log start offset.
     pub fn is_of_request(&self) -> bool {
         matches!(
             self,
@@ -185,7 +184,7 @@ impl ValidateError {
         )
     }
 
-    /// The error in full, for the broker's own log.
+    /// The full error message, for the broker's application log.
     pub fn message(&self, partition: &TopicPartition) -> String {
         match self {
             ValidateError::BaseOffset { base_offset } => format!(

@@ -1,6 +1,6 @@
-//! What a leader demands of a batch before it appends it: the rules of Kafka's `ProduceRequest`, `LogValidator` and
-//! `UnifiedLog`, in their order. Runs before the partition's lock and so knows no offset; what the lock still has to
-//! do is `Validated::header_at`. Sequences and epochs of producers are `producer_state`'s.
+//! Validates a batch before the leader appends it, with the rules of Kafka's `ProduceRequest`, `LogValidator` and
+//! `UnifiedLog`, in the same order. This runs outside the partition lock, so offsets are assigned later, by
+//! `Validated::header_at`. Producer sequences and epochs are checked in `producer_state`.
 
 mod error;
 mod recompression;
@@ -21,16 +21,16 @@ pub use validation::{Step, Validation};
 use crate::log::VerificationGuard;
 use crate::producer_state::{ProducerBatch, TransactionVersion};
 
-/// What the configuration of a topic, and of the broker behind it, demands of its batches.
+/// The topic and broker configs that a batch is validated against.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Rules {
     /// `cleanup.policy` contains `compact`: every record needs a key.
     pub compacted: bool,
     /// `compression.type`.
     pub compression: CompressionPolicy,
-    /// `max.message.bytes`, of the batch as it came and once more as it is stored.
+    /// `max.message.bytes`, which limits the batch both as received and as stored.
     pub message_bytes_max: usize,
-    /// `max.decompressed.message.bytes`: of each record of a compressed batch.
+    /// `max.decompressed.message.bytes`, which limits each record of a compressed batch.
     pub record_bytes_max: usize,
     /// `segment.bytes`.
     pub segment_bytes_max: usize,
@@ -60,28 +60,28 @@ impl Default for Rules {
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum CompressionPolicy {
-    /// Whatever the producer chose.
+    /// Keeps the codec that the producer chose.
     #[default]
     Producer,
-    /// Batches of another codec are rewritten; the level counts only then.
+    /// Recompresses batches that use a different codec. The level applies only to those.
     Codec { compression: Compression, level: Option<i32> },
 }
 
-/// Who appends. Followers do not: their batches were validated by their leader.
+/// The origin of a leader's append, like Kafka's `AppendOrigin`. Follower appends are not validated here.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Origin {
     /// A Produce request of this version.
     Client { produce_version: i16 },
-    /// This broker itself, for internal topics.
+    /// A coordinator on this broker, writing to an internal topic.
     Coordinator,
-    /// This broker ends a transaction by the rules of its version.
+    /// A transaction marker, written under this transaction version.
     Marker(TransactionVersion),
-    /// A transaction's data, whose coordinator was asked: of a Produce request of this version, or of this broker itself.
+    /// Transactional data that was verified with its coordinator, from a Produce request or from this broker.
     Verified { produce_version: Option<i16>, guard: VerificationGuard },
 }
 
 impl Origin {
-    /// `None` if this broker itself appends.
+    /// The version of the Produce request, or `None` if the append comes from this broker.
     pub fn produce_version(self) -> Option<i16> {
         match self {
             Origin::Client { produce_version } => Some(produce_version),
@@ -95,13 +95,13 @@ impl Origin {
     }
 }
 
-/// A batch that may be appended: all that is known of it but its offset.
+/// A validated batch, which only lacks its offsets.
 #[derive(Clone, Debug)]
 pub struct Validated {
     /// The codec of the batch as it will be stored.
     pub compression: Compression,
     pub last_offset_delta: i32,
-    /// Set on topics of LogAppendTime: what the producer is told.
+    /// The log append time for the Produce response. Set only if the topic uses LogAppendTime.
     pub log_append_time: Option<Timestamp>,
     /// The marker, if the batch ends a transaction.
     pub marker: Option<EndTxnMarker>,
@@ -110,19 +110,19 @@ pub struct Validated {
     pub record_count: i32,
     pub origin: Origin,
     header: BatchHeader,
-    /// How much of the request's bytes is the batch.
+    /// The size of the batch as it was received.
     verbatim_bytes: usize,
-    /// The whole batch, where the request's bytes could not be kept.
+    /// The whole rewritten batch, if the received bytes could not be stored as they were.
     rebuilt: Option<Vec<u8>>,
 }
 
 /// Zstandard came with version 7 of Produce (KIP-110); older consumers could not read it.
 const ZSTD_PRODUCE_VERSION_MIN: i16 = 7;
 
-/// Beyond it Kafka's sum of a batch's length and what stands before it turns negative.
+/// The largest batch size that does not overflow Kafka's 32-bit size computation.
 const BATCH_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Checks the batch in `bytes`, a partition's share of a request, in one go. `now` is what the topic's clock says.
+/// Validates one partition's records from a Produce request in a single call. `now` is the broker's wall-clock time.
 pub fn validate(
     bytes: &[u8],
     rules: &Rules,
@@ -139,19 +139,19 @@ pub fn validate(
 }
 
 impl Validated {
-    /// What the batch takes in the log.
+    /// The size of the batch as it will be stored.
     pub fn size_bytes(&self) -> usize {
         self.rebuilt.as_ref().map_or(self.verbatim_bytes, Vec::len)
     }
 
-    /// The header as it is stored once the lock has given the batch its place. Behind it belongs `body`.
+    /// Returns the header to store, with the assigned base offset and leader epoch. `body` follows it.
     pub fn header_at(&self, base_offset: Offset, epoch: LeaderEpoch) -> BatchHeader {
         let mut header = self.header;
         header.assign(base_offset, epoch);
         header
     }
 
-    /// The records as they are stored; `bytes` is what was validated.
+    /// Returns the records to store. `bytes` must be the input that was validated.
     pub fn body<'a>(&'a self, bytes: &'a [u8]) -> &'a [u8] {
         match &self.rebuilt {
             None => &bytes[HEADER_BYTES..self.verbatim_bytes],
@@ -159,14 +159,14 @@ impl Validated {
         }
     }
 
-    /// Whether the body is not the one that was sent.
+    /// Whether the batch was rewritten, for example to change its compression.
     pub fn is_rebuilt(&self) -> bool {
         self.rebuilt.is_some()
     }
 }
 
-/// Exactly one batch of magic 2 (`ProduceRequest.validateRecords`). A cut-off batch behind it is left out, as
-/// `UnifiedLog.trimInvalidBytes` does; a cut-off first one is none at all.
+/// Requires exactly one batch of magic 2 (`ProduceRequest.validateRecords`). A partial batch after it is ignored, as in
+/// `UnifiedLog.trimInvalidBytes`, and a partial first batch counts as none.
 fn only_batch(bytes: &[u8], origin: Origin) -> Result<BatchView<'_>, ValidateError> {
     let produce_version = origin.produce_version().unwrap_or(i16::MAX);
     let batch = match BatchView::parse(bytes) {
@@ -194,7 +194,7 @@ fn only_batch(bytes: &[u8], origin: Origin) -> Result<BatchView<'_>, ValidateErr
     }
 }
 
-/// `UnifiedLog.analyzeAndValidateRecords`.
+/// The checks of Kafka's `UnifiedLog.analyzeAndValidateRecords`.
 fn check_as_a_whole(batch: &BatchView<'_>, rules: &Rules, origin: Origin) -> Result<(), ValidateError> {
     let base_offset = batch.base_offset();
     if origin.is_client() && base_offset != Offset::ZERO {
@@ -210,7 +210,7 @@ fn check_as_a_whole(batch: &BatchView<'_>, rules: &Rules, origin: Origin) -> Res
     Ok(())
 }
 
-/// `LogValidator.validateBatch`.
+/// The checks of Kafka's `LogValidator.validateBatch`.
 fn check_header(batch: &BatchView<'_>, origin: Origin) -> Result<(), ValidateError> {
     if !origin.is_client() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! Rewrites a batch whose bytes cannot be kept: another codec is wanted (`LogValidator.buildRecordsAndAssignOffsets`),
-//! or the inner offsets of an uncompressed one are not in sequence. Never a control batch.
+//! Rewrites a batch that cannot be stored as received (`LogValidator.buildRecordsAndAssignOffsets`): the topic requires
+//! another codec, or its offset deltas are not consecutive. Control batches are never rewritten.
 
 use record::{BatchBuilder, BatchView, Compression, ProducerEpoch, ProducerId, Records, Timestamp, TimestampType};
 
@@ -35,7 +35,7 @@ pub(super) fn rebuild(
     Ok(builder.build())
 }
 
-/// What Kafka notices only when it writes a batch itself (`MemoryRecordsBuilder.validateProducerState`).
+/// The checks that Kafka makes only when it rewrites a batch (`MemoryRecordsBuilder.validateProducerState`).
 fn check_producer(batch: &BatchView<'_>) -> Result<(), ValidateError> {
     let has_producer = batch.producer_id() != ProducerId::NONE;
     let reason = if !has_producer && batch.is_transactional() {

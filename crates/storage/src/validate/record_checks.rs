@@ -1,16 +1,16 @@
-//! What is asked of each record of a batch (`LogValidator.validateRecord`), also of one that is stored as it came: a
-//! batch that cannot be read must not get into the log.
+//! Validates each record of a batch (`LogValidator.validateRecord`). This is done even if the batch is stored as
+//! received, so that no unreadable batch gets into the log.
 
 use record::{BatchView, Compression, PartialRecord, Timestamp, TimestampType};
 
 use super::Rules;
 use super::error::{RecordFault, RecordFaults};
 
-/// What the records told so far.
+/// The accumulated results of validating a batch's records.
 pub(super) struct RecordChecks {
-    /// NONE if no record has a timestamp.
+    /// `NONE` if no record has a timestamp.
     pub max_timestamp: Timestamp,
-    /// Offset deltas run 0, 1, 2 and so on.
+    /// Whether the offset deltas are 0, 1, 2 and so on.
     pub offsets_in_sequence: bool,
     pub faults: RecordFaults,
     count: i32,
@@ -24,7 +24,7 @@ impl RecordChecks {
             offsets_in_sequence: true,
             faults: RecordFaults::default(),
             count: 0,
-            // Kafka reads keys and values of these batches only as lengths, and says so in its messages.
+            // For these batches Kafka skips keys and values, which shows in its error messages.
             skips_bytes: source != Compression::None && source == target,
         }
     }
@@ -49,8 +49,8 @@ fn fault(
     if rules.compacted && record.key_bytes.is_none() {
         return Some(RecordFault::NoKey);
     }
-    // The odd order is `LogValidator.validateTimestamp`'s: on a topic of CreateTime the bit for LogAppendTime is
-    // noticed only on records without a timestamp.
+    // The order follows `LogValidator.validateTimestamp`: on a CreateTime topic, the LogAppendTime flag is detected
+    // only on records without a timestamp.
     if rules.timestamp_type == TimestampType::CreateTime && record.timestamp != Timestamp::NONE {
         let age_ms = now.0.wrapping_sub(record.timestamp.0);
         if age_ms > rules.timestamp_before_max_ms || age_ms.wrapping_neg() > rules.timestamp_after_max_ms {
@@ -63,7 +63,7 @@ fn fault(
         }
         None
     } else if batch.timestamp_type() == TimestampType::LogAppendTime {
-        // A null counts as -1 where Kafka knows only lengths, and as 0 where it has the bytes.
+        // Kafka's message gives a null key or value as -1 bytes if it skipped the data, and as 0 bytes otherwise.
         let null = if skips_bytes { -1 } else { 0 };
         let length = |bytes: Option<usize>| bytes.map_or(null, |bytes| bytes as i64);
         Some(RecordFault::TimestampType {

@@ -1,4 +1,4 @@
-//! What a client may send and what it may not, in Kafka's words.
+//! Unit tests of batch validation, including Kafka's error messages.
 
 use record::control::EndTxnMarker;
 use record::{
@@ -24,7 +24,7 @@ fn stored(validated: &Validated, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Three records of the last milliseconds; the second is the newest.
+/// Returns a builder with three recent records, of which the second has the max timestamp.
 fn builder(compression: Compression) -> BatchBuilder {
     let mut builder = BatchBuilder::new(compression);
     builder.append(Timestamp(NOW - 2), Some(b"a"), Some(b"1"));
@@ -37,7 +37,7 @@ fn batch() -> Vec<u8> {
     builder(Compression::None).build()
 }
 
-/// Overwrites header fields and makes the checksum right again.
+/// Overwrites a header field and recomputes the CRC.
 fn edited<const N: usize>(mut bytes: Vec<u8>, at: usize, field: [u8; N]) -> Vec<u8> {
     bytes[at..at + N].copy_from_slice(&field);
     let crc = crc32c::crc32c(&bytes[21..]);
@@ -77,7 +77,7 @@ fn exactly_one_batch_of_magic_2() {
     assert_eq!(refused(&batch()[..40], &rules), ValidateError::NoBatch { produce_version: 12 });
     let two = refused(&[batch(), batch()].concat(), &rules);
     assert_eq!(two, ValidateError::ManyBatches { produce_version: 12 });
-    // A cut-off batch behind the first is left out.
+    // A partial batch after the first one is ignored.
     let cut_off = [batch(), batch()[..70].to_vec()].concat();
     assert_eq!(check(&cut_off, &rules).unwrap().size_bytes(), batch().len());
     for magic in [0, 1] {
@@ -144,7 +144,7 @@ fn sizes_are_bounded_before_anything_is_decompressed() {
     assert!(matches!(refused(&bomb, &rules), ValidateError::RecordTooLarge { size_bytes_max: 524_288, .. }));
 }
 
-/// A batch with one record of this many zeros, behind small ones.
+/// Returns a batch with one record of `value_bytes` zeros among small records.
 fn inflated(compression: Compression, value_bytes: usize) -> Vec<u8> {
     let mut builder = builder(compression);
     builder.append(Timestamp(NOW), Some(b"k"), Some(&vec![0; value_bytes]));
@@ -157,7 +157,7 @@ fn a_batch_that_inflates_is_taken_in_short_steps_and_little_memory() {
     const VALUE_BYTES: usize = 48 << 20;
     for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let bytes = inflated(compression, VALUE_BYTES);
-        // Snappy and lz4 do not make zeros that small.
+        // Snappy and lz4 do not compress the zeros to less than the default `max.message.bytes`.
         let rules = Rules { message_bytes_max: bytes.len(), ..Rules::default() };
         let mut decompressor = Decompressor::new();
         let mut validation = Validation::new(&bytes, &rules, CLIENT, Timestamp(NOW), &mut decompressor).unwrap();
@@ -174,7 +174,7 @@ fn a_batch_that_inflates_is_taken_in_short_steps_and_little_memory() {
         let held = decompressor.held_bytes();
         assert!(held <= 256 << 10, "{compression} holds {held} bytes");
 
-        // Bytes behind the announced records are found without reading to their end.
+        // Extra bytes after the declared records are detected without decompressing all of them.
         let more = edited(edited(bytes, 57, 3i32.to_be_bytes()), 23, 2i32.to_be_bytes());
         let mut validation = Validation::new(&more, &rules, CLIENT, Timestamp(NOW), &mut decompressor).unwrap();
         assert!(matches!(validation.step(), Err(ValidateError::Record(RecordError::BytesLeft { .. }))));
@@ -342,14 +342,14 @@ fn another_codec_is_asked_for_by_the_topic() {
             assert_eq!(body, BatchView::parse(&batch()).unwrap().body(), "{source} to {target}");
         }
     }
-    // This batch is small as it came, and too large as it would be stored.
+    // This batch is small as received, but too large once it is decompressed for storage.
     let mut builder = BatchBuilder::new(Compression::Gzip);
     builder.append(Timestamp(NOW), None, Some(&[0; 10_000]));
     let rules = Rules { message_bytes_max: 1000, ..rules(Compression::None) };
     assert!(matches!(refused(&builder.build(), &rules), ValidateError::RebuiltTooLarge { size_bytes_max: 1000, .. }));
 }
 
-/// Two records, said to be of the offsets 0 and 1; the second says 2.
+/// Returns a batch whose header declares offset deltas 0 and 1, but whose second record has delta 2.
 fn out_of_sequence(compression: Compression) -> Vec<u8> {
     let mut builder = BatchBuilder::new(compression);
     builder.append(Timestamp(NOW), None, Some(b"x"));

@@ -1,5 +1,5 @@
-//! The check of one batch, in steps that are short whatever the batch inflates to, and in memory that is bounded by one
-//! piece of it: a megabyte can hold a gigabyte of records, and Kafka takes it. Who else wants to run is not known here.
+//! Incremental validation of one batch, in short steps and bounded memory. A megabyte can decompress to a gigabyte of
+//! records, which Kafka accepts. The caller can yield to other work between steps.
 
 use record::control::EndTxnMarker;
 use record::{
@@ -12,7 +12,7 @@ use super::record_checks::RecordChecks;
 use super::{CompressionPolicy, Origin, Rules, Validated, check_as_a_whole, check_header, only_batch, recompression};
 use crate::producer_state::ProducerBatch;
 
-/// A batch whose header was checked, and some of whose records were.
+/// A validation in progress: the batch header has been checked, and possibly some of the records.
 pub struct Validation<'a> {
     batch: BatchView<'a>,
     rules: Rules,
@@ -27,21 +27,21 @@ pub struct Validation<'a> {
 
 pub enum Step {
     Done(Validated),
-    /// There is more to do, and others may run first.
+    /// The validation is not finished. The caller may yield before the next step.
     More,
 }
 
-/// A step's work, read or decompressed: a millisecond or two.
+/// How many bytes one step reads or decompresses. That takes a millisecond or two.
 const STEP_BYTES: usize = 1 << 20;
-/// A smaller piece counts as this much, so that a body of empty pieces has steps too.
+/// A smaller chunk counts as this many bytes, so that a body of many empty chunks is also split into steps.
 const CHUNK_BYTES_MIN: usize = 4 << 10;
-/// Records that another codec is to write anew are held whole: up to this much, or `REWRITTEN_TO_STORED_MAX` times
-/// `max.message.bytes` if that is more.
+/// Records that must be recompressed are buffered whole, up to this size or `REWRITTEN_TO_STORED_MAX` times
+/// `max.message.bytes`, whichever is larger.
 const REWRITTEN_BYTES_MAX: usize = 64 << 20;
 const REWRITTEN_TO_STORED_MAX: usize = 16;
 
 impl<'a> Validation<'a> {
-    /// Checks all but the records.
+    /// Checks the batch header and CRC. The records are checked by `step`.
     pub fn new(
         bytes: &'a [u8],
         rules: &Rules,
@@ -55,7 +55,7 @@ impl<'a> Validation<'a> {
         check_header(&batch, origin)?;
         let target = match rules.compression {
             CompressionPolicy::Producer => source,
-            // Control records are never compressed, and a batch of them never rewritten.
+            // Control batches are never compressed or rewritten.
             CompressionPolicy::Codec { .. } if batch.is_control() => source,
             CompressionPolicy::Codec { compression, .. } => compression,
         };
@@ -77,7 +77,7 @@ impl<'a> Validation<'a> {
         })
     }
 
-    /// Goes on. Nothing is left to be done after an error, or after `Done`.
+    /// Validates the next records. Must not be called again after an error or after `Done`.
     pub fn step(&mut self) -> Result<Step, ValidateError> {
         let mut work = 0;
         while work < STEP_BYTES {
@@ -110,13 +110,13 @@ impl<'a> Validation<'a> {
         Ok(Step::More)
     }
 
-    /// Gives up. What the decompressor holds is of no use to the next batch.
+    /// Abandons the validation and returns the decompressor for reuse.
     pub fn into_decompressor(self) -> &'a mut Decompressor {
         self.body.into_decompressor()
     }
 
-    /// If a field claims more than its record has, Kafka reads on in the records behind it. If these cannot be read,
-    /// that is the error.
+    /// If a field's length exceeds its record, Kafka reads on into the following data. If that data cannot be
+    /// decompressed, Kafka reports the decompression error instead, and so does this function.
     fn read_on_behind(&mut self, error: RecordError) -> ValidateError {
         let claims_more = matches!(error, RecordError::BadHeaders { .. } | RecordError::BadStructure { .. });
         if claims_more
@@ -140,7 +140,7 @@ impl<'a> Validation<'a> {
         }
     }
 
-    /// What is too large to be held would also be too large to be stored without a codec.
+    /// For an uncompressed topic, records too large to buffer would also be too large to store.
     fn uncompressed_refusal(&self, error: CompressionError) -> ValidateError {
         match error {
             CompressionError::TooLarge { size_bytes_max } if self.target == Compression::None => {
@@ -159,10 +159,11 @@ impl<'a> Validation<'a> {
             return Err(ValidateError::Records(std::mem::take(&mut checks.faults)));
         }
         if source == target && source != Compression::None && !checks.offsets_in_sequence && origin.is_client() {
-            // Kafka means to rewrite the batch, but has skipped the keys and values that it would need.
+            // Kafka tries to rewrite such a batch, but fails because it has skipped the keys and values.
             return Err(ValidateError::NotRebuildable { reason: "Offsets of compressed records are not in sequence" });
         }
-        // Kafka keeps an uncompressed batch whose offsets are not 0, 1, 2: two records could then have one offset.
+        // Kafka stores an uncompressed batch even if its offset deltas are not 0, 1, 2, which could give two records
+        // the same offset. Ottla rewrites it.
         let keeps_bytes = source == target && (checks.offsets_in_sequence || !origin.is_client());
         let rebuilt =
             if keeps_bytes { None } else { Some(recompression::rebuild(&batch, body.kept(), rules, target, now)?) };
@@ -182,7 +183,7 @@ impl<'a> Validation<'a> {
         let log_append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(now);
         let max_timestamp = log_append_time.unwrap_or(checks.max_timestamp);
         let mut header = BatchHeader::of(&stored);
-        // A producer's own maximum is not believed, and its bit for LogAppendTime not kept.
+        // The producer's max timestamp and timestamp type are not trusted, and are overwritten.
         header.set_max_timestamp(stored.body(), rules.timestamp_type, max_timestamp);
         Ok(Validated {
             compression: target,

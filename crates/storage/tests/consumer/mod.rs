@@ -1,4 +1,4 @@
-//! Kafka's consumer of committed data, and what it reads: the records of transactions, and the markers that end them.
+//! Test helpers that build transactional batches and markers, and read a log as a `read_committed` consumer does.
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
@@ -20,14 +20,14 @@ pub fn append(log: &Log, bytes: Vec<u8>, origin: Origin) -> Result<AppendedBatch
     log.append(&batch, &bytes, LeaderEpoch(1), NOW)
 }
 
-/// A batch of one record, without a transaction.
+/// Builds a non-transactional batch with one record.
 pub fn plain(key: Option<&[u8]>, value: Option<&[u8]>) -> Vec<u8> {
     let mut batch = BatchBuilder::default();
     batch.append(NOW, key, value);
     batch.build()
 }
 
-/// A batch of one record of a transaction.
+/// Builds a transactional batch with one record.
 pub fn transactional(id: i64, epoch: i16, sequence: i32, key: Option<&[u8]>, value: Option<&[u8]>) -> Vec<u8> {
     let (id, epoch, sequence) = (ProducerId(id), ProducerEpoch(epoch), Sequence(sequence));
     let mut batch = BatchBuilder::default().with_producer(id, epoch, sequence, true);
@@ -39,7 +39,7 @@ pub fn end(id: i64, epoch: i16, committed: bool) -> Vec<u8> {
     end_txn_marker(NOW, ProducerId(id), ProducerEpoch(epoch), EndTxnMarker { committed, coordinator_epoch: 0 })
 }
 
-/// A record as an application gets it.
+/// A record as the consumer delivers it to the application.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Delivered {
     pub offset: Offset,
@@ -47,7 +47,7 @@ pub struct Delivered {
     pub value: Option<Vec<u8>>,
 }
 
-/// Fetches once, and adds what the consumer delivers to `seen`. Returns where the next fetch begins.
+/// Fetches once, and adds the delivered records to `seen`. Returns the next fetch offset.
 pub fn fetch(log: &Log, from: Offset, bytes_max: usize, seen: &mut Vec<Delivered>) -> Offset {
     let up_to = log.first_unstable_offset().unwrap_or(log.ends().log_end);
     let read = log.read_blocking(from, bytes_max, up_to, true).unwrap();

@@ -1,4 +1,4 @@
-//! Directories as a stop or a kill leaves them, what they hold, and what must be left of it after damage.
+//! Helpers for the corruption tests: disk images after a shutdown or a kill, ways to damage them, and recovery checks.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::IoSlice;
@@ -14,7 +14,7 @@ use storage::{Durability, Log, LogConfig, MetaProperties, OpenError, ReadError, 
 
 use crate::harness::{self, Harness, ROOT, append, batch};
 
-/// Every batch of each log, by its base offset.
+/// The expected batches of each log, by topic and base offset.
 type ExpectedLogs = BTreeMap<String, BTreeMap<Offset, Vec<u8>>>;
 
 pub struct Image {
@@ -26,15 +26,15 @@ pub struct Image {
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Outcome {
-    /// Everything is there.
+    /// All records were recovered.
     Intact,
-    /// A range is marked as damaged, and everything else is there.
+    /// A range is marked as faulty, and all other records were recovered.
     Marked,
-    /// The directory is not opened, and the error names it.
+    /// The log directory could not be opened.
     Refused,
 }
 
-/// How often each kind of file has led to each outcome.
+/// How often damage to each kind of file led to each outcome.
 #[derive(Default)]
 pub struct OutcomeCounts(BTreeMap<(String, Outcome), u64>);
 
@@ -55,7 +55,7 @@ pub fn settings() -> Settings {
 const TOPICS: [&str; 4] = ["a", "b", "c", "r"];
 
 impl Image {
-    /// A directory after a clean stop.
+    /// A log directory after a clean shutdown.
     pub fn stopped() -> Image {
         let test = populated();
         let (held, properties) = (held(&test), test.dir.properties().clone());
@@ -63,7 +63,7 @@ impl Image {
         Image { name: "stopped", disk: test.disk.kill().durable_image(), held, properties }
     }
 
-    /// A directory after a kill, with much in the journal. The last group is sealed.
+    /// A log directory after a kill, with much data still in the journal. The last commit is confirmed as durable.
     pub fn killed() -> Image {
         let test = populated();
         for tag in 0..6 {
@@ -87,7 +87,7 @@ impl Image {
         Image { name: "killed", disk: test.disk.kill().durable_image(), held, properties }
     }
 
-    /// Expects one more batch than there is: the judge must miss it.
+    /// Expects one more batch than the log has, so that the recovery check must fail.
     pub fn without_a_batch(mut self) -> Image {
         let log = self.held.get_mut("b").expect("it is there");
         let (base, bytes) = log.pop_last().expect("it has batches");
@@ -96,7 +96,7 @@ impl Image {
         self
     }
 
-    /// All files, with their content.
+    /// Returns the path and content of every file.
     pub fn files(&self) -> Vec<(String, Vec<u8>)> {
         let mut files = Vec::new();
         let mut directories = vec![ROOT.to_owned()];
@@ -115,7 +115,7 @@ impl Image {
         files
     }
 
-    /// Whether `disk` has the same files with the same content.
+    /// Whether `disk` has the same files and contents as this image.
     pub fn is_as_it_was(&self, disk: &Disk) -> bool {
         let other = Image {
             name: self.name,
@@ -126,8 +126,7 @@ impl Image {
         self.files() == other.files()
     }
 
-    /// Whether damage to this byte is worth a try. Blocks of a journal file that were never written are mostly passed
-    /// over.
+    /// Whether this byte is worth corrupting. Journal blocks that were never written are mostly skipped.
     pub fn means_something(&self, path: &str, content: &[u8], at: u64) -> bool {
         let block = at as usize / 4096 * 4096;
         !path.starts_with("lane/")
@@ -139,7 +138,7 @@ impl Image {
         self.disk.fork().kill()
     }
 
-    /// Damages a copy, starts on it, and checks everything. Then starts again on what the first start has left.
+    /// Damages a copy of the image, recovers it and checks all logs. Then restarts and checks them again.
     pub fn check_recovery(&self, damage: impl FnOnce(&Disk)) -> Outcome {
         let disk = self.copy();
         damage(&disk);
@@ -157,7 +156,7 @@ impl Image {
         let marked = self.check_logs(&test);
         test.dir.checkpoint();
         test.run_for(Duration::from_millis(20));
-        // A world and its workers hold each other in memory.
+        // Breaks the reference cycle between the simulated process and its workers.
         test.process.end();
         let test = open(test.disk.kill()).unwrap_or_else(|error| panic!("not opened again: {error}"));
         let again = self.check_logs(&test);
@@ -170,12 +169,12 @@ impl Image {
         if marked.is_empty() { Outcome::Intact } else { Outcome::Marked }
     }
 
-    /// Checks all logs. Returns the ranges that are marked as damaged, by log.
+    /// Checks all logs. Returns the faulty ranges, by topic.
     fn check_logs(&self, test: &Harness) -> BTreeMap<String, Vec<std::ops::Range<Offset>>> {
         let mut marked = BTreeMap::new();
         for (topic, expected) in &self.held {
             let Some(log) = test.dir.log(harness::topic_id(topic), 0) else {
-                // The log should be here, so it is made again as one that is lost.
+                // The log is missing, so it is recreated as lost, as the broker would do.
                 assert!(topic == "late" && test.dir.may_lack_logs(), "{topic} is gone");
                 let name = TopicPartition::new(topic.as_str(), 0);
                 let config = LogConfig::default();
@@ -242,7 +241,7 @@ fn check_log(
     faulty
 }
 
-/// Reads as a fetch does.
+/// Reads as a fetch does: from the page cache first, and otherwise on the disk reader thread.
 fn read(test: &Harness, log: &std::sync::Arc<Log>, from: Offset, end: Offset) -> Result<Vec<u8>, ReadError> {
     let read = match log.read(from, 3000, end, true) {
         Err(ReadError::Cold) => test.wait(test.dir.read_cold(log, from, 3000, end, true))?,
@@ -261,7 +260,7 @@ fn read(test: &Harness, log: &std::sync::Arc<Log>, from: Offset, end: Offset) ->
     Ok(all)
 }
 
-/// A directory with a past: segments, dropped ones, a deleted log, a relaxed one, checkpoints.
+/// Builds a log directory with rolled and dropped segments, a deleted log, a relaxed log, and checkpoints.
 fn populated() -> Harness {
     let test = Harness::on(Disk::new(1), settings()).unwrap();
     for topic in ["a", "b", "gone"] {
@@ -304,7 +303,7 @@ pub fn open(disk: Disk) -> Result<Harness, OpenError> {
     Harness::on(disk, settings())
 }
 
-/// What `ottla log verify` finds.
+/// Returns the report of `ottla log verify`.
 pub fn verify(disk: &Disk) -> Report {
     let held = inspect::lock(disk, Path::new(ROOT)).unwrap();
     let disk: Arc<dyn env::Disk> = Arc::new(disk.clone());
@@ -332,7 +331,7 @@ pub fn remove(disk: &Disk, path: &str) {
     disk.sync_dir(path.parent().unwrap()).unwrap();
 }
 
-/// A foreign file or directory among those of the engine.
+/// A foreign file or directory to be placed in the log directory.
 pub struct ForeignFile {
     pub path: &'static str,
     /// `None` for a directory.
@@ -406,7 +405,7 @@ impl OutcomeCounts {
         *self.0.entry((kind.to_owned(), outcome)).or_default() += 1;
     }
 
-    /// Only these files may keep a directory from being opened.
+    /// Asserts that only damage to the files in `but` kept the log directory from opening.
     pub fn assert_started(&self, but: &[&str]) {
         for (kind, outcome) in self.0.keys() {
             assert!(*outcome != Outcome::Refused || but.contains(&kind.as_str()), "refused for {kind}");

@@ -1,5 +1,5 @@
-//! Operations, what the engine owes after each, and the judge. The model knows what was appended, what was acknowledged
-//! and what was asked for; never how the engine does it.
+//! The driver of the crash tests: it runs sequences of operations and crashes the engine after every step. The model
+//! tracks only what was requested and acknowledged, not how the engine implements it.
 mod model;
 mod recovery_checks;
 
@@ -15,9 +15,9 @@ use crate::harness::{self, Harness};
 pub use model::{Model, Op};
 
 pub struct Bounds {
-    /// Sets of unsynced effects looked at for each place of a crash.
+    /// How many subsets of the unsynced writes are tried at each crash point.
     pub outcomes_max: usize,
-    /// Crashes inside the recovery of each first crash.
+    /// How many crashes during recovery are tried after each first crash.
     pub second_crashes: usize,
     pub seed: u64,
 }
@@ -42,7 +42,7 @@ impl fmt::Display for Report {
 
 pub fn settings() -> Settings {
     Settings {
-        // A journal file has four blocks for groups, and the one that is kept.
+        // A journal file has four blocks for commit batches, plus one reserved for the pointer to the next file.
         journal_file_bytes: 20 << 10,
         journal_bytes_max: 120 << 10,
         checkpoint_bytes: u64::MAX / 2,
@@ -65,7 +65,7 @@ pub fn set_mutant(mutant: Option<storage::Mutant>) {
 
 #[cfg(feature = "mutants")]
 thread_local! {
-    /// Other tests run in the same process at the same time.
+    /// The planted bug is thread-local, since other tests run concurrently in the same process.
     static MUTANT: std::cell::Cell<Option<storage::Mutant>> = const { std::cell::Cell::new(None) };
 }
 
@@ -103,14 +103,14 @@ pub fn sample(ops: &[Op], length: usize, count: u64, bounds: &Bounds, report: &m
     }
 }
 
-/// What the workers do between two operations.
+/// How far the worker threads progress between two operations.
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// The workers do everything that is to be done.
+    /// The workers finish all pending work.
     Settled,
     /// The workers do nothing.
     AtOnce,
-    /// The workers take some steps in a random order.
+    /// The workers take a few steps in random order, with this seed.
     Random(u64),
 }
 
@@ -118,7 +118,7 @@ impl Pace {
     const ALL: [Pace; 2] = [Pace::Settled, Pace::AtOnce];
 }
 
-/// A directory with two logs, stopped in order.
+/// The starting point of every sequence: a log directory with some data, after a clean shutdown.
 fn base() -> (Disk, Model) {
     static BASE: OnceLock<(parking_lot::Mutex<Disk>, Model)> = OnceLock::new();
     let (disk, model) = BASE.get_or_init(|| {
@@ -151,7 +151,7 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     let mut order = Chance::new(if let Pace::Random(seed) = pace { seed } else { 0 });
     let mut seen = None;
     let mut crash = |test: &Harness, model: &Model| {
-        // If neither the disk nor the promises have changed, a crash leaves nothing new.
+        // A crash point is skipped if neither the disk nor the acknowledged state has changed since the last one.
         let now = Some((test.disk.operations(), model.promises()));
         if seen != now {
             seen = now;
@@ -174,7 +174,7 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
         }
     }
     if let Pace::Random(_) = pace {
-        // Work that comes late, such as a compaction, meets other work in any order too.
+        // Late work, such as a compaction, is also interleaved randomly with other work.
         for _ in 0..order.index(80) {
             step(&test, &mut order);
             model.observe(&test);
@@ -210,7 +210,7 @@ fn step(test: &Harness, order: &mut Chance) {
     test.process.step_at(*order.pick(&runnable));
 }
 
-/// Steps the workers until they rest. Power may fail before and after each step.
+/// Steps the workers until they are idle, and tests a crash after each step.
 fn step_until_quiet(test: &Harness, model: &mut Model, crash: &mut impl FnMut(&Harness, &Model)) {
     let deadline = env::Clock::now(&*test.process) + Duration::from_millis(20);
     for _ in 0..3000 {
@@ -229,7 +229,7 @@ fn step_until_quiet(test: &Harness, model: &mut Model, crash: &mut impl FnMut(&H
 
 pub const TEARING: Tearing = Tearing::At512;
 
-/// Starts on this disk. With little memory a recovery writes what it would otherwise keep.
+/// Recovers from this disk. Without memory, recovery writes journaled data to segments instead of buffering it.
 pub fn open(disk: Disk, has_memory: bool) -> Result<Harness, storage::OpenError> {
     let memory_bytes_max = if has_memory { 1 << 20 } else { 0 };
     Harness::with_seed(disk, Settings { memory_bytes_max, ..settings() }, 9)
@@ -237,7 +237,7 @@ pub fn open(disk: Disk, has_memory: bool) -> Result<Harness, storage::OpenError>
 
 pub use harness::contents;
 
-/// Prints the group headers of all journal files, for whoever looks into a failure.
+/// Prints the commit batch headers of all journal files, to help debug a failure.
 pub fn show_journal(disk: &Disk) {
     for slot in 0..10 {
         let Some(bytes) = disk.visible(format!("{}/lane/lane-{slot:05}", harness::ROOT)) else { continue };

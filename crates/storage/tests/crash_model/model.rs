@@ -1,4 +1,4 @@
-//! What was asked of the engine, and what the engine has answered.
+//! The model of the crash tests: which operations were requested, and which results the engine has returned.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,32 +12,32 @@ use crate::harness::{self, Harness, append};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Op {
     Append,
-    /// A batch larger than a sector and a block.
+    /// Appends a batch that is larger than a disk block.
     AppendLarge,
-    /// A batch large enough for a direct piece.
+    /// Appends a batch that is large enough to be written straight to its segment.
     AppendDirect,
     AppendOther,
     Checkpoint,
-    /// A segment is full, and the older ones are compacted.
+    /// Rolls a new segment and compacts the older ones.
     Compact,
     Create,
-    /// A cut below the high watermark: what goes is set aside.
+    /// Truncates below the high watermark, which backs up the removed records.
     CutCommitted,
     Delete,
-    /// The next sync of a file answers an error.
+    /// Makes the next file sync fail.
     FailSync,
-    /// The disk has no space for anything new. The second time it has space again.
+    /// Fills the disk or, if it is already full, frees its space.
     Full,
-    /// The newest batch is sent again, as by a producer that had no answer.
+    /// Resends the last batch, as a producer does after a lost response.
     Duplicate,
     LogStart,
     Recreate,
     RecreateRelaxed,
-    /// The log is emptied and begins elsewhere.
+    /// Empties the log and restarts it at another offset.
     Reset,
     Roll,
     Switch,
-    /// Time passes, and what waits for it is written.
+    /// Advances the clock, so that delayed segment writes become due.
     Wait,
     Truncate,
 }
@@ -66,7 +66,7 @@ impl Op {
     ];
 }
 
-/// Logs by topic. `main` is the one that most operations are for.
+/// The expected state of each log, by topic. Most operations apply to the log `main`.
 #[derive(Clone, Default)]
 pub struct Model {
     pub logs: BTreeMap<String, LogModel>,
@@ -78,34 +78,34 @@ pub struct Model {
 
 #[derive(Clone, Default)]
 pub struct LogModel {
-    /// The batches as they lie in the log, in order.
+    /// The batches as they are stored in the log, in order.
     pub batches: Vec<Bytes>,
-    /// The sequence of each batch.
+    /// The producer sequence number of each batch.
     pub sequences: Vec<i32>,
     /// The end offset of each batch.
     pub ends: Vec<Offset>,
-    /// How many batches were acknowledged, and so must outlive the process.
+    /// How many batches were acknowledged, and so must survive a kill.
     pub acknowledged: usize,
-    /// How many batches must outlive a power loss.
+    /// How many batches must survive a power loss.
     pub durable: usize,
     pub is_relaxed: bool,
     pub log_start: Offset,
-    /// All batches have the same key: of this many compaction need leave only the last.
+    /// Compaction may remove all but the last of this many leading batches, since they share one key.
     pub compactable: usize,
-    /// Acknowledgements that are waited for: an end, and how many batches lie below it.
+    /// Pending acknowledgements: an end offset, and the number of batches below it.
     waits: Vec<(Offset, usize)>,
     pub truncation: Option<PendingRequest<Offset, Result<Offset, storage::TruncateError>>>,
     pub reset: Option<PendingRequest<Offset, Result<Offset, storage::TruncateError>>>,
-    /// Batches that must be set aside: those that a truncation or a reset took although some were committed.
+    /// Batches that must be in `set-aside/`, because a truncation or reset removed committed records.
     pub set_aside: Vec<Bytes>,
-    /// The truncation or the reset that is on its way sets aside what it takes.
+    /// Whether the pending truncation or reset must back up the records that it removes.
     pub sets_aside: bool,
     pub log_start_move: Option<PendingRequest<Offset, Result<Offset, storage::LogStartError>>>,
     pub deletion: Option<PendingRequest<(), Result<(), storage::Offline>>>,
     pub is_deleted: bool,
 }
 
-/// A request whose answer has not come. Clones of the model do not wait for it.
+/// A request whose result has not arrived yet. Clones of the model do not receive the result.
 pub struct PendingRequest<T, A> {
     pub what: T,
     ticket: Option<Ticket<A>>,
@@ -244,7 +244,7 @@ impl Model {
     fn truncate(&mut self, test: &Harness) {
         self.with_main(test, |model, log| {
             let to = model.ends.iter().rev().nth(2).copied().unwrap_or(model.log_start);
-            // Nobody truncates while a later log start is on its way.
+            // The broker never truncates while a change of the log start offset is pending.
             if !model.is_changing() && model.log_start_move.is_none() && to >= model.log_start {
                 model.truncation = PendingRequest::new(to, log.truncate_to(to));
             }
@@ -262,7 +262,7 @@ impl Model {
         });
     }
 
-    /// Resets the log to an offset behind its end or within it. Within it, committed batches are set aside.
+    /// Resets the log to an offset beyond its end or within it. In the second case committed batches are backed up.
     fn reset(&mut self, test: &Harness) {
         let tag = self.tag as i64;
         self.with_main(test, |model, log| {
@@ -276,7 +276,7 @@ impl Model {
         });
     }
 
-    /// Has the next batch begin a new segment, and appends it.
+    /// Appends a batch that rolls a new segment.
     fn roll(&mut self, test: &Harness) {
         self.with_main(test, |model, log| {
             let durability = if model.is_relaxed { Durability::Relaxed } else { Durability::Flush };
@@ -285,7 +285,7 @@ impl Model {
         self.append(test, 60);
     }
 
-    /// Closes the segments below the high watermark, and sets a policy that leaves one of their records.
+    /// Rolls a segment, advances the high watermark, and enables compaction, which retains only the last record.
     fn compact(&mut self, test: &Harness) {
         self.roll(test);
         self.with_main(test, |model, log| {
@@ -299,7 +299,7 @@ impl Model {
             });
             let durable = model.count_at(log.ends().durable_end);
             let Some(last) = durable.checked_sub(1) else { return };
-            // The high watermark must not rise above a cut that is on its way.
+            // The high watermark must not rise above a pending truncation.
             if !model.is_changing() {
                 log.learn_high_watermark(model.ends[last]);
                 model.compactable = durable;
@@ -320,7 +320,7 @@ impl Model {
         self.is_full
     }
 
-    /// Everything by which a crash is judged.
+    /// Returns the model state that the checks after a crash depend on.
     pub fn promises(&self) -> Vec<(usize, usize, usize, bool, bool, bool, Offset)> {
         let of = |log: &LogModel| {
             let asked = (log.is_changing(), log.log_start_move.is_some(), log.deletion.is_some());
@@ -330,7 +330,7 @@ impl Model {
         self.logs.values().map(of).collect()
     }
 
-    /// Takes note of what the engine has answered since.
+    /// Updates the model with the acknowledgements and results that have arrived since the last call.
     pub fn observe(&mut self, test: &Harness) {
         for (topic, model) in &mut self.logs {
             model.observe(test.dir.log(harness::topic_id(topic), 0).as_deref());
@@ -344,15 +344,15 @@ impl LogModel {
         self.batches[first..].concat()
     }
 
-    /// Whether a truncation or a reset is on its way. Another must not begin before that is done.
+    /// Whether a truncation or reset is pending. Another must not begin until it is done.
     fn is_changing(&self) -> bool {
         self.truncation.is_some() || self.reset.is_some()
     }
 
-    /// Applies a reset that is done.
+    /// Applies a completed reset to the model.
     fn restart(&mut self, start: Offset) {
         if self.sets_aside {
-            // Batches that compaction may have taken before cannot be set aside.
+            // Batches that compaction may have removed earlier are not expected in the backup.
             self.set_aside.extend(self.batches.drain(self.compactable.saturating_sub(1)..));
         }
         *self = LogModel {
@@ -365,7 +365,7 @@ impl LogModel {
         };
     }
 
-    /// What must be there after a crash: a reset that nobody has heard of may be done.
+    /// Returns the model to check a recovered log against. A pending reset may have completed before the crash.
     pub fn as_found(&self, log: &Log) -> LogModel {
         let mut model = self.clone();
         if let Some(start) = self.reset.as_ref().map(|asked| asked.what)
@@ -388,7 +388,7 @@ impl LogModel {
     fn append(&mut self, log: &Log, tag: u64, value_bytes: usize) {
         let sequence = self.next_sequence();
         let bytes = harness::sized_idempotent_batch(tag, 7, sequence, value_bytes);
-        // The log is paused for a moment, or deleted: the producer hears of it.
+        // The append may fail because the log is paused or deleted. The producer then gets an error.
         let Ok(appended) = append(log, &bytes) else { return };
         assert!(!appended.is_duplicate, "never sent before");
         let AppendedBatch { base_offset, end, .. } = appended;
@@ -436,18 +436,18 @@ impl LogModel {
         let told = self.waits.iter().filter(|wait| done(wait)).map(|wait| wait.1).max().unwrap_or(0);
         self.acknowledged = self.acknowledged.max(told);
         self.waits.retain(|wait| !done(wait));
-        // Nobody says later that a relaxed log's acknowledged batches have become durable.
+        // A `durability=relaxed` log acknowledges before the sync, so its durable end is polled instead.
         let durable = if self.is_relaxed { self.count_at(log.ends().durable_end) } else { told };
         self.durable = self.durable.max(durable);
     }
 
-    /// How many batches must be there after a crash.
+    /// How many batches must survive a crash.
     pub fn required(&self, keeps_page_cache: bool) -> usize {
         if keeps_page_cache { self.acknowledged.max(self.durable) } else { self.durable }
     }
 }
 
-/// A stored batch as its producer sent it.
+/// Converts a stored batch back to the form in which its producer sent it.
 pub fn as_sent(stored: &Bytes) -> Bytes {
     let mut bytes = stored.to_vec();
     let mut patched = BatchMut::parse(&mut bytes).unwrap();

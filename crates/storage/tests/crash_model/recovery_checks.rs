@@ -1,4 +1,4 @@
-//! Crashes an engine and looks at what comes back.
+//! Crashes the engine, recovers it, and checks the recovered logs against the model.
 use env::Disk as _;
 use env::sim::{Chance, Disk};
 use record::Offset;
@@ -8,7 +8,7 @@ use super::model::{LogModel, Model, as_sent};
 use super::{Bounds, Report, TEARING, contents, open};
 use crate::harness::{self, Harness, append};
 
-/// Recovers and judges everything that a crash at this moment may leave.
+/// Recovers and checks the disk states that a kill or a power loss could leave at this moment.
 pub fn crash(test: &Harness, model: &Model, label: &str, bounds: &Bounds, chance: &mut Chance, report: &mut Report) {
     report.crash_points += 1;
     let killed = test.disk.fork().kill();
@@ -20,10 +20,10 @@ pub fn crash(test: &Harness, model: &Model, label: &str, bounds: &Bounds, chance
     }
 }
 
-/// Destroys one checkpoint and then the other: nothing is lost, and soon there are two again.
+/// Corrupts one checkpoint and, after a restart, the other. Nothing may be lost, since recovery writes a new one.
 fn without_a_checkpoint(killed: &Disk, model: &Model, label: &str, which: usize, report: &mut Report) {
     if model.is_full() {
-        return; // A full disk has no room for another checkpoint.
+        return; // A full disk has no space for a new checkpoint.
     }
     report.recoveries += 1;
     let case = || format!("{label}, kill, checkpoint {which} rotten");
@@ -74,7 +74,7 @@ fn recover(
     let test = opened(image, &case);
     check_logs(&test, model, keeps_page_cache, &case);
     if chance.index(3) == 0 {
-        // What a recovery has published survives the next power loss, whatever else that takes.
+        // Data that recovery has made readable must survive the next power loss.
         let published = published(&test);
         let again = opened(test.disk.durable_image(), &case);
         assert!(self::published(&again) == published, "{}: published and lost", case());
@@ -85,7 +85,7 @@ fn recover(
     test.process.end();
 }
 
-/// Starts on a full disk: that succeeds, or fails for want of space, and nothing is lost. Then there is space again.
+/// Recovers on a full disk, which may fail but must lose nothing. Returns the disk with its space restored.
 fn started_on_full_disk(
     image: Disk,
     model: &Model,
@@ -109,7 +109,7 @@ fn started_on_full_disk(
 }
 
 fn opened(image: Disk, case: &dyn Fn() -> String) -> Harness {
-    // Every other recovery has little memory.
+    // About half of the recoveries run with no memory budget.
     let has_memory = image.operations().is_multiple_of(2);
     let test = open(image.clone(), has_memory).unwrap_or_else(|error| {
         super::show_journal(&image);
@@ -122,7 +122,7 @@ fn opened(image: Disk, case: &dyn Fn() -> String) -> Harness {
     test
 }
 
-/// Fails the power or kills the process at some call of the recovery. `None` if the recovery was done before.
+/// Simulates a power loss or kill at a random disk call of recovery. Returns `None` if recovery finished first.
 fn crash_inside_recovery(image: &Disk, chance: &mut Chance) -> (Option<Disk>, bool) {
     let disk = image.fork();
     disk.crash_at(disk.operations() + chance.in_range(0..24));
@@ -182,13 +182,13 @@ fn check_log(log: &storage::Log, model: &LogModel, required: usize, topic: &str,
     let kept = record::Batches::new(&held).count();
     let from = found.checked_sub(kept).unwrap_or_else(|| panic!("{}: log {topic} holds too many batches", case()));
     let first = first.min(found);
-    // Compaction leaves the last of the batches that it has compared, and all behind them.
+    // All records share one key, so compaction keeps only the last cleaned batch and those after it.
     let is_compacted = first < from && from < model.compactable;
     assert!(from == first || is_compacted, "{}: log {topic} begins with batch {from} of {found}", case());
     assert!(held == model.batches[from..found].concat(), "{}: log {topic} holds other bytes than appended", case());
 }
 
-/// Checks that committed batches that were taken from the log are set aside.
+/// Checks that committed batches removed by a truncation or reset are backed up in `set-aside/`.
 fn check_set_aside(test: &Harness, log: &storage::Log, model: &LogModel, required: usize, case: &dyn Fn() -> String) {
     let end = log.ends().log_end;
     assert!(log.high_watermark_learned() <= end, "{}: more is committed than {log:?} holds", case());
@@ -203,9 +203,9 @@ fn check_set_aside(test: &Harness, log: &storage::Log, model: &LogModel, require
     }
 }
 
-/// Checks that the recovered engine takes up where its producers left off.
+/// Checks that the recovered logs detect duplicates and accept each producer's next batch.
 fn check_appends_continue(test: &Harness, model: &Model, case: &dyn Fn() -> String) {
-    test.run(); // A log that was being cut takes a moment to open.
+    test.run(); // A log whose truncation was interrupted needs a moment before it accepts appends.
     for log in test.dir.logs() {
         let log_model = &model.logs[&*log.name().topic].as_found(&log);
         let found = log_model.count_at(log.ends().log_end);

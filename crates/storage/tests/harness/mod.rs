@@ -1,5 +1,5 @@
-//! One log directory on a simulated disk, whose workers are stepped by hand: every test decides which of them runs
-//! next, and so does the enumeration of crashes. Time moves only when nobody has anything to do.
+//! A test harness with one log directory on a simulated disk. Worker threads are stepped manually, so each test
+//! controls their interleaving. Time advances only when all workers are idle.
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,7 +28,7 @@ pub struct Harness {
     pub dir: LogDir,
 }
 
-/// Clock, chance and workers of one process.
+/// The clock, RNG and worker threads of one simulated process.
 pub struct SimProcess {
     now: AtomicU64,
     wall_ms: AtomicI64,
@@ -43,7 +43,7 @@ struct WorkerSlot {
     next: Next,
 }
 
-/// Small sizes, so that a few appends make everything happen.
+/// Settings with small sizes, so that a few appends trigger flushes and journal file changes.
 pub fn settings() -> Settings {
     Settings {
         journal_file_bytes: 64 << 10,
@@ -76,7 +76,7 @@ impl Harness {
         Harness::on(Disk::new(1), settings).unwrap()
     }
 
-    /// Starts the next process on what a disk holds.
+    /// Starts a new simulated process that recovers from `disk`.
     pub fn on(disk: Disk, settings: Settings) -> Result<Harness, OpenError> {
         Harness::with_seed(disk, settings, 1)
     }
@@ -88,12 +88,12 @@ impl Harness {
         Ok(Harness { disk, process, dir })
     }
 
-    /// Runs everybody until nothing is left to be done at once.
+    /// Runs the workers until all are idle, without advancing the clock.
     pub fn run(&self) {
         while self.process.step_any() {}
     }
 
-    /// Runs everybody over this span of time.
+    /// Runs the workers while the clock advances by `span`.
     pub fn run_for(&self, span: Duration) {
         let end = self.process.now() + span;
         loop {
@@ -131,7 +131,7 @@ impl Harness {
         self.dir.log(topic_id(topic), 0).unwrap()
     }
 
-    /// Waits for a ticket.
+    /// Runs the workers until the ticket resolves.
     pub fn wait<T>(&self, mut ticket: storage::Ticket<T>) -> T {
         for _ in 0..1000 {
             self.run_for(Duration::from_millis(1));
@@ -155,7 +155,7 @@ pub fn checked(bytes: &Bytes) -> Validated {
     validate(bytes, &Rules::default(), origin, NOW, &mut Decompressor::default()).unwrap()
 }
 
-/// A batch with this many records of this size, told apart by `tag`.
+/// Builds a batch of `records` records with values of `value_bytes`, which contain `tag`.
 pub fn batch(tag: u64, records: usize, value_bytes: usize) -> Bytes {
     build(BatchBuilder::default(), tag, records, value_bytes)
 }
@@ -170,7 +170,7 @@ pub fn sized_idempotent_batch(tag: u64, producer: i64, sequence: i32, value_byte
     build(builder, tag, 1, value_bytes)
 }
 
-/// A batch with one record of this key, told apart by `tag`. Without a value it is a tombstone.
+/// Builds a batch with one record for `key`, whose value contains `tag`. Without a value it is a tombstone.
 pub fn keyed_batch(tag: u64, key: &str, value_bytes: Option<usize>) -> Bytes {
     let mut builder = BatchBuilder::default();
     let value = value_bytes.map(|size_bytes| {
@@ -195,7 +195,7 @@ pub fn append(log: &Log, bytes: &Bytes) -> Result<AppendedBatch, AppendError> {
     log.append(&checked(bytes), bytes, LeaderEpoch(1), NOW)
 }
 
-/// Every batch in segment files below `set-aside`.
+/// Returns every batch that is backed up in `set-aside/`.
 pub fn set_aside(disk: &Disk) -> Vec<Vec<u8>> {
     let aside = format!("{ROOT}/set-aside");
     let mut found = Vec::new();
@@ -209,7 +209,7 @@ pub fn set_aside(disk: &Disk) -> Vec<Vec<u8>> {
     found
 }
 
-/// All that the log holds from its start on, in one piece.
+/// Returns all batches of the log from its start offset on, concatenated.
 pub fn contents(log: &Log) -> Vec<u8> {
     contents_from(log, log.ends().log_start)
 }
@@ -255,13 +255,13 @@ impl SimProcess {
         self.wall_ms.store(wall_ms, Ordering::Relaxed);
     }
 
-    /// Steps the first worker that has something to do. False if none has.
+    /// Steps the first runnable worker. Returns false if all are idle.
     pub fn step_any(&self) -> bool {
         let count = self.workers.lock().len();
         (0..count).any(|index| self.step_at(index))
     }
 
-    /// The indexes of the workers that have something to do.
+    /// Returns the indexes of the workers that have work to do.
     pub fn runnable(&self) -> Vec<usize> {
         let workers = self.workers.lock();
         (0..workers.len()).filter(|index| workers[*index].is_runnable(self.now())).collect()
@@ -301,7 +301,7 @@ impl SimProcess {
         workers.iter().filter_map(at).min()
     }
 
-    /// Ends the process: none of its workers runs any more.
+    /// Ends the simulated process and drops its workers.
     pub fn end(&self) {
         self.workers.lock().clear();
     }

@@ -1,9 +1,9 @@
-//! Kafka's jars, for tests of any crate that ask Kafka itself.
+//! Locates Kafka's jars, for tests in any crate that compare Ottla with Kafka's own code.
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A folder of Kafka's jars: that of `tests-clients` or, if it has none, one of this crate's own, fetched by Maven.
-/// `jar` is how the name of one of them begins. `None` if they cannot be had, after saying so.
+/// Returns a directory of Kafka's jars: that of `tests-clients`, or else one fetched with Maven. `jar` is the name
+/// prefix of a jar that must be in it. If they are unavailable, prints the reason and returns `None`.
 pub fn jars(what: &str, jar: &str) -> Option<PathBuf> {
     match find(what, jar) {
         Ok(folder) => Some(folder),
@@ -23,12 +23,12 @@ fn find(what: &str, jar: &str) -> Result<PathBuf, String> {
         let names = std::fs::read_dir(folder).into_iter().flatten().flatten();
         names.filter(|entry| entry.file_name().to_string_lossy().starts_with(jar)).count() > 0
     };
-    // The suites leave a stamp once the folder is whole.
+    // The client test suites write a stamp file once their download is complete.
     let suites = cache.join("kafka").join(what);
     if cache.join(format!("kafka-{what}.stamp")).exists() && has_jar(&suites) {
         return Ok(suites);
     }
-    // Two runs of Maven at a time may damage its repository. The client suites take the same lock.
+    // Concurrent Maven runs can corrupt its local repository. The client test suites take the same lock.
     std::fs::create_dir_all(&cache).expect("target/cache can be written");
     let lock = std::fs::File::create(cache.join("maven.lock")).expect("target/cache can be written");
     lock.lock().expect("a file in target/cache can be locked");
@@ -42,7 +42,7 @@ fn find(what: &str, jar: &str) -> Result<PathBuf, String> {
         .arg(root.join(format!("tests-clients/java/poms/kafka-{what}.xml")))
         .arg("dependency:copy-dependencies")
         .arg(format!("-DoutputDirectory={}", beside.display())))?;
-    // Another process may have been faster.
+    // Another process may have finished the same download first.
     if std::fs::rename(&beside, &own).is_err() {
         let _ = std::fs::remove_dir_all(&beside);
     }

@@ -1,4 +1,4 @@
-//! Kafka's jars for tests that ask Kafka itself, and a directory for what they write.
+//! Helpers for tests that compare Ottla with Kafka's own code: a Java subprocess and a temporary directory.
 
 use std::io::{BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 mod jars;
 pub use jars::jars;
 
-/// A directory that is removed when this is dropped.
+/// A temporary directory that is removed on drop.
 pub struct Directory(pub PathBuf);
 
 impl Directory {
@@ -28,7 +28,7 @@ impl Drop for Directory {
 /// The leader epoch of everything that `LogOracle.java` appends.
 pub const LEADER_EPOCH: record::LeaderEpoch = record::LeaderEpoch(7);
 
-/// A running `LogOracle.java`, which answers questions, each answer behind its length.
+/// A running `LogOracle.java`, which applies requests to a Kafka log and sends length-prefixed responses.
 pub struct Oracle {
     process: Child,
     to: ChildStdin,

@@ -1,5 +1,5 @@
-//! A model of a log with keys and transactions, which is compacted, cut, deleted from, copied and lost to crashes.
-//! Readers of committed data must get the newest committed record of each key, and never one of an aborted transaction.
+//! A model of a keyed, transactional log under compaction, truncation, DeleteRecords, replication and crashes. A
+//! `read_committed` consumer must get the latest committed record of each key, and never an aborted one.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::harness::{Harness, NOW, contents, contents_from, topic_id};
 pub const DELETE_RETENTION_MS: i64 = 1000;
 const KEYS: u64 = 12;
 
-/// A record as it was written, and when.
+/// A written record, and the time at which it was written.
 #[derive(Clone, Copy, Debug)]
 struct Written {
     key: u8,
@@ -33,7 +33,7 @@ struct Producer {
     open: Vec<(Offset, Written)>,
 }
 
-/// What was decided up to some end of the log.
+/// The expected producers and committed records as of some log end offset.
 #[derive(Clone, Default)]
 struct ExpectedState {
     producers: BTreeMap<i64, Producer>,
@@ -45,24 +45,24 @@ pub struct Model {
     settings: Settings,
     config: LogConfig,
     version: TransactionVersion,
-    /// After each batch: where the log ended, and what was decided then.
+    /// The log end offset and the expected state after each batch.
     history: Vec<(Offset, ExpectedState)>,
-    /// The newest epoch that each producer's coordinator has given out.
+    /// The latest epoch that the transaction coordinator has given to each producer.
     epochs: BTreeMap<i64, i16>,
-    /// What all replicas have: nothing below it is ever cut.
+    /// The high watermark, below which the log is never truncated.
     pub high_watermark: Offset,
     wall_ms: i64,
-    /// A follower's log, and since when it is behind.
+    /// A follower's log, and the time at which it stopped fetching.
     copy: Option<(Arc<Log>, i64)>,
-    /// Markers, and whether they have aborted records.
+    /// The offset of each marker, and whether it aborted any records.
     markers: BTreeMap<Offset, bool>,
     found: Coverage,
 }
 
-/// How much of what the test is about has happened.
+/// Counts the events that the test is meant to cover.
 #[derive(Debug, Default)]
 pub struct Coverage {
-    /// Aborted transactions that had records above the log start, and how many of their markers are gone.
+    /// The number of aborted transactions with records above the log start offset.
     pub aborted: usize,
     pub aborted_gone: usize,
     pub markers: usize,
@@ -101,8 +101,7 @@ pub fn config() -> LogConfig {
 impl Model {
     pub fn new(settings: Settings, version: TransactionVersion) -> Model {
         let test = Harness::new(settings.clone());
-        // If transactions have no epochs of their own, a producer that comes back goes on with a sequence that must
-        // still be known.
+        // Without epoch bumps, a returning producer continues its sequence, so its state must not expire.
         let expires = version == TransactionVersion::V2;
         let producer_expiration_ms = if expires { config().producer_expiration_ms } else { i64::MAX };
         let config = LogConfig { producer_expiration_ms, ..config() };
@@ -126,7 +125,7 @@ impl Model {
         self.test.log("t")
     }
 
-    /// Appends a batch, and notes what is decided then.
+    /// Appends a batch, and records the expected state after it.
     fn append(&mut self, bytes: Vec<u8>, origin: Origin, decide: impl FnOnce(&mut ExpectedState, Offset)) {
         let log = self.log();
         let appended = append(&log, bytes, origin).unwrap();
@@ -184,7 +183,7 @@ impl Model {
         self.markers.insert(marker, has_aborted);
     }
 
-    /// The log ends at `end` again. Coordinators write lost markers again.
+    /// Rolls the model back to log end offset `end`, and writes lost markers again as the coordinator would.
     fn go_back(&mut self, end: Offset) {
         let index = self.history.iter().rposition(|(it, _)| *it == end).expect("a log ends where a batch does");
         self.history.truncate(index + 1);
@@ -200,7 +199,7 @@ impl Model {
         if truncate.is_none() && chance.happens(0.5) {
             self.test.run_for(Duration::from_secs(2));
         }
-        // The crash comes mostly in the middle of some work.
+        // Starts a compaction and steps the workers randomly, so that the crash interrupts some work.
         self.test.dir.compact();
         for _ in 0..chance.index(120) {
             let runnable = self.test.process.runnable();
@@ -208,7 +207,7 @@ impl Model {
                 self.test.process.step_at(*chance.pick(&runnable));
             }
         }
-        // A truncation may be on its way.
+        // A pending truncation may or may not survive the crash.
         let least_end = self.log().ends().durable_end.min(truncate.unwrap_or(Offset(i64::MAX)));
         self.found.compactions += self.test.dir.counters().compactions;
         let disk = if chance.happens(0.5) { self.test.disk.kill() } else { self.test.disk.power_loss(chance) };
@@ -241,7 +240,7 @@ impl Model {
         }
     }
 
-    /// Other replicas have some more, some time passes, and there may be something to compact.
+    /// Advances the high watermark and the clock, which may trigger a compaction.
     pub fn pass(&mut self, chance: &mut Chance) {
         self.test.run();
         let Range { start, end } = self.high_watermark.0..self.log().ends().durable_end.0;
@@ -259,12 +258,12 @@ impl Model {
 
     pub fn check(&mut self, chance: &mut Chance) {
         let log = self.log();
-        // A start knows only the high watermark of the last checkpoint.
+        // After a restart the log knows only the high watermark of the last checkpoint.
         log.learn_high_watermark(self.high_watermark);
         self.check_log(&log, chance);
     }
 
-    /// Reads the log from a random offset on, and judges what a consumer gets.
+    /// Reads the log from a random offset on, and checks what a consumer would get.
     fn check_log(&self, log: &Log, chance: &mut Chance) {
         let (start, log_end) = (self.log().ends().log_start, log.ends().log_end);
         if log.high_watermark_learned() == log_end {
@@ -277,7 +276,7 @@ impl Model {
         while at < stable {
             let next = fetch(log, at, 200 + chance.index(8000), &mut seen);
             if next == at {
-                break; // Compaction has left nothing up to the stable end.
+                break; // Compaction has removed everything between here and the last stable offset.
             }
             at = next;
         }
@@ -285,8 +284,8 @@ impl Model {
         check_delivered(&seen, &self.decided().committed, from..stable, self.wall_ms);
     }
 
-    /// A follower copies the log in two parts. The second part is compacted meanwhile, and the follower knows of
-    /// transactions only what the batches say.
+    /// Replicates the log to a follower in two calls, with compaction in between. The follower learns about
+    /// transactions only from the batches.
     pub fn follow(&mut self, chance: &mut Chance) {
         if let Some((copy, since_ms)) = self.copy.take() {
             if self.wall_ms - since_ms < DELETE_RETENTION_MS {
@@ -310,7 +309,7 @@ impl Model {
         }
     }
 
-    /// Ends the model, and counts what is left of the markers.
+    /// Ends the test run, and counts how many markers compaction has removed.
     pub fn finish(mut self) -> Coverage {
         let log = self.log();
         let bytes = contents(&log);
@@ -342,8 +341,8 @@ impl Model {
     }
 }
 
-/// Checks that only committed records were read, in order, and the newest of each key among them. A tombstone may be
-/// gone when its time is over, with everything that it has deleted.
+/// Checks that only committed records were delivered, in order, including the latest of each key. A key may be missing
+/// altogether if its latest record is an expired tombstone.
 fn check_delivered(seen: &[Delivered], committed: &BTreeMap<Offset, Written>, range: Range<Offset>, now_ms: i64) {
     assert!(seen.is_sorted_by(|one, next| one.offset < next.offset), "out of order: {seen:?}");
     let mut last_seen = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What a log remembers of its compaction, and of the checkpoints that must cover a segment before it may be replaced.
+//! A log's compaction state, including which segments the checkpoints cover and the cleaner may thus replace.
 use record::Offset;
 
 use super::LogPosition;
@@ -23,12 +23,12 @@ impl CompactionState {
         }
     }
 
-    /// Everything below has been compacted; the next compaction looks for newer records from here on.
+    /// Everything below this offset has been compacted. It is the first dirty offset of the next cleaner run.
     pub fn compacted_end(&self) -> Offset {
         self.compacted_end
     }
 
-    /// A `replace` record is on its way: segments neither come nor go until it is durable.
+    /// Whether a segment replacement is waiting to become durable. Until then no segment is dropped or truncated.
     pub fn is_replacing(&self) -> bool {
         self.is_replacing
     }
@@ -44,14 +44,14 @@ impl CompactionState {
         self.rewrites += 1;
     }
 
-    /// The log was cut at `end`: the segments from `base` on are not what they were.
+    /// Records a truncation to `end`, which changed the segments from base offset `base` on.
     pub(super) fn truncate(&mut self, end: Offset, base: Offset) {
         self.rewrites += 1;
         self.compacted_end = self.compacted_end.min(end);
         self.checkpointed.truncate(base);
     }
 
-    /// The log is empty and begins at `start`.
+    /// Records that the log was reset to `start`.
     pub(super) fn restart(&mut self, start: Offset) {
         self.rewrites += 1;
         self.compacted_end = start;
@@ -63,12 +63,12 @@ impl CompactionState {
         self.compacted_end = self.compacted_end.max(end);
     }
 
-    /// How often a truncation, a reset or a compaction has changed what the log holds.
+    /// How many truncations, resets and compactions have changed the log.
     pub fn rewrites(&self) -> u64 {
         self.rewrites
     }
 
-    /// Another directory is being given a copy: no compaction begins.
+    /// Whether the log is being copied to another log directory, which suspends compaction.
     pub fn is_being_copied(&self) -> bool {
         self.is_being_copied
     }
@@ -78,28 +78,26 @@ impl CompactionState {
     }
 }
 
-/// What the two checkpoints have of the log: the segment in which S lay when each took its entry, and whether they have
-/// the log's producers. A replay writes nothing into segments that lie before S in both checkpoints, so these may be
-/// replaced.
+/// What the two checkpoints cover of a log: the segment of its recovery point in each, and whether they have its
+/// producer state. Replay never writes to segments before both recovery points, so the cleaner may replace those.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckpointCoverage {
     captured: Offset,
     durable: [Offset; 2],
-    /// How many checkpoints still lack this log's producers, which neither the journal nor the segments would bring
-    /// back.
+    /// How many checkpoints still lack this log's producer state, which neither the journal nor segments can restore.
     lack_producers: u8,
-    /// The checkpoint that is being written has this log's producers.
+    /// Whether the checkpoint in progress includes this log's current producer state.
     captured_producers: bool,
 }
 
 impl CheckpointCoverage {
-    /// The checkpoint that is being written takes its entry of the log now.
+    /// Records that the checkpoint in progress has just captured this log.
     pub fn capture(&mut self, synced: &LogPosition) {
         self.captured = synced.place.segment;
         self.captured_producers = true;
     }
 
-    /// The checkpoint that has captured the log is durable, in the place of the older one.
+    /// Records that the checkpoint that captured this log is durable and has replaced the older one.
     pub fn complete(&mut self) {
         self.durable = [self.durable[1], self.captured];
         if std::mem::take(&mut self.captured_producers) {
@@ -107,7 +105,7 @@ impl CheckpointCoverage {
         }
     }
 
-    /// The log has learned of producers what its records do not tell.
+    /// Records that the log has inherited producer state that cannot be rebuilt from its own batches.
     pub fn producers_learned(&mut self) {
         self.lack_producers = self.durable.len() as u8;
         self.captured_producers = false;
@@ -117,7 +115,7 @@ impl CheckpointCoverage {
         self.lack_producers > 0
     }
 
-    /// The log was cut: segments from `base` on are not what they were.
+    /// Records a truncation that changed the segments from base offset `base` on.
     pub(super) fn truncate(&mut self, base: Offset) {
         self.captured = self.captured.min(base);
         self.durable = self.durable.map(|durable| durable.min(base));

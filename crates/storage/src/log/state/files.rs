@@ -1,4 +1,4 @@
-//! The segments of a log, and which of their names are durable.
+//! A log's list of segments, and which of its files and directories are known to exist durably.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -9,19 +9,18 @@ use crate::journal::record::SegmentPosition;
 use crate::segment::{FilePosition, Segment, SegmentSummary};
 
 pub(crate) struct LogFiles {
-    /// Oldest first, never empty; the last one is the active one, which appends go to.
+    /// Oldest first, and never empty. The last is the active segment.
     pub segments: VecDeque<Arc<Segment>>,
-    /// Segments below the log start, which are out of use. Their files stay until both checkpoints know the producers
-    /// that wrote them.
+    /// Segments below the log start offset. Their files are kept until both checkpoints contain their producer state.
     pub dropped: Vec<Arc<Segment>>,
-    /// Segments that begin below this are full, and their indexes complete.
+    /// Segments that begin below this offset are full, and their indexes are complete.
     pub sealed_below: Offset,
     pub directory: DirectoryState,
-    /// A recovery may have made files whose names were never synced.
+    /// Whether recovery may have created files without syncing their directory.
     pub has_unsynced_names: bool,
-    /// The newest segment whose name, and whose directory's name, are synced: only it takes direct pieces.
+    /// The base offset of the newest segment whose file durably exists. Only that segment takes direct writes.
     pub durable_segment: Option<Offset>,
-    /// The flusher has been asked to name the active segment.
+    /// Whether the flusher has been asked to create the active segment's file.
     pub is_creating_file: bool,
 }
 
@@ -48,29 +47,28 @@ impl LogFiles {
         self.segments.back().expect("a log always has a segment")
     }
 
-    /// The segment that begins at `base`.
     pub fn segment(&self, base: Offset) -> Option<&Arc<Segment>> {
         let index = self.segments.partition_point(|segment| segment.base_offset() < base);
         self.segments.get(index).filter(|segment| segment.base_offset() == base)
     }
 
-    /// The index of the segment that holds `offset`, or that of the first segment.
+    /// The index of the segment that contains `offset`, or 0 if the offset is below all segments.
     pub fn index_of(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base_offset() <= offset).max(1) - 1
     }
 
-    /// Whether this very segment is one of the log's. Compaction may have put another in its place.
+    /// Whether this exact segment object is still in the log. Compaction may have replaced it.
     pub fn holds(&self, segment: &Arc<Segment>) -> bool {
         self.segment(segment.base_offset()).is_some_and(|held| Arc::ptr_eq(held, segment))
     }
 
-    /// Where the next batch begins in the active segment.
+    /// The position in the active segment at which the next batch goes.
     pub fn next_place(&self) -> SegmentPosition {
         let summary = self.active().summary();
         SegmentPosition { segment: summary.base_offset, position: summary.size_bytes }
     }
 
-    /// How far the file of this segment reaches.
+    /// How far this segment's file has been written.
     pub fn written_of(&self, segment: &Segment, ends: &LogEnds) -> FilePosition {
         let base = segment.base_offset();
         let place = ends.written.place;

@@ -1,11 +1,11 @@
-//! The guard of a log's lock.
+//! The mutex guard for a log's state.
 use std::ops::{Deref, DerefMut};
 
 use parking_lot::MutexGuard;
 
 use super::LogState;
 
-/// A log's state, locked. If it was changed, it is checked when the lock is given back (invariant 11).
+/// A log's locked state. If it was modified, its invariants are checked when the lock is released (invariant 11).
 pub(crate) struct LockedLogState<'a> {
     state: MutexGuard<'a, LogState>,
     is_changed: bool,

@@ -1,7 +1,6 @@
-//! What a log's lock protects, in named parts, and one method for each thing that can happen to a log. Others read the
-//! parts; only the methods here change the ends, the files and the tail, since these must fit each other. A changed
-//! state is checked when the lock is given back (`LogState::check`). Nothing here calls the disk, or puts a log into a
-//! worker's queue.
+//! The state that a log's lock protects, with one method for each state transition. Only these methods change the
+//! offsets, the segment list and the in-memory tail, which must stay consistent; `LogState::check` asserts that when
+//! the lock is released. Nothing here does disk I/O or queues the log for a worker.
 mod compaction;
 mod files;
 mod lock_guard;
@@ -39,7 +38,7 @@ pub(crate) struct LogState {
     gate: AppendGate,
     stays_below: Offset,
     config: LogConfig,
-    /// Retention removes nothing before the log is configured.
+    /// Whether the topic's configuration has been applied. Until then retention deletes nothing.
     pub is_configured: bool,
     pub listener: Option<Arc<dyn LogListener>>,
     ends: LogEnds,
@@ -52,30 +51,30 @@ pub(crate) struct LogState {
     pub faulty: Vec<Range<Offset>>,
     pub queues: QueueMembership,
     pub compaction: CompactionState,
-    /// The next group records these behind the log's data.
+    /// Pending operations, which the next commit batch journals after the log's data.
     operations: Vec<LogOperation>,
     log_start_waiters: Vec<(Offset, TicketSender<Result<Offset, LogStartError>>)>,
-    /// The newest group that has changed this state. A checkpoint's entry is exact up to this group.
+    /// The newest journal commit that changed this state. A checkpoint of the log is exact up to that commit.
     lsn: u64,
-    /// The durability that the journal has on record. It is `Relaxed` only for a log of an earlier release, until the
-    /// log's first group: such a log's files hold records that the journal never had.
+    /// The durability recorded in the journal. It is `Relaxed` only for a log of an earlier release, until its first
+    /// commit: the files of such a log hold records that were never journaled.
     recorded_as: Durability,
-    /// A truncation or a reset is durable, and not yet applied in memory.
+    /// Whether a truncation or reset is durable but not yet applied in memory.
     is_truncating: bool,
-    /// The record of the log's deletion is durable, not only asked for.
+    /// Whether the log's deletion is durable, and not merely requested.
     is_gone: bool,
 }
 
-/// Whether the log takes appends.
+/// Whether the log accepts appends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum AppendGate {
     Open,
-    /// Until a truncation or a reset is durable and done.
+    /// Appends are rejected until a truncation or reset is durable and applied.
     Paused,
     Deleted,
 }
 
-/// A log as a recovery has found it.
+/// The state of a log as recovery has restored it.
 pub(crate) struct RecoveredLog {
     pub log_start: Offset,
     pub end: LogPosition,
@@ -95,7 +94,6 @@ pub(crate) struct RecoveredLog {
 }
 
 impl LogState {
-    /// An empty log that begins at `start`.
     pub fn empty(start: Offset, segment: Arc<Segment>, config: LogConfig) -> Self {
         Self {
             gate: AppendGate::Open,
@@ -153,8 +151,7 @@ impl LogState {
         state
     }
 
-    /// Asserts what must hold whenever nobody has the lock, in release builds too: a state that contradicts itself must
-    /// not reach the disk.
+    /// Asserts the invariants, also in release builds, since an inconsistent state must not reach the disk.
     fn check(&self) {
         let holds = self.ends.are_in_order(self.is_truncating)
             & (self.gate != AppendGate::Open || !self.is_truncating)
@@ -211,7 +208,7 @@ impl LogState {
         self.config.durability == Durability::Relaxed
     }
 
-    /// Whether compaction may have removed records between those that the log still holds.
+    /// Whether compaction may have removed records from the log's current offset range.
     pub fn was_compacted(&self) -> bool {
         self.compaction.compacted_end() > self.ends.log_start
             || self.files.segments.iter().any(|segment| segment.generation() > 0)
@@ -221,17 +218,17 @@ impl LogState {
         if self.is_relaxed() { self.ends.journal_end } else { self.ends.durable_end }
     }
 
-    /// The end of the data that a group may take.
+    /// The end offset of the data that is available for the next commit batch.
     pub fn tail_end(&self) -> Offset {
         self.tail.batches().next_back().map_or(self.ends.captured_end, |batch| batch.next)
     }
 
-    /// How far the file of this segment reaches.
+    /// How far this segment's file has been written.
     pub fn written_of(&self, segment: &Segment) -> FilePosition {
         self.files.written_of(segment, &self.ends)
     }
 
-    /// Whether a batch would go to a new segment.
+    /// Whether this batch must go to a new segment.
     pub fn rolls(&self, incoming: &IncomingBatch, now: Timestamp) -> bool {
         let rules = RollRules {
             segment_bytes_max: self.config.segment_bytes,
@@ -242,7 +239,7 @@ impl LogState {
         should_roll(&self.files.active().roll_state(), incoming, &rules, now).is_some()
     }
 
-    /// Bytes of the tail that may go to the segments now.
+    /// How many bytes of the in-memory tail are durable in the journal, and so may be written to segments.
     pub fn writable_bytes(&self) -> usize {
         let durable_end = self.ends.durable_end;
         if durable_end >= self.ends.log_end {
@@ -262,9 +259,9 @@ impl LogState {
     }
 }
 
-/// Requests other than appends, and what becomes of them.
+/// Operations other than appends.
 impl LogState {
-    /// Asks the committer to record this in the journal, behind everything that was appended before.
+    /// Queues an operation for the committer, which journals it after all earlier appends.
     pub fn request(&mut self, operation: LogOperation) {
         self.operations.push(operation);
     }
@@ -277,13 +274,13 @@ impl LogState {
         std::mem::take(&mut self.operations)
     }
 
-    /// The group had no room for these controls: the next one takes them.
+    /// Puts back operations that did not fit into the commit batch, for the next one.
     pub fn put_back(&mut self, operations: Vec<LogOperation>) {
         self.operations = operations;
     }
 
-    /// Until `resume` no append comes in, and the log start does not rise above `stays_below`, since records there may
-    /// go.
+    /// Rejects appends until `resume`, and keeps the log start offset at or below `stays_below`, since later records
+    /// may be truncated.
     pub fn pause(&mut self, stays_below: Offset) {
         assert_eq!(self.gate, AppendGate::Open, "only an open log is paused");
         self.gate = AppendGate::Paused;
@@ -297,17 +294,17 @@ impl LogState {
         self.stays_below = Offset(i64::MAX);
     }
 
-    /// The highest offset to which the log start may rise now.
+    /// The highest value to which the log start offset may be advanced now.
     pub fn log_start_max(&self) -> Offset {
         self.ends.log_end.min(self.stays_below)
     }
 
-    /// The latest log start that is on its way to the journal.
+    /// The highest log start offset that was requested and is not durable yet.
     pub fn coming_log_start(&self) -> Option<Offset> {
         self.log_start_waiters.iter().map(|(to, _)| *to).max()
     }
 
-    /// The log takes nothing more, and whoever waits for a log start gets an error.
+    /// Rejects further appends, and fails the pending requests to advance the log start offset.
     pub fn begin_deletion(&mut self) {
         self.gate = AppendGate::Deleted;
         for (_, waiter) in self.log_start_waiters.drain(..) {
@@ -320,14 +317,14 @@ impl LogState {
         self.operations.push(LogOperation::LogStart { to });
     }
 
-    /// The directory is offline: whoever waits learns that from a closed channel.
+    /// Drops all pending operations when the directory goes offline. Their callers see a closed channel.
     pub fn abandon(&mut self) -> Option<Arc<dyn LogListener>> {
         self.operations.clear();
         self.log_start_waiters.clear();
         self.listener.take()
     }
 
-    /// The journal has on record that everything an earlier release wrote past it is synced.
+    /// Records that the data which an earlier release wrote outside the journal is now synced.
     pub fn switch_is_durable(&mut self) {
         self.recorded_as = Durability::Flush;
     }
@@ -337,7 +334,7 @@ impl LogState {
         self.is_gone = true;
     }
 
-    /// The record of a truncation is durable: everything from `to` on is to go.
+    /// Records that a truncation to offset `to` is durable in the journal.
     pub fn truncation_is_durable(&mut self, to: Offset) {
         assert!(!self.is_truncating && to <= self.ends.log_end, "a truncation shortens the log, one after the other");
         self.ends.durable_end = self.ends.durable_end.min(to);
@@ -345,13 +342,13 @@ impl LogState {
         self.is_truncating = true;
     }
 
-    /// The record of a reset is durable: nothing that the log holds counts any more.
+    /// Records that a reset of the log is durable in the journal.
     pub fn reset_is_durable(&mut self) {
         assert!(!self.is_truncating, "a truncation is applied before the next change is durable");
         self.is_truncating = true;
     }
 
-    /// A later log start is durable.
+    /// Applies a new log start offset that is durable in the journal, and resolves the requests that waited for it.
     pub fn move_log_start(&mut self, to: Offset) {
         if to > self.ends.log_start {
             self.ends.log_start = to;
@@ -371,9 +368,9 @@ impl LogState {
     }
 }
 
-/// The way of a batch from its append to a synced file.
+/// The progress of a batch from its append to a synced segment.
 impl LogState {
-    /// Places a batch behind the last one.
+    /// Adds a batch at the end of the log, in memory.
     pub(in crate::log) fn append(&mut self, new: &NewBatch<'_>, budget: &MemoryBudget) {
         assert!(
             self.ends.log_end <= new.base && new.base <= new.last,
@@ -394,38 +391,38 @@ impl LogState {
         self.ends.log_end = new.last.next();
     }
 
-    /// The log goes on in this new segment.
+    /// Makes `segment` the new active segment.
     pub fn roll(&mut self, segment: Arc<Segment>) {
         let active = self.files.active().base_offset();
         assert!(active < segment.base_offset(), "no two segments of a log begin at the same offset");
         if self.tail.is_empty() {
-            // Everything is written: the next piece begins the new file.
+            // All data has been written, so the next write goes to the start of the new segment.
             self.ends.written.place = SegmentPosition { segment: segment.base_offset(), position: 0 };
         }
         self.files.segments.push_back(segment);
     }
 
-    /// A group takes everything up to `end`.
+    /// Records that everything below `end` has been added to a commit batch.
     pub fn capture(&mut self, end: Offset, size_bytes: usize) {
         assert!(self.ends.captured_end <= end, "no offset is in two commit batches");
         self.ends.captured_end = end;
         self.queues.take_pending(size_bytes);
     }
 
-    /// A group with everything below `end` is written. If the log was cut since the group took its data, only what is left
-    /// counts: other batches will come to these offsets.
+    /// Records that everything below `end` is written to the journal. If the log was truncated meanwhile, only the
+    /// remaining offsets count, since the others will be reused.
     pub fn commit_is_written(&mut self, end: Offset) {
         self.ends.journal_end = self.ends.journal_end.max(end.min(self.ends.captured_end));
     }
 
-    /// Every sync of this group, which had everything below `end`, has returned.
+    /// Records that journal commit `number`, which includes everything below `end`, is durable.
     pub fn commit_is_durable(&mut self, number: u64, end: Offset) {
         self.lsn = number;
         self.commit_is_written(end);
         self.ends.durable_end = self.ends.durable_end.max(end.min(self.ends.captured_end));
     }
 
-    /// A direct piece is synced. If the files have everything below it too, memory lets go of it.
+    /// Records that a direct segment write is synced, and frees its memory if all earlier data is in segments too.
     pub fn direct_write_is_durable(&mut self, from: Offset, to: Offset, budget: &MemoryBudget) {
         self.tail.mark_in_file(from, to);
         let is_all_synced = self.ends.synced.offset == from && self.ends.written.offset == from;
@@ -434,7 +431,7 @@ impl LogState {
         }
     }
 
-    /// Moves the written end over batches that went straight to the segments. True if it moved.
+    /// Advances the written position over batches that were written directly to segments. Returns whether it moved.
     pub fn step_over_direct(&mut self, budget: &MemoryBudget) -> bool {
         let mut reach = self.ends.written;
         for batch in self.tail.from(reach.offset) {
@@ -452,7 +449,7 @@ impl LogState {
         true
     }
 
-    /// A piece of the tail is in its segment, whose file now reaches to `reach`.
+    /// Records that the in-memory tail has been written to its segment up to `reach`, and frees that memory.
     pub fn tail_is_written(&mut self, reach: LogPosition, budget: &MemoryBudget) {
         assert!(self.ends.written.offset < reach.offset, "a segment write advances the written end");
         self.ends.written = reach;
@@ -460,7 +457,7 @@ impl LogState {
         self.step_over_roll();
     }
 
-    /// Moves the written end to the next segment if its own segment is complete.
+    /// Moves the written position to the next segment if the current one is completely written.
     pub fn step_over_roll(&mut self) {
         let place = self.ends.written.place;
         let index = self.files.segments.partition_point(|segment| segment.base_offset() <= place.segment);
@@ -471,20 +468,20 @@ impl LogState {
         }
     }
 
-    /// The segment before the one that begins at `next` is full, and its indexes are complete.
+    /// Records that the segment before base offset `next` is full and its indexes are complete.
     pub fn segment_is_sealed(&mut self, next: Offset) {
         assert!(self.files.sealed_below < next, "segments are sealed once, in order");
         self.files.sealed_below = next;
     }
 
-    /// A sync of the segment that begins at `segment` has returned. When it began, the files reached to `written`.
+    /// Advances the recovery point after a sync of `segment`. `written` is the written position when the sync began.
     pub fn segment_is_synced(&mut self, segment: Offset, written: LogPosition) {
         let mut reach = written;
         if reach.place.segment < segment {
             return;
         }
         if reach.place.segment > segment {
-            // The sync covers all of this segment, and nothing of the next one.
+            // The sync covers all of this segment, but nothing of the next.
             let segments = &self.files.segments;
             let Some(index) = segments.iter().position(|it| it.base_offset() > segment) else { return };
             if index == 0 || segments[index - 1].base_offset() != segment {
@@ -499,36 +496,35 @@ impl LogState {
     }
 }
 
-/// Names and files, as the flusher makes and removes them.
+/// Changes to the log's files and directory, which the flusher makes.
 impl LogState {
     pub fn directory_is_made(&mut self) {
         self.files.directory.is_made = true;
     }
 
-    /// True if a recovery may have made file names that are not synced. The caller must sync them.
+    /// Returns true once if recovery may have created files without syncing the directory. The caller must sync it.
     pub fn take_unsynced_names(&mut self) -> bool {
         std::mem::take(&mut self.files.has_unsynced_names)
     }
 
-    /// True if the caller must ask the flusher to name the active segment.
+    /// Returns true if the caller must ask the flusher to create the active segment's file.
     #[must_use]
     pub fn begin_file_creation(&mut self) -> bool {
         !std::mem::replace(&mut self.files.is_creating_file, true)
     }
 
-    /// The segment that begins at `named` has a durable name. `None` if there was no room for its file.
+    /// Records which segment's file now exists durably. `None` means that the disk was full.
     pub fn end_file_creation(&mut self, durable_segment: Option<Offset>) {
         self.files.is_creating_file = false;
         self.files.durable_segment = durable_segment.or(self.files.durable_segment);
     }
 
-    /// The log's directory has a durable name too.
+    /// Records that the log's own directory exists durably.
     pub fn directory_is_synced(&mut self) {
         self.files.directory.is_synced = true;
     }
 
-    /// Applies a durable truncation in memory: `left` is what stays of the log's last segment. Returns the segments
-    /// whose files are to go.
+    /// Applies a durable truncation in memory. `left` is the new last segment. Returns the segments to be removed.
     pub fn truncate(
         &mut self,
         left: SegmentSummary,
@@ -566,7 +562,7 @@ impl LogState {
         removed
     }
 
-    /// Applies a durable reset in memory: the log is empty, and begins with `segment`. Returns all old segments.
+    /// Applies a durable reset in memory, with `segment` as the only segment. Returns all the old segments.
     pub fn restart(
         &mut self,
         log_start: Offset,
@@ -591,8 +587,8 @@ impl LogState {
         removed
     }
 
-    /// Takes segments that lie wholly below the log start out of use, but not the one that is being written, nor the
-    /// one that appends go to. Returns them, and whether some were never synced.
+    /// Drops the segments entirely below the log start offset, except for the active one and any still being written.
+    /// Returns them, and whether any was never synced.
     pub fn drop_below_log_start(&mut self) -> (Vec<Arc<Segment>>, bool) {
         let mut dropped = Vec::new();
         let mut has_unsynced = false;
@@ -611,7 +607,7 @@ impl LogState {
         (dropped, has_unsynced)
     }
 
-    /// Returns the dropped segments that begin below `base`: their files may go.
+    /// Removes and returns the dropped segments that begin below `base`, whose files may now be deleted.
     pub fn take_dropped(&mut self, base: Offset) -> VecDeque<Arc<Segment>> {
         let dropped = std::mem::take(&mut self.files.dropped).into_iter();
         let (gone, later): (Vec<_>, Vec<_>) = dropped.partition(|segment| segment.base_offset() < base);
@@ -619,7 +615,7 @@ impl LogState {
         gone.into()
     }
 
-    /// Puts a compacted segment in the place of the segments that begin in `range`, and returns these.
+    /// Replaces the segments that begin in `range` with a compacted segment, and returns them.
     pub fn replace(
         &mut self,
         range: &Range<Offset>,

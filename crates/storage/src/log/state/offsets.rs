@@ -1,28 +1,28 @@
-//! How far a log's records have come on their way from an append to synced files.
+//! The offsets that track a log's records from the append, through the journal, to synced segments.
 use record::Offset;
 
 use crate::journal::record::SegmentPosition;
 use crate::log::LogOffsets;
 
-/// The ends of one log. Each is exclusive.
+/// The progress offsets of one log. All end offsets are exclusive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogEnds {
     /// `log_start <= log_end`
     pub log_start: Offset,
     pub log_end: Offset,
-    /// Everything below is in a group, written or about to be. `captured_end <= log_end`
+    /// Everything below has been added to a journal commit batch. `captured_end <= log_end`
     pub captured_end: Offset,
-    /// Everything below is in a written group, which outlives the process. `lane_end <= captured_end`
+    /// Everything below is written to the journal, and survives a process crash. `journal_end <= captured_end`
     pub journal_end: Offset,
-    /// Everything below is durable, in the journal or in segments. `durable_end <= lane_end`
+    /// Everything below is durable, in the journal or in segments. `durable_end <= journal_end`
     pub durable_end: Offset,
-    /// How far the segment files reach, without a hole. `written.offset <= durable_end`
+    /// How far the segment files have been written without a gap. `written.offset <= durable_end`
     pub written: LogPosition,
-    /// S: how far the synced segment files reach. `synced.place <= written.place`
+    /// The recovery point: how far the segment files have been synced. `synced.place <= written.place`
     pub synced: LogPosition,
 }
 
-/// A place in the log: its offset, and where it lies in a segment.
+/// An offset with its segment and byte position, like Kafka's `LogOffsetMetadata`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct LogPosition {
     pub offset: Offset,
@@ -30,14 +30,14 @@ pub(crate) struct LogPosition {
 }
 
 impl LogPosition {
-    /// The beginning of a log or of a segment, before its first batch.
+    /// The position at the start of the segment whose base offset is `start`.
     pub fn start_of(start: Offset) -> Self {
         Self { offset: start, place: SegmentPosition { segment: start, position: 0 } }
     }
 }
 
 impl LogEnds {
-    /// The ends of an empty log that begins at `start`.
+    /// The offsets of an empty log that begins at `start`.
     pub fn at(start: Offset) -> Self {
         let reach = LogPosition::start_of(start);
         Self {
@@ -51,13 +51,13 @@ impl LogEnds {
         }
     }
 
-    /// The ends that users of this crate see.
+    /// The subset of the offsets that other crates see.
     pub fn public(&self) -> LogOffsets {
         LogOffsets { log_start: self.log_start, log_end: self.log_end, durable_end: self.durable_end }
     }
 
-    /// Whether the formulas of the fields hold. While a truncation is durable and not yet applied, the files reach
-    /// beyond the durable end.
+    /// Whether the inequalities documented on the fields hold. While a truncation is durable but not yet applied, the
+    /// files may extend beyond the durable end.
     pub(super) fn are_in_order(&self, is_truncating: bool) -> bool {
         let [written, synced] = [self.written.place, self.synced.place];
         (self.log_start <= self.log_end)

@@ -1,4 +1,4 @@
-//! What the journal records of a log besides its data, and who waits for the record.
+//! The log operations other than appends that the journal records, with the callers that wait for them.
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::segment::{Segment, SegmentSummary};
 
 pub(crate) enum LogOperation {
     Create,
-    /// `left` becomes the log's last segment, and the log ends with it. `set_aside` is the number of the directory with
-    /// the committed records that are cut off, or 0.
+    /// Truncates the log so that `left` is its last segment. `set_aside` is the number of the backup directory for the
+    /// removed records, or 0 if there is none.
     Truncation {
         left: SegmentSummary,
         set_aside: u32,
@@ -26,22 +26,22 @@ pub(crate) enum LogOperation {
         to: Offset,
     },
     Replace(Replacement),
-    /// The log becomes empty and begins at `start`.
+    /// Empties the log and restarts it at `start`.
     Reset {
         start: Offset,
         set_aside: u32,
     },
-    /// Recovery has synced what an earlier release wrote past the journal: from here on the journal has everything.
+    /// Recovery has synced the data that an earlier release wrote outside the journal. All later data is journaled.
     Synced {
         end: LogPosition,
     },
 }
 
-/// A compacted segment, complete and synced, and the range of base offsets whose segments it is to replace.
+/// A cleaned and synced segment, and the range of base offsets of the segments that it replaces.
 pub(crate) struct Replacement {
     pub range: Range<Offset>,
     pub segment: Arc<Segment>,
-    /// Everything below will have been compacted.
+    /// After the replacement, everything below this offset is compacted.
     pub compacted_end: Offset,
     pub sender: TicketSender<()>,
 }

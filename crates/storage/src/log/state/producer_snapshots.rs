@@ -1,5 +1,4 @@
-//! Tells when a snapshot of a log's producers is to be written beside its segments: each time that `interval_bytes`
-//! were appended.
+//! Decides when a producer state snapshot is due: each time that `interval_bytes` have been appended to the log.
 use record::{LeaderEpoch, Offset};
 
 use crate::producer_snapshots::last_epoch;
@@ -9,13 +8,13 @@ use super::LogState;
 
 #[derive(Debug)]
 pub(crate) struct SnapshotSchedule {
-    /// How much was appended since this process opened the log.
+    /// The bytes appended since this process opened the log.
     appended_bytes: u64,
-    /// The next snapshot is due when more than this was appended.
+    /// The next snapshot is due when `appended_bytes` exceeds this.
     due_at_bytes: u64,
-    /// A copy of the producers, to be written once everything that they have appended is durable.
+    /// A copy of the producer state, to be written once the log is durable up to its end offset.
     taken: Option<PendingSnapshot>,
-    /// The newest offset at which no producer was known. A search for producers need not go back further.
+    /// The latest offset at which the producer state was empty. A rebuild need not start earlier.
     empty_at: Option<Offset>,
 }
 
@@ -25,8 +24,8 @@ struct PendingSnapshot {
     last_leader_epoch: LeaderEpoch,
 }
 
-/// With each further 8,192 producers the next snapshot comes one interval later, so that snapshots cost at most a
-/// twentieth of what is appended.
+/// For each multiple of this many producers, snapshots are one interval further apart, so that they cost at most a
+/// twentieth of the appended bytes.
 const PRODUCERS_MANY: u64 = 8 << 10;
 
 impl SnapshotSchedule {
@@ -39,7 +38,7 @@ impl SnapshotSchedule {
         self.appended_bytes += size_bytes as u64;
     }
 
-    /// The log was cut at `end`.
+    /// Discards pending snapshot state beyond the truncation offset `end`.
     pub(super) fn truncate(&mut self, end: Offset) {
         self.taken.take_if(|taken| taken.producers.end() > end);
         self.empty_at = self.empty_at.map(|at| at.min(end));
@@ -47,7 +46,7 @@ impl SnapshotSchedule {
 }
 
 impl LogState {
-    /// Whether the flusher is to copy the log's producers, or to write the copy.
+    /// Whether the flusher should copy the producer state, or write a copy that has become ready.
     pub fn has_snapshot_due(&self) -> bool {
         match &self.snapshots.taken {
             Some(taken) => taken.producers.end() <= self.ends.durable_end,
@@ -55,7 +54,7 @@ impl LogState {
         }
     }
 
-    /// The producers to be written, once everything that they have appended is durable; until then a copy of them is kept.
+    /// Returns the producer state to write as a snapshot. The copy is held back until the log is durable up to its end.
     pub fn take_snapshot(&mut self, log_id: u64, interval_bytes: u64) -> Option<(ProducerState, SnapshotInfo)> {
         if self.producers.is_empty() {
             self.snapshots.empty_at = Some(self.ends.log_end);
@@ -76,13 +75,13 @@ impl LogState {
         Some((producers, SnapshotInfo { log_id, lsn: self.lsn, last_leader_epoch }))
     }
 
-    /// The header of a snapshot of the producers that is written now.
+    /// The header for a snapshot of the current producer state.
     pub fn snapshot_info(&self, log_id: u64) -> SnapshotInfo {
         let last_leader_epoch = last_epoch(&self.epochs, self.producers.end());
         SnapshotInfo { log_id, lsn: self.lsn, last_leader_epoch }
     }
 
-    /// The newest state of the producers, at `end` or before, that is known without a look at the disk.
+    /// Returns the latest producer state at or before `end` that is available without disk I/O.
     pub fn known_producers_at(&self, end: Offset) -> Option<ProducerState> {
         let taken = self.snapshots.taken.as_ref().map(|taken| &taken.producers).filter(|state| state.end() <= end);
         let empty = self.snapshots.empty_at.filter(|at| *at <= end).map(ProducerState::new);

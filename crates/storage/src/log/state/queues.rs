@@ -1,5 +1,5 @@
-//! Which queues of the directory's workers hold a log. A queue holds a log at most once: if a `join_` method returns
-//! true, the log was not in the queue, and the caller puts it there.
+//! Flags for which worker queues contain a log, so that it is in each at most once. If a `join_` method returns true,
+//! the log was not in that queue, and the caller must add it.
 use std::mem::{replace, take};
 
 #[derive(Debug, Default)]
@@ -12,7 +12,7 @@ pub(crate) struct QueueMembership {
 }
 
 impl QueueMembership {
-    /// The log is in the committer's queue, with something for the next group.
+    /// Whether the log is in the committer's queue, waiting for the next commit batch.
     pub fn is_with_committer(&self) -> bool {
         self.is_with_committer
     }
@@ -26,7 +26,7 @@ impl QueueMembership {
         leave(&mut self.is_with_committer);
     }
 
-    /// Joins the committer's list of logs that may have direct pieces, if the pending bytes are enough for one.
+    /// Joins the committer's list of candidates for a direct segment write, if enough bytes are pending.
     #[must_use]
     pub fn join_large(&mut self, bytes_min: usize) -> bool {
         self.pending_bytes >= bytes_min && !replace(&mut self.is_large, true)
@@ -36,7 +36,7 @@ impl QueueMembership {
         leave(&mut self.is_large);
     }
 
-    /// The flusher is to write a piece of the tail now.
+    /// Whether the log is in the flusher's queue for an immediate segment write.
     pub fn is_ready(&self) -> bool {
         self.is_ready
     }
@@ -50,7 +50,7 @@ impl QueueMembership {
         leave(&mut self.is_ready);
     }
 
-    /// The flusher is to write the tail once it is old enough.
+    /// Joins the flusher's queue of logs whose data is written after a delay.
     #[must_use]
     pub fn join_aging(&mut self) -> bool {
         !replace(&mut self.is_aging, true)
@@ -60,7 +60,7 @@ impl QueueMembership {
         leave(&mut self.is_aging);
     }
 
-    /// How much was appended and is not yet in a group.
+    /// How many appended bytes are not yet in a commit batch.
     pub fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }

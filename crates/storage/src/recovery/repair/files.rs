@@ -1,4 +1,4 @@
-//! Makes the names and lengths of a log's files fit the repaired log.
+//! Truncates, removes and syncs a log's files so that they match the recovered log.
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,21 +10,20 @@ use super::{LogInRepair, LogRepair, OpenError};
 use crate::segment::{FileKind, Segment, SegmentSummary, parse_file_name};
 
 impl LogRepair {
-    /// Cuts what is beyond the end, and syncs.
+    /// Truncates each segment file to its recovered size, and syncs the files and their directory.
     pub(super) fn settle_files(&self, log: &LogInRepair) -> Result<(), OpenError> {
         for segment in &log.segments {
             match segment.truncate_files() {
                 Ok(()) => {}
-                // Nothing of the segment was written yet.
+                // The segment is empty, and its file was never created.
                 Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && segment.summary().size_bytes == 0 => {}
-                // The file is gone. A read will find that its records are lost.
+                // The file is missing. It is recreated empty, and a later read marks its records as lost.
                 Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => {
                     segment.create().map_err(|error| OpenError::Segment(error.to_string()))?;
                 }
                 Err(error) => return Err(OpenError::Segment(error.to_string())),
             }
-            // Files that were not written are synced too: what is seen of them, even their length, may be in the cache
-            // only.
+            // Unchanged files are synced too, since their content and even their length may be only in the page cache.
             let is_touched = segment.base_offset() >= self.synced.place.segment;
             if (segment.is_dirty() || is_touched) && segment.file().is_ok() {
                 segment.sync().map_err(|error| OpenError::Segment(error.to_string()))?;
@@ -33,7 +32,7 @@ impl LogRepair {
         self.env.disk.sync_dir(&self.directory).map_err(|error| self.io(error))
     }
 
-    /// Removes every file of the log's, or sets it aside.
+    /// Removes all of the log's files, or moves them to the backup directory.
     pub(super) fn clear_directory(&self) -> Result<(), OpenError> {
         for entry in self.env.disk.read_dir(&self.directory).map_err(|error| self.io(error))? {
             if let Some((_, _, kind)) = parse_file_name(&entry.name).filter(|_| !entry.is_dir) {
@@ -43,10 +42,10 @@ impl LogRepair {
         self.env.disk.sync_dir(&self.directory).map_err(|error| self.io(error))
     }
 
-    /// Removes a file, or sets it aside if it has records that are to be kept.
+    /// Removes a file, or moves it to the backup directory if its records must be kept.
     fn take_out(&self, name: &str, kind: FileKind) -> Result<(), OpenError> {
         let (disk, path) = (&*self.env.disk, self.directory.join(name));
-        // A file that is aside already was copied there before the cut, and this one may have been cut since.
+        // An existing backup was copied before the truncation, and must not be overwritten with a truncated file.
         let is_aside = |directory: &PathBuf| disk.open(&directory.join(name), OpenOptions::READ).is_ok();
         let keeps = |directory: &&PathBuf| kind == FileKind::Log && !is_aside(directory);
         let Some(directory) = self.backup_dir.as_ref().filter(keeps) else {
@@ -58,8 +57,8 @@ impl LogRepair {
         disk.sync_dir(directory).map_err(|error| self.io(error))
     }
 
-    /// Removes segments behind the log's end, which hold nothing that was acknowledged, or nothing that is to stay.
-    /// Returns how many bytes they had.
+    /// Removes the segments after the log's end, whose records were never acknowledged or were truncated. Returns their
+    /// total size.
     pub(super) fn remove_beyond(&self, log: &LogInRepair) -> Result<u64, OpenError> {
         let first = log.segments[0].base_offset();
         let last = log.segments.back().expect("a log has a segment").base_offset();
@@ -74,7 +73,7 @@ impl LogRepair {
                 continue;
             }
             let is_it = |segment: &Arc<Segment>| segment.base_offset() == base && segment.generation() == generation;
-            // Segments that compaction has replaced go too, and new ones that have not yet replaced others.
+            // Also removes segments that compaction has replaced, and cleaned segments that were never swapped in.
             if base > last || base >= first && !log.segments.iter().any(is_it) {
                 let path = self.directory.join(&entry.name);
                 if kind == FileKind::Log && base > last {
@@ -102,7 +101,7 @@ impl LogRepair {
                 dropped.push(segment);
                 continue;
             };
-            // Compaction may have left two files with the same base offset: only one was the log's.
+            // Compaction may have left two files with the same base offset, of which only one belongs to the log.
             let is_other = self.known.contains(&(base, other.generation()));
             let (ours, orphan) = if is_other { (other, segment) } else { (segment, other) };
             orphan.remove_files().map_err(|error| OpenError::Segment(error.to_string()))?;
@@ -111,8 +110,8 @@ impl LogRepair {
         Ok(dropped)
     }
 
-    /// Where segments begin, in order. Segments that compaction has written are left out: a checkpoint or the journal
-    /// knows them.
+    /// Returns the base offsets of the segment files in order. Compacted segments are left out, since the checkpoint or
+    /// the journal lists them.
     pub(super) fn segment_files(&self) -> Result<Vec<Offset>, OpenError> {
         Ok(self.files()?.into_iter().filter(|(_, generation)| *generation == 0).map(|(base, _)| base).collect())
     }

@@ -1,5 +1,5 @@
-//! Repairs a log after damage to the journal, or to a file whose records the journal no longer has. Takes whatever the
-//! files still hold; the rest becomes a faulty range, and the log goes on behind it.
+//! Repairs a log after damage to the journal, or to a segment whose records the journal no longer has. Whatever is
+//! intact in the segments is kept, the rest is marked as a faulty range, and the log continues after it.
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::recovery::plan::JournaledRange;
 use crate::segment::{FilePosition, Segment};
 
 impl LogRepair {
-    /// The journal has lost this range. Takes what the segments have of it.
+    /// Recovers as much as possible from the segments for a range that the journal has lost.
     pub(super) fn restore_lost(&mut self, log: &mut LogInRepair, range: &JournaledRange) -> Result<(), OpenError> {
         if self.mode != RepairMode::Tail && self.directory_is_made {
             self.take_following(log, range.to)?;
@@ -22,7 +22,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Marks everything from the end of what was found up to `until` as faulty.
+    /// Marks the offsets from the recovered end up to `until` as faulty.
     fn give_up(&mut self, log: &mut LogInRepair, until: Offset) {
         if log.noted < until {
             mark(&mut self.faulty, log.noted..until);
@@ -31,7 +31,7 @@ impl LogRepair {
         }
     }
 
-    /// Everything below `until` was synced, but the files have gaps: takes what they still hold.
+    /// Recovers the intact batches below `until` from files that were synced but now have gaps.
     pub(super) fn note_damaged_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
         loop {
             let segment = log.segments.back().expect("a log has a segment").clone();
@@ -54,7 +54,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Takes note of what is sound in the file of the last segment, behind what was noted and up to `limit`.
+    /// Recovers the valid batches in the last segment's file, from the recovered end up to `limit`, skipping damage.
     pub(super) fn note_around_damage(
         &mut self,
         log: &mut LogInRepair,
@@ -62,10 +62,10 @@ impl LogRepair {
         limit: FilePosition,
     ) -> Result<(), OpenError> {
         let failed = |error: crate::segment::SegmentError| OpenError::Segment(error.to_string());
-        // The survey checks no epochs, since not all of the log's are known yet.
+        // The scan does not check leader epochs, since not all of them are known yet.
         let damage = segment.scan_for_damage(limit, &LeaderEpochs::default()).map_err(failed)?;
         for damage in &damage {
-            // Later walks step over the damage, even where batches were noted before: it counts too.
+            // Reads will skip this damage even where batches were recovered earlier, so it is marked too.
             mark(&mut self.faulty, damage.offsets.clone());
         }
         let mut at = segment.summary().size_bytes;
@@ -87,7 +87,7 @@ impl LogRepair {
             });
             let end = scanned.map_err(failed)?.end.position;
             if end == at {
-                break; // The survey has found this part sound, and now it cannot be read.
+                break; // The damage scan found this part valid, but now it cannot be read.
             }
             at = end;
         }

@@ -1,5 +1,5 @@
-//! Makes a log's files fit its map: what the journal has is written into the segments again, what lies beyond the end
-//! is cut, everything is synced. A repair may be repeated, so a crash anywhere in it does no harm.
+//! Makes a log's files match its recovery plan: journaled data is written to the segments again, anything beyond the
+//! end is truncated, and the files are synced. A repair is idempotent, so a crash during it is harmless.
 mod files;
 mod lost_ranges;
 mod segment_scan;
@@ -27,41 +27,39 @@ use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
 use crate::settings::Durability;
 
-/// A log as it is after its repair.
 pub(crate) struct RepairedLog {
     pub segments: VecDeque<Arc<Segment>>,
-    /// Segments below the log start, to be removed once both checkpoints know their producers.
+    /// Segments below the log start offset, to be deleted once both checkpoints contain their producer state.
     pub dropped: Vec<Arc<Segment>>,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
-    /// The log's end. Everything below is durable, in the journal or in files.
+    /// The log end offset. Everything below is durable, in the journal or in segments.
     pub end: LogPosition,
-    /// How far the files reach; above it the tail begins.
+    /// How far the segment files are written. Later batches are in the in-memory tail.
     pub written: LogPosition,
     pub synced: LogPosition,
     pub tail: Tail,
     pub directory_is_made: bool,
-    /// Ranges whose records are lost.
+    /// Offset ranges whose records are lost.
     pub faulty: Vec<Range<Offset>>,
-    /// How many bytes of a relaxed log were found behind S and kept.
+    /// How many bytes of a `durability=relaxed` log were found above the recovery point and kept.
     pub kept_bytes: u64,
-    /// How many bytes behind the log's end were dropped.
+    /// How many bytes after the log's end were discarded.
     pub dropped_bytes: u64,
 }
 
-/// How a log is repaired. The journal keeps its records until the next checkpoints, so nothing of these need be written
-/// now.
+/// How much disk I/O the repair of a log does. Writes can be deferred, since the journal still has the data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum RepairMode {
-    /// Files are written and synced now: they hold records that the journal does not have, or that must go.
+    /// The files are written and synced now, since they hold unjournaled or truncated records.
     Synced,
-    /// Files are written now, and synced by the next checkpoint.
+    /// The files are written now, and synced by the next checkpoint.
     FilePosition,
-    /// What the journal has becomes the log's tail again, and no file is touched.
+    /// The journaled data is restored to the log's in-memory tail, and no file is touched.
     Tail,
 }
 
-/// The repair of one log, during the pass over the journal.
+/// The state of one log's repair during the pass over the journal.
 pub(crate) struct LogRepair {
     env: Env,
     files: Arc<OpenFiles>,
@@ -77,21 +75,21 @@ pub(crate) struct LogRepair {
     directory_is_made: bool,
     is_relaxed: bool,
     unsynced_truncation: Option<Offset>,
-    /// The directory for committed records that the last truncation or reset has cut off.
+    /// The backup directory for committed records that the last truncation or reset removed.
     backup_dir: Option<PathBuf>,
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
-    /// A planted bug: producers are taken from the checkpoint also where the log was cut since.
+    /// Enables a planted bug for tests: the checkpoint's producer state is used even after a truncation.
     pub keeps_snapshot: bool,
 }
 
-/// The log as far as it is repaired.
+/// The part of the log that has been recovered so far.
 struct LogInRepair {
     segments: VecDeque<Arc<Segment>>,
     epochs: LeaderEpochs,
     producers: ProducerState,
-    /// Segments, epochs and producers have taken note of everything below.
+    /// The recovered end: all batches below it have been applied to the segments, epochs and producers.
     noted: Offset,
 }
 
@@ -103,7 +101,7 @@ impl LogRepair {
         plan: &RecoveryPlan,
         mode: RepairMode,
     ) -> LogRepair {
-        // If S has moved, the log has a directory with a durable name.
+        // If the recovery point has ever advanced, the log's directory exists durably.
         let is_known = plan.synced.place.position > 0 || plan.synced.place.segment > plan.log_start;
         let backup_dir = (plan.set_aside > 0).then(|| layout::set_aside_dir(&directory, plan.set_aside));
         LogRepair {
@@ -138,19 +136,19 @@ impl LogRepair {
         }
     }
 
-    /// To be called before the first piece.
+    /// Prepares the repair. Must be called before the first journaled range is applied.
     pub fn begin(&mut self, plan: &mut RecoveryPlan) -> Result<(), OpenError> {
         if self.mode != RepairMode::Tail {
             self.make_directory(!plan.ranges.is_empty())?;
         }
         if plan.is_reset && plan.ranges.is_empty() && self.directory_is_made {
-            // A reset log takes appends only when all older files are gone. This one has had none, so some may be left.
+            // A reset log accepts appends only after its old files are gone. This one had none, so files may remain.
             self.clear_directory()?;
         }
         let mut log = self.begin_log(plan)?;
         self.synced = plan.synced;
         if log.noted < plan.synced.offset {
-            // Segments were synced outside the journal since the entry was taken.
+            // Segments were synced outside the journal after the checkpoint, so they must be read.
             self.note_from_files(&mut log, plan.synced)?;
         }
         self.first = log.drop_below(plan.log_start, &plan.ranges);
@@ -171,7 +169,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Takes the log out, and leaves one without a segment in its place.
+    /// Takes the log out of `self`, leaving an empty placeholder.
     fn take_log(&mut self) -> LogInRepair {
         let empty = LogInRepair {
             segments: VecDeque::new(),
@@ -182,7 +180,7 @@ impl LogRepair {
         std::mem::replace(&mut self.log, empty)
     }
 
-    /// Takes the next piece, in the order of the journal.
+    /// Applies the next journaled range, in journal order.
     pub fn take(
         &mut self,
         range: &JournaledRange,
@@ -195,7 +193,7 @@ impl LogRepair {
         taken
     }
 
-    /// To be called after the last piece.
+    /// Completes the repair. Must be called after the last journaled range.
     pub fn finish(mut self) -> Result<RepairedLog, OpenError> {
         let mut log = self.take_log();
         let (mut kept_bytes, mut dropped_bytes) = (0, 0);
@@ -217,7 +215,7 @@ impl LogRepair {
         let last = log.segments.back().expect("a log has a segment").summary();
         let place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
         let end = LogPosition { offset: log.noted, place };
-        // Segments below the log start need no sync any more.
+        // Segments below the log start offset no longer need a sync.
         let synced = if self.synced.place.segment < self.first {
             LogPosition { offset: self.first, place: SegmentPosition { segment: self.first, position: 0 } }
         } else {
@@ -245,7 +243,7 @@ impl LogRepair {
         })
     }
 
-    /// Empties the log: its start is durable, and the records below were not. Only a relaxed log can have such a gap.
+    /// Empties a log whose durable start offset is above its recovered end. Only a `durability=relaxed` log can be so.
     fn reset(&self, log: &mut LogInRepair) {
         log.segments = VecDeque::from([self.empty_segment(self.log_start)]);
         log.noted = self.log_start;
@@ -253,7 +251,7 @@ impl LogRepair {
         log.epochs.truncate_from_start(self.log_start);
     }
 
-    /// Puts one piece into its segment or the tail, as far as it lies above S.
+    /// Restores the part of a journaled range above the recovery point, to its segment or to the in-memory tail.
     fn restore(
         &mut self,
         log: &mut LogInRepair,
@@ -265,7 +263,7 @@ impl LogRepair {
             return self.restore_lost(log, range);
         }
         let (synced, first) = (self.synced, self.first);
-        // Below the log start only the producers are of interest.
+        // Batches below the log start offset are needed only for the producer state.
         let is_dropped = range.place.segment < first;
         if is_dropped && range.to <= log.noted {
             return Ok(());
@@ -280,7 +278,7 @@ impl LogRepair {
             segment
         };
         if !is_dropped && range.place.position > segment.summary().size_bytes {
-            // The records before this piece are lost, and their place in the file stays empty or damaged.
+            // The records before this range are lost, and their space in the file stays empty or damaged.
             segment.skip_to(FilePosition { position: range.place.position, offset: range.from });
         }
         let bytes = match range.source {
@@ -316,7 +314,7 @@ impl LogRepair {
             }
             position += batch.size_bytes() as u32;
             if batch.next_offset() >= range.to {
-                break; // What a truncation has cut off may be gone already.
+                break; // The rest of the range was truncated, and may already be gone from the file.
             }
         }
         let is_doubtful = matches!(range.source, RangeSource::Journal(_)) || range.commit > self.durable_commit;
@@ -328,7 +326,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Reads a direct piece from its segment. `None` if it is not whole.
+    /// Reads directly written data from its segment. Returns `None` if it is missing or fails its checksum.
     fn read_direct_write(
         &self,
         segment: &Segment,
@@ -345,7 +343,7 @@ impl LogRepair {
         Ok((range.is_truncated || is_whole).then_some(bytes))
     }
 
-    /// The segment that begins at `base`. A new one is put behind the last.
+    /// Returns the segment with base offset `base`, and appends a new one if there is none.
     fn segment_at(&self, log: &mut LogInRepair, base: Offset) -> Arc<Segment> {
         if let Some(segment) = log.segments.iter().find(|segment| segment.base_offset() == base) {
             return segment.clone();
@@ -353,7 +351,7 @@ impl LogRepair {
         let segment = self.empty_segment(base);
         if log.segments.len() == 1 && log.segments[0].summary().size_bytes == 0 && base != log.segments[0].base_offset()
         {
-            log.segments.clear(); // The log began with this empty segment.
+            log.segments.clear(); // The log's only segment is an empty placeholder, which the new segment replaces.
         }
         log.segments.push_back(segment.clone());
         segment
@@ -373,9 +371,9 @@ impl LogRepair {
 }
 
 impl LogInRepair {
-    /// Notes the producer and the epoch of the next batch. The caller notes the batch in its segment.
+    /// Applies the next batch to the producer state and leader epochs. The caller adds it to its segment.
     fn note(&mut self, batch: &BatchView<'_>) {
-        // The producers may come from a snapshot that knows this batch already.
+        // The producer state may come from a snapshot that already includes this batch.
         if batch.next_offset() > self.producers.end() {
             self.producers.apply(batch, batch.body());
         }
@@ -383,8 +381,8 @@ impl LogInRepair {
         self.noted = batch.next_offset();
     }
 
-    /// Drops segments that lie wholly below the log start; their files may be gone already. Returns where the first
-    /// segment that stays begins.
+    /// Drops the segments entirely below the log start offset, whose files may already be gone. Returns the base offset
+    /// of the first remaining segment.
     fn drop_below(&mut self, log_start: Offset, ranges: &[JournaledRange]) -> Offset {
         let bases = self.segments.iter().map(|segment| segment.base_offset());
         let ranges = ranges.iter().filter(|range| !matches!(range.source, RangeSource::Lost));

@@ -1,4 +1,4 @@
-//! Reads what lies below S, or never was in the journal, from the files, batch by batch.
+//! Recovers from the segment files the batches that are below the recovery point or were never journaled.
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice};
 use std::ops::ControlFlow;
@@ -16,10 +16,11 @@ use crate::recovery::plan::RecoveryPlan;
 use crate::segment::{FilePosition, Segment, SegmentSummary};
 
 impl LogRepair {
-    /// The log as far as the checkpoint's entry is still true.
+    /// Builds the log from its checkpoint entry, as far as later truncations have left that valid.
     pub(super) fn begin_log(&self, plan: &mut RecoveryPlan) -> Result<LogInRepair, OpenError> {
         let Some(entry) = plan.entry.take() else {
-            // The log is younger than the checkpoint: only a `synced` record can say that its segments hold anything.
+            // The log is newer than the checkpoint, so its segments count as empty unless a `synced` record says
+            // otherwise.
             let base = plan.base;
             return Ok(LogInRepair {
                 segments: VecDeque::from([self.empty_segment(base)]),
@@ -41,7 +42,7 @@ impl LogRepair {
         if let Some(log) = self.after_truncation(plan, &entry, cut)? {
             return Ok(log);
         }
-        // What is left below the cut is read again, from the newest snapshot of the producers on.
+        // The batches below the truncation offset are read again, starting from the latest producer snapshot.
         let left = cut.min(plan.synced.offset);
         let first = segments[0].base_offset;
         let mut log = LogInRepair {
@@ -71,7 +72,7 @@ impl LogRepair {
         } else {
             log.producers.keep_below(left, producers);
         }
-        // Nothing is appended to a compacted segment, whose end does not tell where the log ends.
+        // A compacted segment takes no appends and may end before the log does, so an empty one is added.
         if log.segments.back().is_none_or(|last| last.generation() > 0) {
             log.segments.push_back(self.empty_segment(left));
             log.noted = left;
@@ -83,8 +84,8 @@ impl LogRepair {
         Ok(log)
     }
 
-    /// The log as the record of its cut describes it. `None` if the record says too little, or if no snapshot has the
-    /// producers at the cut.
+    /// Builds the log from the journal record of its truncation. Returns `None` if the record lacks the segment
+    /// summary, or if there is no producer snapshot at the truncation offset.
     fn after_truncation(
         &self,
         plan: &mut RecoveryPlan,
@@ -117,11 +118,11 @@ impl LogRepair {
             .map_err(|error| self.io(error))
     }
 
-    /// Takes note of segments that were synced outside the journal, in the order of their names.
+    /// Recovers the segments that were synced outside the journal, in offset order.
     pub(super) fn note_from_files(&mut self, log: &mut LogInRepair, until: LogPosition) -> Result<(), OpenError> {
         self.note_active(log, until.offset)?;
         for base in self.segment_files()? {
-            // Below the log start there may be a gap, where a relaxed log was reset.
+            // There may be a gap below the log start offset, where a `durability=relaxed` log was reset.
             let follows = base == log.noted || base > log.noted && base <= self.log_start;
             if follows && base < until.offset && base > log.segments[0].base_offset() {
                 log.noted = base;
@@ -135,7 +136,7 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Takes note of what the last segment's file holds below `until`.
+    /// Recovers the batches below `until` from the last segment's file.
     fn note_active(&self, log: &mut LogInRepair, until: Offset) -> Result<u64, OpenError> {
         self.note_while(log, &mut |batch, _| batch.last_offset() < until)
     }
@@ -166,8 +167,8 @@ impl LogRepair {
         Ok(u64::from(segment.summary().size_bytes - before))
     }
 
-    /// Takes what a relaxed log's files hold behind S, as far as it is sound. Returns how many bytes were kept, and how
-    /// many follow these.
+    /// Recovers the valid batches above the recovery point of a `durability=relaxed` log. Returns the bytes kept and
+    /// the bytes that follow them.
     pub(super) fn take_unsynced(&self, log: &mut LogInRepair) -> Result<(u64, u64), OpenError> {
         let kept = self.take_following(log, self.unsynced_truncation.unwrap_or(Offset(i64::MAX)))?;
         let active = log.segments.back().expect("a log has a segment");
@@ -178,9 +179,8 @@ impl LogRepair {
         Ok((kept, size.saturating_sub(active.summary().size_bytes.into())))
     }
 
-    /// Takes the batches that the files hold behind what was noted and below `limit`, as long as each continues the
-    /// last. Writes them again, since a page that is clean in memory may never have reached the disk. Returns how many
-    /// bytes they have.
+    /// Recovers contiguous batches from the files, from the recovered end up to `limit`, and returns their size. They
+    /// are written again, since a clean page in the page cache may never have reached the disk.
     pub(super) fn take_following(&self, log: &mut LogInRepair, limit: Offset) -> Result<u64, OpenError> {
         let mut taken_bytes = 0;
         loop {

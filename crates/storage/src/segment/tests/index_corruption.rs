@@ -1,4 +1,4 @@
-//! What becomes of a segment when its index files lie, are lost or are those of an earlier segment.
+//! Tests of segments whose index files are corrupt, missing, or left over from an earlier segment.
 
 use env::sim::Chance;
 use record::{Offset, Timestamp};
@@ -25,7 +25,7 @@ fn overwrite(model: &Model, kind: FileKind, change: impl FnOnce(&mut Vec<u8>)) {
     file.write_all_at(&[std::io::IoSlice::new(&bytes)], 0).unwrap();
 }
 
-/// Changes the bytes in any way.
+/// Corrupts the bytes in a randomly chosen way.
 fn mangle(bytes: &mut Vec<u8>, chance: &mut Chance) {
     match chance.index(5) {
         0 => bytes.clear(),
@@ -59,7 +59,7 @@ fn reads_are_right_whatever_the_index_files_hold() {
                 model.segment.offset_for_timestamp(Timestamp(target), Model::BASE, written, &mut decompressor).unwrap();
             let expected =
                 model.places.iter().find(|place| place.max_timestamp.0 >= target).map(|place| place.max_timestamp);
-            // Records before the last of a batch are a millisecond older.
+            // The records before the last one in a batch are a millisecond older.
             let is_near = |timestamp: Timestamp| (target..target + 10).contains(&timestamp.0);
             assert_eq!(found.is_some(), expected.is_some(), "seed {seed}");
             assert!(found.is_none_or(|found| is_near(found.timestamp)), "seed {seed}: {found:?} for {target}");
@@ -70,7 +70,7 @@ fn reads_are_right_whatever_the_index_files_hold() {
 #[test]
 fn an_entry_that_points_to_another_batch_is_found_out_when_it_is_used() {
     let mut model = grown(3);
-    // Every entry now has the position of the next batch. The positions still rise, so only the log can tell.
+    // Each entry is changed to point to the next batch. Positions still increase, so only the log reveals the error.
     let places = model.places.clone();
     overwrite(&model, FileKind::OffsetIndex, |bytes| {
         for entry in bytes.chunks_exact_mut(8) {
@@ -92,7 +92,7 @@ fn one_false_entry_among_true_ones_is_found_out() {
         let mut model = grown(4);
         let next = model.places.iter().find(|place| place.position > position(&index, at)).unwrap().position;
         if next >= position(&index, at + 1) {
-            continue; // The positions would not rise any more, which loading finds.
+            continue; // This change would make the positions stop increasing, which loading the index already detects.
         }
         overwrite(&model, FileKind::OffsetIndex, |bytes| {
             bytes[at * 8 + 4..at * 8 + 8].copy_from_slice(&next.to_be_bytes());
@@ -182,7 +182,7 @@ fn damage_in_the_log_is_an_error_with_file_and_place_and_no_more_is_lost() {
     let model = grown(6);
     let places = model.places.clone();
     let rotten = places[150];
-    // The magic is damaged, so there is no batch any more.
+    // Corrupts the magic byte, so that the batch cannot be parsed.
     model.disk.rot(model.segment.path(FileKind::Log), u64::from(rotten.position) + 16, 0xff);
     let read = |segment: &Segment, from: Offset| {
         let request =

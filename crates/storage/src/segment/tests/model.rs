@@ -1,4 +1,4 @@
-//! A segment, and beside it the list of its batches.
+//! A test model that pairs a segment with a plain list of its batches.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -18,9 +18,9 @@ pub struct Model {
     pub chance: Chance,
     pub batches: Vec<Vec<u8>>,
     pub places: Vec<BatchPosition>,
-    // How many batches are in the file.
+    // How many batches have been written to the file.
     pub written: usize,
-    // Each removed file is a doubt: nothing else removes index files of a segment that is not empty.
+    // Counts removed files. Only an index invalidation removes files of a non-empty segment.
     pub removed_files: Arc<AtomicUsize>,
 }
 
@@ -57,7 +57,7 @@ impl Model {
         Segment::new(&files, Path::new(Self::DIRECTORY).into(), summary, IndexSettings::default())
     }
 
-    /// Appends a batch of this many records, the last of which has this timestamp, padded to this size.
+    /// Appends a batch of `records` records, padded to `size_bytes`. The last record has `timestamp`.
     pub fn append_sized(&mut self, records: i64, timestamp: Timestamp, size_bytes: usize) {
         let build = |padding: usize| {
             let mut builder = BatchBuilder::default();
@@ -98,19 +98,19 @@ impl Model {
         batches.checked_sub(1).map_or(start, |last| self.places[last].end())
     }
 
-    /// Forgets all but the first `count` batches.
+    /// Keeps only the first `count` batches in the model.
     pub fn truncate(&mut self, count: usize) {
         self.batches.truncate(count);
         self.places.truncate(count);
         self.written = self.written.min(count);
     }
 
-    /// Whether the segment has doubted an index since the last call.
+    /// Whether the segment has invalidated its indexes since the last call.
     pub fn has_invalidated_index(&self) -> bool {
         self.removed_files.swap(0, Ordering::Relaxed) > 0
     }
 
-    /// Writes these batches in one piece.
+    /// Writes these batches to the segment file in one write.
     pub fn write(&mut self, batches: Range<usize>) {
         self.segment.open_or_create().unwrap();
         let position = self.end_of(batches.start).position;
@@ -129,7 +129,7 @@ impl Model {
         self.disk.visible(self.segment.path(kind)).unwrap()
     }
 
-    /// Reads from this offset on, relative to the base, with this many batches in the file.
+    /// Reads from `offset`, relative to the base offset, as if only the first `batches` batches were written.
     pub fn read_at(&self, offset: i64, batches: usize) -> ReadResult {
         let request = ReadRequest {
             from: Self::BASE + offset,
@@ -141,7 +141,7 @@ impl Model {
         self.segment.read(&request, Access::Blocking).unwrap()
     }
 
-    /// Checks reads from every offset, with random bounds, against the list.
+    /// Reads from every offset with random limits, and compares the results with the model.
     pub fn check(&mut self) {
         let places = self.places.clone();
         let written = self.end_of(self.written);

@@ -1,4 +1,4 @@
-//! Reads with and without waiting.
+//! Tests of blocking and non-blocking segment reads.
 
 use record::{Offset, Timestamp};
 
@@ -63,7 +63,7 @@ fn a_read_that_may_not_wait_says_so_and_finds_the_same_once_it_is_warm() {
     let cached = |model: &Model| model.segment.read(&request, Access::Cached).unwrap();
     model.check_located(&request, &cached(&model), &places);
 
-    // The file is closed, and even opening it may wait.
+    // A non-blocking read must not even open the closed file.
     assert!(model.segment.close_if_idle());
     let before = model.disk.take_work();
     assert!(matches!(cached(&model), ReadResult::Cold));
@@ -85,7 +85,7 @@ fn a_gap_between_batches_is_stepped_over() {
     let mut model = Model::new(12);
     model.append_sized(2, Timestamp(1), 100);
     model.write_all();
-    // The next batch begins further on, as after a compaction, or a log start beyond the end.
+    // The next batch begins after an offset gap, as it would after compaction.
     let mut bytes = model.batches[0].clone();
     record::BatchMut::parse(&mut bytes).unwrap().set_base_offset(Model::BASE + 50);
     let place = BatchPosition::of(&record::BatchView::parse(&bytes).unwrap(), 100);
@@ -113,7 +113,7 @@ fn truncated_batches_are_gone_and_later_appends_are_found() {
             model.segment.write_indexes(model.end()).unwrap();
         }
         for _ in 0..30 {
-            model.append_random(Timestamp(2)); // In the tail only.
+            model.append_random(Timestamp(2)); // These batches stay in memory and are not written to the file.
         }
         let records = (model.end().offset - Model::BASE) as u64;
         let to = Model::BASE + model.chance.in_range(0..records + 2) as i64;
@@ -128,7 +128,7 @@ fn truncated_batches_are_gone_and_later_appends_are_found() {
         model.places.iter().for_each(|place| expected.add(place));
         assert_eq!(model.segment.summary(), expected, "seed {seed} to {to}");
         if kept > 0 && model.chance.happens(0.5) {
-            model.check(); // Between the cut in memory and that of the files.
+            model.check(); // Reads must be correct after the in-memory truncation, even before the files are truncated.
         }
         model.segment.truncate_files().unwrap();
         let len = model.disk.visible(model.segment.path(FileKind::Log)).unwrap().len();
@@ -141,7 +141,7 @@ fn truncated_batches_are_gone_and_later_appends_are_found() {
         model.segment.seal().unwrap();
         model.check();
         model.segment.sync().unwrap();
-        // A new process trusts its checkpoint for the summary, and nothing else.
+        // Simulates a restart, after which only the summary from the checkpoint is known.
         model.segment = Model::open(&model.disk, model.segment.summary());
         model.check();
         assert!(kept == 0 || !model.has_invalidated_index(), "seed {seed}: a truncation leaves no wrong index entry");

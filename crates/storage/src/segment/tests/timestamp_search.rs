@@ -1,11 +1,11 @@
-//! Searches by time against the list.
+//! Tests that compare timestamp lookups in a segment with a linear search of its records.
 
 use record::{BatchView, Decompressor, Offset, Records, Timestamp};
 
 use super::super::*;
 use super::model::Model;
 
-/// Timestamps that mostly rise, sometimes stay, sometimes fall back far.
+/// Builds a segment whose timestamps mostly increase, but sometimes repeat or jump far back.
 fn grown(seed: u64) -> Model {
     let mut model = Model::new(seed);
     let mut now = 1000;

@@ -1,5 +1,5 @@
-//! A file is closed only when all that was written to it is synced: the kernel forgets a failed write-back of a file that
-//! nobody has open.
+//! Tests that a segment file stays open until all writes are synced, because the kernel forgets a writeback error of a
+//! file that nobody has open.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -12,7 +12,7 @@ use record::Timestamp;
 use super::super::*;
 use super::model::Model;
 
-/// A file during whose writes somebody else syncs the segment.
+/// A file wrapper that syncs the segment in the middle of each write, as another thread might.
 struct SyncedMeanwhile {
     file: Arc<dyn File>,
     segment: Weak<Segment>,
