@@ -62,19 +62,16 @@ pub(crate) struct CheckpointEntry {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum CheckpointError {
+    /// The checksum does not match the content.
     Checksum,
     /// The checksum is valid but the content is inconsistent: a bug in Ottla, or a forged file.
-    Content {
-        entry: u32,
-    },
+    Content { entry: u32 },
+    /// The file does not begin with a checkpoint's magic bytes.
     Magic,
-    Short {
-        bytes: usize,
-        needed: u64,
-    },
-    Version {
-        version: u16,
-    },
+    /// The file is shorter than its header or its length field requires.
+    Short { bytes: usize, needed: u64 },
+    /// The format version is unknown to this build.
+    Version { version: u16 },
 }
 
 /// Encodes a checkpoint, one log entry at a time.

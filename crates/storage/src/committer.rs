@@ -38,24 +38,20 @@ pub(crate) struct Committer {
 }
 
 pub(crate) enum CommitStage {
+    /// Collecting the logs that have new data or operations.
     Gather,
     /// Writing large data straight to segments. This comes first, so that after a failure the journal can take the
     /// data.
-    WriteDirect {
-        next: usize,
-    },
+    WriteDirect { next: usize },
     /// The commit batch is complete and needs a position in the journal.
-    Place {
-        kind: CommitBatchKind,
-    },
+    Place { kind: CommitBatchKind },
     /// The commit batch is waiting for the sync of an empty one that points to the next journal file.
-    SyncNextFile {
-        kind: CommitBatchKind,
-    },
-    Write {
-        kind: CommitBatchKind,
-    },
+    SyncNextFile { kind: CommitBatchKind },
+    /// Writing the commit batch to the journal.
+    Write { kind: CommitBatchKind },
+    /// Syncing the journal file.
     Sync,
+    /// Waiting for the syncs of the segments that were written directly.
     SyncDirect,
 }
 

@@ -46,38 +46,19 @@ impl MetaProperties {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum MetaError {
     /// The file's checksum does not match its content.
-    Damaged {
-        path: String,
-    },
+    Damaged { path: String },
     /// The directory belongs to another cluster or node.
-    Foreign {
-        path: String,
-        key: &'static str,
-        found: String,
-        expected: String,
-    },
-    Io {
-        path: String,
-        error: String,
-    },
-    Line {
-        path: String,
-        line: usize,
-    },
+    Foreign { path: String, key: &'static str, found: String, expected: String },
+    /// The file or its directory could not be read or written.
+    Io { path: String, error: String },
+    /// This line of the file is not of the form `key=value`.
+    Line { path: String, line: usize },
     /// The format version is unknown: a newer Ottla or another program wrote the file.
-    Format {
-        path: String,
-        found: String,
-    },
-    Missing {
-        path: String,
-        key: &'static str,
-    },
+    Format { path: String, found: String },
+    /// A required key is missing or has an invalid value.
+    Missing { path: String, key: &'static str },
     /// The directory has logs but no `meta.properties`: the file was removed, or the logs are Apache Kafka's.
-    OnlyLogs {
-        directory: String,
-        log: String,
-    },
+    OnlyLogs { directory: String, log: String },
 }
 
 /// Reads `meta.properties`. Returns `None` if the directory was never completely formatted. Without an `identity`, the

@@ -33,14 +33,10 @@ pub struct UnknownCompression {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum CompressionError {
     /// The compressed data is invalid.
-    Corrupt {
-        compression: Compression,
-        reason: String,
-    },
+    Corrupt { compression: Compression, reason: String },
     /// The decompressed size would exceed the caller's limit, as with a decompression bomb.
-    TooLarge {
-        size_bytes_max: usize,
-    },
+    TooLarge { size_bytes_max: usize },
+    /// The batch's attributes name an unknown codec.
     Unknown(UnknownCompression),
 }
 

@@ -96,23 +96,16 @@ pub enum CleanerProgress {
 /// Why a cleaner run failed. The old segments are untouched, and the caller must remove the new file.
 #[derive(Debug)]
 pub enum CompactionError {
-    Compression {
-        offset: Offset,
-        error: CompressionError,
-    },
+    /// The batch at this offset cannot be decompressed.
+    Compression { offset: Offset, error: CompressionError },
     /// The new segment would exceed 2 GiB.
     Full,
-    Rewrite {
-        offset: Offset,
-        error: RewriteError,
-    },
+    /// The records of the batch at this offset cannot be parsed.
+    Rewrite { offset: Offset, error: RewriteError },
+    /// Reading or writing a segment file failed.
     Segment(SegmentError),
     /// An old segment is damaged.
-    Source {
-        base_offset: Offset,
-        position: u32,
-        fault: Fault,
-    },
+    Source { base_offset: Offset, position: u32, fault: Fault },
 }
 
 /// How many bytes one step reads.

@@ -50,28 +50,18 @@ struct CheckpointPlan {
 
 enum CheckpointStage {
     /// Flushes the in-memory tails that held durable data when the checkpoint began.
-    WriteOut {
-        logs: VecDeque<Weak<Log>>,
-    },
-    Sync {
-        segments: VecDeque<DirtySegment>,
-    },
-    SyncNames {
-        directories: Vec<Arc<Path>>,
-    },
+    WriteOut { logs: VecDeque<Weak<Log>> },
+    /// Syncs the segments that have unsynced data.
+    Sync { segments: VecDeque<DirtySegment> },
+    /// Syncs the directories in which files were created or removed.
+    SyncNames { directories: Vec<Arc<Path>> },
     /// Captures the state of each log. The logs in `waits` were captured with end offsets that are not yet durable.
-    Capture {
-        after: Option<u64>,
-        builder: CheckpointBuilder,
-        waits: VecDeque<(Weak<Log>, Offset)>,
-    },
-    Wait {
-        builder: CheckpointBuilder,
-        waits: VecDeque<(Weak<Log>, Offset)>,
-    },
-    Write {
-        bytes: Vec<u8>,
-    },
+    Capture { after: Option<u64>, builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
+    /// Waits until the captured end offsets are durable in the journal.
+    Wait { builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
+    /// Overwrites the older checkpoint file.
+    Write { bytes: Vec<u8> },
+    /// Syncs the checkpoint file.
     SyncFile,
 }
 

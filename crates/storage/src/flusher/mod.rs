@@ -47,31 +47,17 @@ pub(crate) struct FlusherWork {
 
 pub(crate) enum FlusherJob {
     /// Apply a truncation or reset whose journal record is durable.
-    Truncation {
-        log: Arc<Log>,
-    },
-    DropSegments {
-        log: Arc<Log>,
-    },
+    Truncation { log: Arc<Log> },
+    /// Drop the segments below the log start offset.
+    DropSegments { log: Arc<Log> },
     /// Create the active segment's file and sync its directory.
-    CreateFile {
-        log: Arc<Log>,
-    },
+    CreateFile { log: Arc<Log> },
     /// Prepare a truncation or reset, back up the removed records if `sets_aside` is true, and journal the change.
-    PlanTruncation {
-        log: Arc<Log>,
-        goal: TruncationTarget,
-        sets_aside: bool,
-        sender: TruncationSender,
-    },
-    RemoveLog {
-        log: Arc<Log>,
-    },
+    PlanTruncation { log: Arc<Log>, goal: TruncationTarget, sets_aside: bool, sender: TruncationSender },
+    /// Remove the files and the directory of a deleted log.
+    RemoveLog { log: Arc<Log> },
     /// Remove the files of segments that compaction has replaced.
-    RemoveSegments {
-        log: Arc<Log>,
-        removed: VecDeque<Arc<Segment>>,
-    },
+    RemoveSegments { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
 }
 
 impl FlusherJob {

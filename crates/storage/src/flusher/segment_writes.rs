@@ -212,17 +212,14 @@ impl Flusher {
 }
 
 enum NextWrite {
+    /// The log has no durable data left to write.
     Nothing,
     /// Enough index entries are pending to be worth a write.
     Index(Arc<Segment>, FilePosition),
     /// The segment is full and completely written. The offset is the base offset of the next one.
     Seal(Arc<Segment>, Offset),
-    Write {
-        segment: Arc<Segment>,
-        position: u32,
-        end: Offset,
-        parts: Vec<Bytes>,
-    },
+    /// Write these batches, which end at offset `end`, at this byte position of the segment.
+    Write { segment: Arc<Segment>, position: u32, end: Offset, parts: Vec<Bytes> },
 }
 
 fn next_write(state: &mut LogState) -> NextWrite {

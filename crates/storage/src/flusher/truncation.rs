@@ -33,13 +33,9 @@ pub(crate) enum TruncationTarget {
 /// The state of the log after the truncation or reset.
 enum TruncationOutcome {
     /// `left` is the remaining last segment, and `producers` is the producer state at its end.
-    Truncation {
-        left: SegmentSummary,
-        producers: ProducerState,
-    },
-    Reset {
-        start: Offset,
-    },
+    Truncation { left: SegmentSummary, producers: ProducerState },
+    /// The log is empty and begins at `start`.
+    Reset { start: Offset },
 }
 
 /// A truncation or reset that is being prepared and has not been handed to the committer yet.

@@ -26,20 +26,14 @@ pub(super) struct TruncationBackup {
 enum BackupStage {
     /// Waiting until all appended data is in the segment files.
     WriteOut,
+    /// Creating the backup directory.
     MakeDirectory,
     /// Copying the part of the last segment that will be truncated, from position `from` on.
-    Copy {
-        file: Arc<dyn File>,
-        source: Arc<Segment>,
-        from: u32,
-        copied: u32,
-    },
-    SyncSegments {
-        segments: Vec<Arc<Segment>>,
-    },
-    SyncNames {
-        directories: Vec<PathBuf>,
-    },
+    Copy { file: Arc<dyn File>, source: Arc<Segment>, from: u32, copied: u32 },
+    /// Syncing the segments that will be moved to the backup directory.
+    SyncSegments { segments: Vec<Arc<Segment>> },
+    /// Syncing the directories that the backup has changed.
+    SyncNames { directories: Vec<PathBuf> },
 }
 
 const COPIED_BYTES: usize = 1 << 20;

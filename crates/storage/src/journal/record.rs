@@ -28,76 +28,34 @@ pub(crate) struct SegmentPosition {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Body<'a> {
-    Create {
-        topic_id: TopicId,
-        partition: i32,
-        durability: Durability,
-        log_start: Offset,
-        topic: &'a str,
-    },
-    Data {
-        end: Offset,
-        place: SegmentPosition,
-        batches: &'a [u8],
-    },
+    /// A log is created.
+    Create { topic_id: TopicId, partition: i32, durability: Durability, log_start: Offset, topic: &'a str },
+    /// Record batches that end at offset `end`, byte for byte as they are stored at `place`.
+    Data { end: Offset, place: SegmentPosition, batches: &'a [u8] },
+    /// The log is deleted.
     Delete,
     /// Marks the offsets `from..to` as damaged or lost.
-    Faulty {
-        from: Offset,
-        to: Offset,
-    },
+    Faulty { from: Offset, to: Offset },
     /// The position and checksum of data that was written straight to its segment.
-    DirectWrite {
-        end: Offset,
-        place: SegmentPosition,
-        size_bytes: u32,
-        crc: u32,
-    },
-    /// The log is truncated. `left` describes its last segment afterwards.
-    Truncation {
-        to: Offset,
-        /// The log's latest leader epoch.
-        epoch: LeaderEpoch,
-        /// The replica's high watermark after the truncation.
-        high_watermark: Offset,
-        /// The number of the backup directory in `set-aside/` that has the removed records, or 0 if there is none.
-        set_aside: u32,
-        left: SegmentSummary,
-    },
-    LogStart {
-        to: Offset,
-    },
+    DirectWrite { end: Offset, place: SegmentPosition, size_bytes: u32, crc: u32 },
+    /// The log is truncated. `left` describes its last segment afterwards. `epoch` is its latest leader epoch, and
+    /// `high_watermark` the value after the truncation. `set_aside` numbers the backup directory, or is 0 without one.
+    Truncation { to: Offset, epoch: LeaderEpoch, high_watermark: Offset, set_aside: u32, left: SegmentSummary },
+    /// The log start offset advances.
+    LogStart { to: Offset },
     /// A compacted segment, already durable, replaces the segments whose base offsets are in `from..to`.
-    Replace {
-        from: Offset,
-        to: Offset,
-        /// Everything below this offset has been compacted.
-        compacted_end: Offset,
-        summary: SegmentSummary,
-    },
-    /// The log is emptied and restarts at a new offset.
-    Reset {
-        log_start: Offset,
-        /// The base offset of the first segment. It may be below `log_start`, which can lie within a batch.
-        base: Offset,
-        /// The number of the backup directory in `set-aside/`, or 0 if there is none.
-        set_aside: u32,
-    },
-    SwapIn {
-        entry: &'a [u8],
-    },
+    /// Everything below `compacted_end` has then been compacted.
+    Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
+    /// The log is emptied and restarts at a new offset. Its first segment begins at `base`, which may be below
+    /// `log_start` if that lies within a batch. `set_aside` numbers the backup directory, or is 0 without one.
+    Reset { log_start: Offset, base: Offset, set_aside: u32 },
+    /// A log arrives from another log directory. The format reserves this kind, but no release writes it.
+    SwapIn { entry: &'a [u8] },
     /// Everything below `end` is in synced segments. Written once for a log that an earlier release kept outside the
     /// journal (`durability=relaxed`); those releases wrote it regularly.
-    Synced {
-        end: Offset,
-        place: SegmentPosition,
-        durability: Durability,
-    },
+    Synced { end: Offset, place: SegmentPosition, durability: Durability },
     /// The truncation record of earlier releases.
-    LegacyTruncation {
-        to: Offset,
-        epoch: LeaderEpoch,
-    },
+    LegacyTruncation { to: Offset, epoch: LeaderEpoch },
 }
 
 impl Body<'_> {

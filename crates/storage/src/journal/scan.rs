@@ -65,63 +65,31 @@ pub(crate) struct ScannedRecord {
 /// The body of a journal record without its record batches, which are read only when needed.
 #[derive(Clone, Debug)]
 pub(crate) enum ScannedBody {
-    Create {
-        topic_id: TopicId,
-        name: TopicPartition,
-        durability: Durability,
-        log_start: Offset,
-    },
-    Data {
-        end: Offset,
-        place: SegmentPosition,
-        journal: JournalPosition,
-        size_bytes: u32,
-    },
-    Truncation {
-        to: Offset,
-        high_watermark: Offset,
-        set_aside: u32,
-        left: SegmentSummary,
-    },
+    /// A log is created.
+    Create { topic_id: TopicId, name: TopicPartition, durability: Durability, log_start: Offset },
+    /// Record batches that belong at `place` in a segment, and are stored at `journal`.
+    Data { end: Offset, place: SegmentPosition, journal: JournalPosition, size_bytes: u32 },
+    /// The log is truncated. `left` describes its last segment afterwards.
+    Truncation { to: Offset, high_watermark: Offset, set_aside: u32, left: SegmentSummary },
+    /// The log is deleted.
     Delete,
-    Faulty {
-        from: Offset,
-        to: Offset,
-    },
-    DirectWrite {
-        end: Offset,
-        place: SegmentPosition,
-        size_bytes: u32,
-        crc: u32,
-    },
-    LogStart {
-        to: Offset,
-    },
+    /// The offsets `from..to` are damaged or lost.
+    Faulty { from: Offset, to: Offset },
+    /// The position and checksum of data that was written straight to its segment.
+    DirectWrite { end: Offset, place: SegmentPosition, size_bytes: u32, crc: u32 },
+    /// The log start offset advances.
+    LogStart { to: Offset },
     /// A damaged record in a durable commit batch. Its log id and previous end offset are unverified.
-    Lost {
-        kind: u8,
-        /// The record's end offset, if its record batches confirm it.
-        confirmed_end: Option<Offset>,
-    },
-    Replace {
-        from: Offset,
-        to: Offset,
-        compacted_end: Offset,
-        summary: SegmentSummary,
-    },
-    Reset {
-        log_start: Offset,
-        base: Offset,
-        set_aside: u32,
-    },
-    Synced {
-        end: Offset,
-        place: SegmentPosition,
-        durability: Durability,
-    },
-    LegacyTruncation {
-        to: Offset,
-    },
+    /// `confirmed_end` is its end offset, if its record batches confirm it.
+    Lost { kind: u8, confirmed_end: Option<Offset> },
+    /// A compacted segment replaces the segments whose base offsets are in `from..to`.
+    Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
+    /// The log is emptied and restarts at a new offset.
+    Reset { log_start: Offset, base: Offset, set_aside: u32 },
+    /// Everything below `end` is in synced segments.
+    Synced { end: Offset, place: SegmentPosition, durability: Durability },
+    /// The truncation record of earlier releases.
+    LegacyTruncation { to: Offset },
     /// A record kind that the format defines but no release writes yet.
     Unsupported,
 }

@@ -30,31 +30,24 @@ pub struct AppendedBatch {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum AppendError {
+    /// The log has been deleted.
     Deleted,
     /// The fetched batches do not continue the follower's log.
-    NotContiguous {
-        expected: Offset,
-        found: Offset,
-    },
+    NotContiguous { expected: Offset, found: Offset },
     /// The data fetched from the leader has no valid batch at this byte position.
-    CorruptBatch {
-        position: usize,
-    },
+    CorruptBatch { position: usize },
     /// A fetched batch has an older leader epoch than the follower's log.
-    OldEpoch {
-        latest: LeaderEpoch,
-        found: LeaderEpoch,
-    },
+    OldEpoch { latest: LeaderEpoch, found: LeaderEpoch },
+    /// The log directory is offline or shutting down.
     Offline,
     /// The log has run out of offsets.
     Overflow,
     /// A truncation is in progress. `LogDir::capacity_changed` is notified when it ends.
     Paused,
+    /// The batch has an invalid producer epoch, sequence number or transaction state.
     Producer(ProducerError),
     /// Acknowledged records after this offset may have been lost, so their offsets must not be reused.
-    UnknownEnd {
-        end: Offset,
-    },
+    UnknownEnd { end: Offset },
 }
 
 impl Log {

@@ -61,23 +61,17 @@ pub enum ReadError {
     /// The read needs blocking disk I/O. The caller should retry with `LogDir::read_cold`.
     Cold,
     /// A batch failed its check, but a scan of the segment found no damage.
-    Corrupt {
-        name: TopicPartition,
-        position: u64,
-        reason: String,
-    },
+    Corrupt { name: TopicPartition, position: u64, reason: String },
+    /// The log has been deleted.
     Deleted,
     /// The records in this range are damaged or lost.
-    Faulty {
-        name: TopicPartition,
-        range: Range<Offset>,
-    },
+    Faulty { name: TopicPartition, range: Range<Offset> },
+    /// A segment file could not be read.
     Io(String),
+    /// The log directory is offline.
     Offline,
-    OutOfRange {
-        log_start: Offset,
-        log_end: Offset,
-    },
+    /// The fetch offset is below the log start offset or above the log end offset.
+    OutOfRange { log_start: Offset, log_end: Offset },
 }
 
 impl Log {

@@ -29,20 +29,16 @@ pub struct Snapshot {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SnapshotError {
-    Checksum {
-        stored: u32,
-        computed: u32,
-    },
+    /// A checksum does not match the content.
+    Checksum { stored: u32, computed: u32 },
     /// The checksums are valid but the content is inconsistent, which means a bug in the writer.
     Content,
-    Length {
-        stored: usize,
-        bytes: usize,
-    },
+    /// A length field does not match the size of the snapshot.
+    Length { stored: usize, bytes: usize },
+    /// The bytes do not begin with the magic of a producer snapshot.
     Magic,
-    Version {
-        version: u16,
-    },
+    /// The format version is unknown to this build.
+    Version { version: u16 },
 }
 
 const MAGIC: [u8; 4] = *b"OTPS";

@@ -9,24 +9,16 @@ use crate::meta_properties::MetaError;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum OpenError {
     /// Both checkpoints are invalid, so it is unknown which records were acknowledged.
-    Checkpoints {
-        directory: String,
-        reasons: [String; 2],
-    },
-    Io {
-        path: String,
-        error: String,
-    },
+    Checkpoints { directory: String, reasons: [String; 2] },
+    /// A disk operation on this path failed.
+    Io { path: String, error: String },
     /// The journal lacks acknowledged records or is inconsistent.
-    Journal {
-        directory: String,
-        error: String,
-    },
+    Journal { directory: String, error: String },
     /// Another process has locked the directory.
-    Locked {
-        directory: String,
-    },
+    Locked { directory: String },
+    /// The `meta.properties` file is invalid, or belongs to another cluster or node.
     Meta(MetaError),
+    /// A segment could not be read or repaired.
     Segment(String),
 }
 

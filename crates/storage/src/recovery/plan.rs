@@ -73,11 +73,10 @@ pub(crate) struct JournaledRange {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RangeSource {
+    /// The data is in the journal, at this position.
     Journal(JournalPosition),
     /// The data was written straight to its segment, and has this checksum.
-    Direct {
-        crc: u32,
-    },
+    Direct { crc: u32 },
     /// The journal record is lost, but the segments may have the data.
     Lost,
 }
@@ -108,30 +107,15 @@ impl JournaledRange {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum ReplayError {
     /// Records were acknowledged up to `expected`, but the journal ends earlier.
-    EndsEarly {
-        log_id: u64,
-        expected: Offset,
-        end: Offset,
-    },
-    Gap {
-        log_id: u64,
-        commit: u64,
-        expected: Offset,
-        found: Offset,
-    },
-    UnknownLog {
-        log_id: u64,
-        commit: u64,
-    },
+    EndsEarly { log_id: u64, expected: Offset, end: Offset },
+    /// A journal record does not continue at the log's end offset.
+    Gap { log_id: u64, commit: u64, expected: Offset, found: Offset },
+    /// A journal record refers to a log that was never created.
+    UnknownLog { log_id: u64, commit: u64 },
     /// Compaction replaced segments that are not synced according to the checkpoint.
-    Replaced {
-        log_id: u64,
-        commit: u64,
-    },
+    Replaced { log_id: u64, commit: u64 },
     /// The journal has a record kind that this build does not support.
-    Unsupported {
-        commit: u64,
-    },
+    Unsupported { commit: u64 },
 }
 
 pub(crate) struct RecoveryPlans {

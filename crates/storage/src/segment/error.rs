@@ -18,23 +18,17 @@ pub struct SegmentError {
 pub enum Fault {
     /// There is no valid batch header where a batch must begin.
     Batch(BatchError),
+    /// The batch cannot be decompressed.
     Compression(CompressionError),
-    Crc {
-        stored: u32,
-        computed: u32,
-    },
+    /// The batch's CRC does not match its content.
+    Crc { stored: u32, computed: u32 },
     /// The batch's leader epoch differs from the one in the leader epoch cache.
-    Epoch {
-        expected: LeaderEpoch,
-        found: LeaderEpoch,
-    },
+    Epoch { expected: LeaderEpoch, found: LeaderEpoch },
+    /// A disk operation failed.
     Io(io::Error),
     /// The batch's offsets overlap those of its neighbours, or its last offset is below its base offset.
-    Offsets {
-        expected_min: Offset,
-        base: Offset,
-        last: Offset,
-    },
+    Offsets { expected_min: Offset, base: Offset, last: Offset },
+    /// The batch's records cannot be parsed.
     Records(RecordError),
 }
 

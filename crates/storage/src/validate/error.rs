@@ -75,21 +75,12 @@ const LENGTH_MIN: i32 = 14;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordFault {
+    /// The record has no key, but the topic is compacted.
     NoKey,
-    Timestamp {
-        timestamp: Timestamp,
-        offset: Offset,
-        earliest: Timestamp,
-        latest: Timestamp,
-    },
+    /// The record's timestamp is outside the range that the topic allows.
+    Timestamp { timestamp: Timestamp, offset: Offset, earliest: Timestamp, latest: Timestamp },
     /// The producer has set the timestamp type to LogAppendTime.
-    TimestampType {
-        offset: Offset,
-        timestamp: Timestamp,
-        key_bytes: i64,
-        value_bytes: i64,
-        skips_bytes: bool,
-    },
+    TimestampType { offset: Offset, timestamp: Timestamp, key_bytes: i64, value_bytes: i64, skips_bytes: bool },
 }
 
 impl RecordFaults {
