@@ -42,20 +42,20 @@ pub fn dump(
         match kind {
             FileKind::Log => return segment(&*file, depth, decode, out).map(|()| true).map_err(io),
             FileKind::OffsetIndex => {
-                let entries = entries_of_offsets(base, &whole(&*file).map_err(io)?);
+                let entries = entries_of_offsets(base, &read_all(&*file).map_err(io)?);
                 let lines =
                     entries.iter().map(|(offset, at)| Line::new().number("offset", offset.0).number("position", *at));
                 lines.into_iter().all(out);
             }
             FileKind::TimeIndex => {
-                let entries = entries_of_times(base, &whole(&*file).map_err(io)?);
+                let entries = entries_of_times(base, &read_all(&*file).map_err(io)?);
                 let line = |(time, offset): &(record::Timestamp, record::Offset)| {
                     Line::new().number("timestamp", time.0).number("offset", offset.0)
                 };
                 entries.iter().map(line).all(out);
             }
             FileKind::ProducerSnapshot => {
-                match Snapshot::decode(&whole(&*file).map_err(io)?) {
+                match Snapshot::decode(&read_all(&*file).map_err(io)?) {
                     Ok(snapshot) => internal_file_dump::producers(&snapshot, false).into_iter().all(out),
                     Err(error) => out(Line::new().text("damaged", error)),
                 };
@@ -70,13 +70,13 @@ pub fn dump(
     }
     if layout::CHECKPOINTS.contains(&&*name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
-        internal_file_dump::checkpoint(&whole(&*file).map_err(io)?, out);
+        internal_file_dump::checkpoint(&read_all(&*file).map_err(io)?, out);
         return Ok(true);
     }
     Ok(false)
 }
 
-fn whole(file: &dyn File) -> std::io::Result<Vec<u8>> {
+pub(super) fn read_all(file: &dyn File) -> std::io::Result<Vec<u8>> {
     let mut bytes = vec![0; file.len()?.min(u32::MAX.into()) as usize];
     let read = file.read_at(&mut bytes, 0)?;
     bytes.truncate(read);

@@ -292,7 +292,7 @@ impl InspectedLog<'_> {
             let from = FilePosition { position: at.place.position, offset: at.offset };
             let (mut next, mut position, mut batches) = (at.offset, at.place.position, 0);
             let mut epoch_check = EpochCheck::of(self.plan);
-            let scanned = segment.scan_file(&*file, from, len, &mut |batch, place| {
+            segment.scan_file(&*file, from, len, &mut |batch, place| {
                 if batch.base_offset() != next {
                     return ControlFlow::Break(());
                 }
@@ -300,8 +300,7 @@ impl InspectedLog<'_> {
                 epoch_check.see(&place, batch.partition_leader_epoch());
                 batches += 1;
                 ControlFlow::Continue(())
-            });
-            scanned.map_err(|error| OpenError::Segment(error.to_string()))?;
+            })?;
             report.batches += batches;
             report.log_end = report.log_end.max(next);
             if let Some((why, place)) = epoch_check.wrong() {
@@ -346,8 +345,7 @@ impl InspectedLog<'_> {
         let none = LeaderEpochs::default();
         let entry = self.plan.entry.as_ref().filter(|entry| entry.end >= written.offset);
         let epochs = entry.map_or(&none, |entry| &entry.epochs);
-        let segment_error = |error: crate::segment::SegmentError| OpenError::Segment(error.to_string());
-        let damage = segment.find_damage(&*file, written, epochs).map_err(segment_error)?;
+        let damage = segment.find_damage(&*file, written, epochs)?;
         for (damage, fault) in &damage {
             findings.push(found(fault, damage.positions.clone(), damage.offsets.clone()));
         }
@@ -366,13 +364,7 @@ impl InspectedLog<'_> {
     /// Reads all of a small file. Returns `None` if it does not exist.
     pub(super) fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
         let Some(file) = self.open(path)? else { return Ok(None) };
-        let read = || {
-            let mut bytes = vec![0; file.len()?.min(u32::MAX.into()) as usize];
-            let read = file.read_at(&mut bytes, 0)?;
-            bytes.truncate(read);
-            Ok(bytes)
-        };
-        read().map(Some).map_err(|error: std::io::Error| io_error(path, &error))
+        super::dump::read_all(&*file).map(Some).map_err(|error| io_error(path, &error))
     }
 
     pub(super) fn plan(&self) -> &RecoveryPlan {

@@ -11,6 +11,7 @@ use record::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp
 use super::ProducerState;
 use super::entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use super::transactions::AbortedTransaction;
+use crate::journal::record::Fields;
 
 /// The header fields of a producer snapshot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -231,25 +232,6 @@ fn take_producer(fields: &mut Fields<'_>) -> Option<(ProducerId, ProducerEntry)>
     entry.last_timestamp = last_timestamp;
     entry.txn_first_offset = (!txn_first_offset.is_none()).then_some(txn_first_offset);
     Some((id, entry))
-}
-
-/// A bounds-checked reader of big-endian fields.
-struct Fields<'a>(&'a [u8]);
-
-impl Fields<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (field, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*field)
-    }
-
-    fn i32(&mut self) -> Option<i32> {
-        self.take().map(i32::from_be_bytes)
-    }
-
-    fn i64(&mut self) -> Option<i64> {
-        self.take().map(i64::from_be_bytes)
-    }
 }
 
 impl fmt::Display for SnapshotError {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::plan::ReplayError;
 use crate::meta_properties::MetaError;
+use crate::segment::SegmentError;
 
 /// Why a log directory could not be opened. The failed attempt has not harmed its data.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -33,6 +34,12 @@ pub(crate) fn journal_error(path: &Path, error: &ReplayError) -> OpenError {
 impl From<MetaError> for OpenError {
     fn from(error: MetaError) -> Self {
         OpenError::Meta(error)
+    }
+}
+
+impl From<SegmentError> for OpenError {
+    fn from(error: SegmentError) -> Self {
+        OpenError::Segment(error.to_string())
     }
 }
 

@@ -19,14 +19,14 @@ impl LogRepair {
                 Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && segment.summary().size_bytes == 0 => {}
                 // The file is missing. It is recreated empty, and a later read marks its records as lost.
                 Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => {
-                    segment.create().map_err(|error| OpenError::Segment(error.to_string()))?;
+                    segment.create()?;
                 }
-                Err(error) => return Err(OpenError::Segment(error.to_string())),
+                Err(error) => return Err(error.into()),
             }
             // Unchanged files are synced too, since their content and even their length may be only in the page cache.
             let is_touched = segment.base_offset() >= self.synced.place.segment;
             if (segment.is_dirty() || is_touched) && segment.file().is_ok() {
-                segment.sync().map_err(|error| OpenError::Segment(error.to_string()))?;
+                segment.sync()?;
             }
         }
         self.env.disk.sync_dir(&self.directory).map_err(|error| self.io(error))
@@ -104,7 +104,7 @@ impl LogRepair {
             // Compaction may have left two files with the same base offset, of which only one belongs to the log.
             let is_other = self.known.contains(&(base, other.generation()));
             let (ours, orphan) = if is_other { (other, segment) } else { (segment, other) };
-            orphan.remove_files().map_err(|error| OpenError::Segment(error.to_string()))?;
+            orphan.remove_files()?;
             dropped.push(ours);
         }
         Ok(dropped)

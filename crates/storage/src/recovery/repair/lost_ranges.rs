@@ -42,7 +42,7 @@ impl LogRepair {
                 (true, _) => until.place.position,
                 (false, Ok(file)) => file.len().map_err(|error| self.io(error))?.min(u32::MAX.into()) as u32,
                 (false, Err(error)) if error.io_kind() == Some(ErrorKind::NotFound) => 0,
-                (false, Err(error)) => return Err(OpenError::Segment(error.to_string())),
+                (false, Err(error)) => return Err(error.into()),
             };
             if log.noted < offset {
                 self.note_around_damage(log, &segment, FilePosition { position, offset })?;
@@ -61,9 +61,8 @@ impl LogRepair {
         segment: &Arc<Segment>,
         limit: FilePosition,
     ) -> Result<(), OpenError> {
-        let failed = |error: crate::segment::SegmentError| OpenError::Segment(error.to_string());
         // The scan does not check leader epochs, since not all of them are known yet.
-        let damage = segment.scan_for_damage(limit, &LeaderEpochs::default()).map_err(failed)?;
+        let damage = segment.scan_for_damage(limit, &LeaderEpochs::default())?;
         for damage in &damage {
             // Reads will skip this damage even where batches were recovered earlier, so it is marked too.
             mark(&mut self.faulty, damage.offsets.clone());
@@ -85,7 +84,7 @@ impl LogRepair {
                 log.note(batch);
                 std::ops::ControlFlow::Continue(())
             });
-            let end = scanned.map_err(failed)?.end.position;
+            let end = scanned?.end.position;
             if end == at {
                 break; // The damage scan found this part valid, but now it cannot be read.
             }

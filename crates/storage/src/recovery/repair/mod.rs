@@ -273,7 +273,7 @@ impl LogRepair {
         } else {
             let segment = self.segment_at(log, range.place.segment);
             if self.mode != RepairMode::Tail {
-                segment.open_or_create().map_err(|error| OpenError::Segment(error.to_string()))?;
+                segment.open_or_create()?;
             }
             segment
         };
@@ -321,7 +321,7 @@ impl LogRepair {
         if let Some(from) = write_from.filter(|_| is_doubtful && !is_dropped) {
             let [skip, end] = [from, position].map(|at| (at - range.place.position) as usize);
             let part = IoSlice::new(&bytes[skip..end]);
-            segment.write_at(&[part], from).map_err(|error| OpenError::Segment(error.to_string()))?;
+            segment.write_at(&[part], from)?;
         }
         Ok(())
     }
@@ -336,7 +336,7 @@ impl LogRepair {
         let mut bytes = vec![0; range.size_bytes as usize];
         let file = match segment.file() {
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(None),
-            file => file.map_err(|error| OpenError::Segment(error.to_string()))?,
+            file => file?,
         };
         let read = file.read_at(&mut bytes, range.place.position.into()).map_err(|error| self.io(error))?;
         let is_whole = read == bytes.len() && crc32c::crc32c(&bytes) == crc;

@@ -150,20 +150,19 @@ impl LogRepair {
         let size = match segment.file() {
             Ok(file) => file.len().map_err(|error| self.io(error))?,
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(0),
-            Err(error) => return Err(OpenError::Segment(error.to_string())),
+            Err(error) => return Err(error.into()),
         };
         let summary = segment.summary();
         let from = FilePosition { position: summary.size_bytes, offset: log.noted };
         let before = summary.size_bytes;
-        let scanned = segment.scan(from, size.min(u32::MAX.into()) as u32, &mut |batch, place| {
+        segment.scan(from, size.min(u32::MAX.into()) as u32, &mut |batch, place| {
             if !belongs(batch, &log.epochs) {
                 return ControlFlow::Break(());
             }
             segment.note(&place);
             log.note(batch);
             ControlFlow::Continue(())
-        });
-        scanned.map_err(|error| OpenError::Segment(error.to_string()))?;
+        })?;
         Ok(u64::from(segment.summary().size_bytes - before))
     }
 
@@ -204,7 +203,7 @@ impl LogRepair {
     }
 
     fn rewrite(&self, segment: &Segment, from: u32, size_bytes: u64) -> Result<(), OpenError> {
-        let file = segment.file().map_err(|error| OpenError::Segment(error.to_string()))?;
+        let file = segment.file()?;
         let mut at = from;
         let end = from + size_bytes as u32;
         let mut bytes = vec![0; (1 << 20).min(size_bytes as usize)];
@@ -214,8 +213,7 @@ impl LogRepair {
             if read < len {
                 return Err(self.io(ErrorKind::UnexpectedEof.into()));
             }
-            let written = segment.write_at(&[IoSlice::new(&bytes[..len])], at);
-            written.map_err(|error| OpenError::Segment(error.to_string()))?;
+            segment.write_at(&[IoSlice::new(&bytes[..len])], at)?;
             at += len as u32;
         }
         Ok(())
