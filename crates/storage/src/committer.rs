@@ -40,8 +40,7 @@ pub(crate) struct Committer {
 pub(crate) enum CommitStage {
     /// Collecting the logs that have new data or operations.
     Gather,
-    /// Writing large data straight to segments. This comes first, so that after a failure the journal can take the
-    /// data.
+    /// Writing large data straight to segments. This comes first, so that the journal can take over on failure.
     WriteDirect { next: usize },
     /// The commit batch is complete and needs a position in the journal.
     Place { kind: CommitBatchKind },

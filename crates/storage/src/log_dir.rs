@@ -135,8 +135,7 @@ impl LogDir {
         self.inner.properties.directory_id
     }
 
-    /// Whether journal damage may have lost the creation of logs. If so, a missing log must be treated as lost, not
-    /// new.
+    /// Whether journal damage may have lost the creation of logs, so that a missing log is lost and not new.
     pub fn may_lack_logs(&self) -> bool {
         self.inner.may_lack_logs
     }
@@ -404,8 +403,7 @@ impl LogDir {
         &self.inner.shared.settings
     }
 
-    /// Updates the log cleaner's settings. Backoff and throttle apply at once, the dedupe buffer size from the next
-    /// run.
+    /// Updates the log cleaner's settings. A new dedupe buffer size applies from the next run, the others at once.
     pub fn configure_compaction(&self, settings: CompactionSettings) {
         let shared = &self.inner.shared;
         let previous = std::mem::replace(&mut *shared.compaction.lock(), settings);

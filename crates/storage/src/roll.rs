@@ -48,8 +48,7 @@ pub enum Roll {
 const OFFSET_ENTRY_BYTES: u32 = 8;
 const TIME_ENTRY_BYTES: u32 = 12;
 
-/// Whether `incoming` must go to a new segment. As in Kafka, time is checked only on append, so an idle partition never
-/// rolls.
+/// Whether `incoming` needs a new segment. As in Kafka, time is checked only on append, so an idle log never rolls.
 pub fn should_roll(state: &RollState, incoming: &IncomingBatch, rules: &RollRules, now: Timestamp) -> Option<Roll> {
     let empty = state.size_bytes == 0;
     // An empty segment takes a batch of any size. Validation has already rejected batches above `segment.bytes`.
@@ -72,8 +71,7 @@ pub fn should_roll(state: &RollState, incoming: &IncomingBatch, rules: &RollRule
     None
 }
 
-/// The age of the segment. It uses record timestamps if there are any, so that replayed old data rolls as it originally
-/// did.
+/// The segment's age, by record timestamps if it has any, so that replayed old data rolls as it originally did.
 fn waited_ms(state: &RollState, incoming: &IncomingBatch, now: Timestamp) -> i64 {
     if state.first_timestamp.is_none() {
         now.since(state.created)

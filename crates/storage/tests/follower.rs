@@ -67,8 +67,7 @@ fn truncated_committed_records_are_set_aside_and_the_high_watermark_falls() {
         assert!(set_aside(&test.disk) == cut, "truncated to {to}, written: {is_written}");
         assert_eq!(log.high_watermark_learned(), Offset(to));
 
-        // New batches at the truncated offsets are not committed, and a restart must not restore the old high
-        // watermark.
+        // New batches at the truncated offsets are uncommitted, so a restart must keep the lower high watermark.
         append(&log, &batch(77, 1, 1000)).unwrap();
         test.run();
         let after = contents(&log);

@@ -393,8 +393,7 @@ impl InspectedLog<'_> {
         Ok(())
     }
 
-    /// Checks one journal record: its batches must be valid, and identical to their copy in the segment if there is
-    /// one.
+    /// Checks one journal record: its batches must be valid, and identical to any copy of them in the segment.
     fn verify_record(
         &self,
         segments: &[ExpectedSegment],

@@ -21,8 +21,7 @@ pub struct AppendedBatch {
     pub last_offset: Offset,
     pub log_append_time: Option<Timestamp>,
     pub log_start: Offset,
-    /// The produce response waits until this offset is acknowledged: the end of the batch, or of a duplicate's
-    /// original.
+    /// The produce response waits for this offset to be acknowledged: the end of the batch or of its original.
     pub end: Offset,
     /// Whether the log already had this batch, so that nothing was appended.
     pub is_duplicate: bool,

@@ -256,8 +256,7 @@ impl Log {
         }
     }
 
-    /// Whether all appends and operations are durable and written to segments. With `leaves_tail`, the journal
-    /// suffices.
+    /// Whether all appends and operations are durable and, unless `leaves_tail` is set, written to segments.
     pub(crate) fn is_settled(&self, leaves_tail: bool) -> bool {
         let state = self.state();
         let is_written = state.gate() == AppendGate::Deleted

@@ -173,8 +173,7 @@ impl Log {
         if !self.shared.settings.has(Mutant::KeepHighWatermarkOverCut) {
             self.high_watermark.fetch_min(left.end_offset.0, Ordering::Relaxed);
         }
-        // A rebuilt producer state does not know the high watermark, and would treat transactions that ended below it
-        // as unstable.
+        // A rebuilt producer state lacks the high watermark, and would treat completed transactions as unstable.
         state.producers.high_watermark_moved(self.high_watermark_learned());
         removed
     }

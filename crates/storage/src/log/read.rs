@@ -282,8 +282,7 @@ impl FileSlice {
         Ok(Some(bytes.into()))
     }
 
-    /// Reads and verifies the slice (blocking). If a batch is damaged, returns the batches before it, or an error if
-    /// there are none.
+    /// Reads and verifies the slice (blocking). Returns the batches before any damage, or an error if there are none.
     pub fn read_checked(&self) -> Result<Bytes, ReadError> {
         let epochs = self.log.epochs();
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];

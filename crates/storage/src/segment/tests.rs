@@ -1,5 +1,4 @@
-//! Tests that compare a segment on a simulated disk with a plain list of its batches, whatever state its indexes are
-//! in.
+//! Tests that compare a segment on a simulated disk with a plain list of its batches, in any state of its indexes.
 
 mod index_corruption;
 mod model;

@@ -79,8 +79,7 @@ impl Segment {
             Some(start) => start,
             None => {
                 self.invalidate_indexes(written)?;
-                // If the rebuilt index is wrong too, the search starts at the beginning of the file, which is only
-                // slower.
+                // If the rebuilt index is wrong too, the search scans from the start of the file.
                 self.start_of_search(&*file, target, from, written)?.unwrap_or(0)
             }
         };
@@ -183,8 +182,7 @@ impl Segment {
         }
     }
 
-    /// Finds the last time index entry for which `reached` is true. The outer `None` means that the index is
-    /// unreliable.
+    /// Finds the last time index entry for which `reached` is true. The outer `None` means an unusable index.
     fn find_time_entry(
         &self,
         written: FilePosition,

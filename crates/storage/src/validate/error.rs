@@ -34,8 +34,7 @@ pub enum ValidateError {
     OffsetsAndCount { first: Offset, last: Offset, count: i32 },
     /// INVALID_RECORD
     OldMagic { produce_version: i16 },
-    /// UNKNOWN_SERVER_ERROR: the batch must be recompressed, and Kafka's `MemoryRecordsBuilder` would reject its
-    /// content.
+    /// UNKNOWN_SERVER_ERROR: the batch must be rewritten, and Kafka's `MemoryRecordsBuilder` would reject it.
     NotRebuildable { reason: &'static str },
     /// MESSAGE_TOO_LARGE: the batch is too large after recompression.
     RebuiltTooLarge { size_bytes: usize, size_bytes_max: usize },

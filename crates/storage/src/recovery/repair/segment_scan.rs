@@ -19,8 +19,7 @@ impl LogRepair {
     /// Builds the log from its checkpoint entry, as far as later truncations have left that valid.
     pub(super) fn begin_log(&self, plan: &mut RecoveryPlan) -> Result<LogInRepair, OpenError> {
         let Some(entry) = plan.entry.take() else {
-            // The log is newer than the checkpoint, so its segments count as empty unless a `synced` record says
-            // otherwise.
+            // The log is newer than the checkpoint, so without a `synced` record its segments count as empty.
             let base = plan.base;
             return Ok(LogInRepair {
                 segments: VecDeque::from([self.empty_segment(base)]),
