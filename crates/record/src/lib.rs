@@ -1,13 +1,12 @@
-//! Bytes of Kafka's record batches and what they mean: headers, records, codecs, control records, and the
-//! nouns (`Offset`, `LeaderEpoch`, `ProducerId`, `TopicId`) that every floor above speaks.
-//! Knows no file, no socket, no clock and no partition: whoever has bytes brings them.
+//! Kafka's record batch format: headers, records, compression and control records, and the id types (`Offset`,
+//! `LeaderEpoch`, `ProducerId`, `TopicId`) that all higher layers use. The crate works on bytes and does no I/O.
 
 pub mod batch;
 pub mod builder;
 pub mod compression;
 pub mod control;
 pub mod ids;
-pub mod outline;
+pub mod partial_record;
 pub mod record;
 mod varint;
 
@@ -18,5 +17,5 @@ pub use ids::{
     BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp, TimestampType,
     TopicId, TopicPartition,
 };
-pub use outline::{OutlineWalk, Outlined, RecordOutline};
+pub use partial_record::{PartialRead, PartialRecord, PartialRecordReader};
 pub use record::{Record, RecordError, Records};

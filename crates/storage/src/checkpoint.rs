@@ -1,60 +1,60 @@
-//! A checkpoint says where the replay of the journal begins, and what each log was then. There are two files, written
-//! in turn, so that a torn write leaves the other; a sequence number and a checksum tell the newest sound one. Only the
-//! format is here.
+//! The format of checkpoint files. A checkpoint records where journal replay begins and the state of each log at that
+//! point. Two files are written alternately, so a torn write leaves the other intact; the sequence number and checksum
+//! identify the newest valid one.
 use std::fmt;
 use std::ops::Range;
 
 use record::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
-use crate::journal::record::{Fields, SegmentPlace, durability_code, put_summary};
-use crate::journal::{JournalPlace, LanePoint};
+use crate::journal::record::{Fields, SegmentPosition, durability_code, put_summary};
+use crate::journal::{JournalCursor, JournalPosition};
 use crate::leader_epochs::LeaderEpochs;
-use crate::log::state::Reach;
+use crate::log::state::LogPosition;
 use crate::producer_state::{ProducerState, Snapshot, SnapshotInfo};
-use crate::segment::Summary;
+use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 const MAGIC: &[u8; 8] = b"OTTLACKP";
 pub(crate) const VERSION: u16 = 2;
 const HEADER_BYTES: usize = 88;
-/// No more of a file is read, so that a planted one cannot take all memory.
+/// The most bytes read from a checkpoint file, so that a bogus file cannot exhaust memory.
 pub(crate) const FILE_BYTES_MAX: u64 = 4 << 30;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct CheckpointHeader {
     /// The checkpoint with the higher number is the newer one.
     pub sequence: u64,
-    /// No log has had this identity or a higher one.
+    /// All log ids in use, now or earlier, are lower than this.
     pub next_log_id: u64,
-    /// Where the replay begins.
-    pub lane_start: LanePoint,
-    /// The newest group whose syncs had returned.
-    pub durable_group: u64,
-    /// No journal file is smaller.
-    pub lane_file_bytes: u64,
-    /// The process has stopped in order: nothing follows `durable_group` in the journal.
+    /// Where journal replay begins.
+    pub journal_start: JournalCursor,
+    /// The newest journal commit that was known to be durable.
+    pub durable_commit: u64,
+    /// The minimum size of a journal file. A smaller one has been truncated.
+    pub journal_file_bytes: u64,
+    /// Whether the shutdown was clean, so that the journal ends with `durable_commit`.
     pub is_clean: bool,
     pub entries: u32,
 }
 
-/// One log as it was when the checkpoint captured it.
+/// The state of one log at the time the checkpoint captured it.
 #[derive(Debug)]
 pub(crate) struct CheckpointEntry {
     pub log_id: u64,
     pub topic_id: TopicId,
     pub name: TopicPartition,
     pub durability: Durability,
-    /// Everything below is durable, and `segments`, `epochs` and `producers` are exact up to here.
+    /// The log end offset. Everything below is durable, and `segments`, `epochs` and `producers` are exact up to here.
     pub end: Offset,
-    /// S: everything below lies in synced segments. `synced.offset <= end`
-    pub synced: Reach,
+    /// The recovery point: everything below is in synced segments. `synced.offset <= end`
+    pub synced: LogPosition,
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// The entry has the changes, other than appends, of all groups up to this one, and of no later group.
+    /// The last journal commit whose non-append operations (such as truncations) this entry includes.
     pub lsn: u64,
-    /// Everything below has been compacted.
+    /// Everything below this offset has been compacted.
     pub compacted_end: Offset,
-    pub segments: Vec<Summary>,
+    pub segments: Vec<SegmentSummary>,
     pub epochs: LeaderEpochs,
     pub faulty: Vec<Range<Offset>>,
     pub producers: ProducerState,
@@ -62,22 +62,19 @@ pub(crate) struct CheckpointEntry {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum CheckpointError {
+    /// The checksum does not match the content.
     Checksum,
-    /// The checksum fits, and the content contradicts itself: a mistake of Ottla's, or a planted file.
-    Content {
-        entry: u32,
-    },
+    /// The checksum is valid but the content is inconsistent: a bug in Ottla, or a forged file.
+    Content { entry: u32 },
+    /// The file does not begin with a checkpoint's magic bytes.
     Magic,
-    Short {
-        bytes: usize,
-        needed: u64,
-    },
-    Version {
-        version: u16,
-    },
+    /// The file is shorter than its header or its length field requires.
+    Short { bytes: usize, needed: u64 },
+    /// The format version is unknown to this build.
+    Version { version: u16 },
 }
 
-/// Gathers a checkpoint entry by entry.
+/// Encodes a checkpoint, one log entry at a time.
 pub(crate) struct CheckpointBuilder {
     bytes: Vec<u8>,
     entries: u32,
@@ -89,10 +86,10 @@ impl CheckpointBuilder {
     }
 
     pub fn push(&mut self, entry: &CheckpointEntryView<'_>) {
-        // A start believes no checkpoint with an entry that says anything else (`decode_entry`).
+        // `decode_entry` rejects an entry that violates these conditions, and with it the whole checkpoint.
         let are_in_order = entry.segments.is_sorted_by(|one, next| one.base_offset < next.base_offset);
         assert!(are_in_order && !entry.segments.is_empty(), "the segments of a log are in order");
-        assert!(entry.synced.offset <= entry.end, "no more is synced than there is");
+        assert!(entry.synced.offset <= entry.end, "the recovery point is not above the log end");
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
         entry.encode(&mut self.bytes);
@@ -102,8 +99,8 @@ impl CheckpointBuilder {
     }
 
     pub fn finish(mut self, header: &CheckpointHeader) -> Vec<u8> {
-        let point = &header.lane_start;
-        assert!(point.number <= header.durable_group + 1, "a replay misses no group");
+        let point = &header.journal_start;
+        assert!(point.number <= header.durable_commit + 1, "replay skips no commit batch");
         let out = &mut self.bytes;
         let total = out.len() as u64 + 4;
         out[0..8].copy_from_slice(MAGIC);
@@ -113,13 +110,13 @@ impl CheckpointBuilder {
         out[16..24].copy_from_slice(&total.to_be_bytes());
         out[24..32].copy_from_slice(&header.sequence.to_be_bytes());
         out[32..40].copy_from_slice(&header.next_log_id.to_be_bytes());
-        out[40..48].copy_from_slice(&header.durable_group.to_be_bytes());
+        out[40..48].copy_from_slice(&header.durable_commit.to_be_bytes());
         out[48..56].copy_from_slice(&point.number.to_be_bytes());
-        out[56..64].copy_from_slice(&point.run.to_be_bytes());
+        out[56..64].copy_from_slice(&point.incarnation.to_be_bytes());
         out[64..72].copy_from_slice(&point.place.at.to_be_bytes());
-        out[72..76].copy_from_slice(&point.place.slot.to_be_bytes());
+        out[72..76].copy_from_slice(&point.place.file_number.to_be_bytes());
         out[76..80].copy_from_slice(&point.previous_crc.to_be_bytes());
-        out[80..88].copy_from_slice(&header.lane_file_bytes.to_be_bytes());
+        out[80..88].copy_from_slice(&header.journal_file_bytes.to_be_bytes());
         let crc = crc32c::crc32c(out);
         out.extend_from_slice(&crc.to_be_bytes());
         self.bytes
@@ -133,12 +130,12 @@ pub(crate) struct CheckpointEntryView<'a> {
     pub name: &'a TopicPartition,
     pub durability: Durability,
     pub end: Offset,
-    pub synced: Reach,
+    pub synced: LogPosition,
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub lsn: u64,
     pub compacted_end: Offset,
-    pub segments: &'a [Summary],
+    pub segments: &'a [SegmentSummary],
     pub epochs: &'a LeaderEpochs,
     pub faulty: &'a [Range<Offset>],
     pub producers: &'a ProducerState,
@@ -178,7 +175,7 @@ fn put<const N: usize>(out: &mut Vec<u8>, bytes: [u8; N]) {
     out.extend_from_slice(&bytes);
 }
 
-/// Decodes a whole file's content. Allocates in proportion to `bytes` only.
+/// Decodes a checkpoint file. Allocates only in proportion to the size of `bytes`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEntry>), CheckpointError> {
     let short = |needed| CheckpointError::Short { bytes: bytes.len(), needed };
     let head = bytes.get(..HEADER_BYTES).ok_or(short(HEADER_BYTES as u64))?;
@@ -190,7 +187,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEn
     if version != VERSION {
         return Err(CheckpointError::Version { version });
     }
-    // What is left of a longer, older checkpoint may follow.
+    // Leftover bytes of an older, longer checkpoint may follow.
     let whole = usize::try_from(total).ok().and_then(|total| bytes.get(..total)).ok_or(short(total))?;
     let (content, crc) = whole.split_last_chunk::<4>().ok_or(short(total))?;
     if content.len() < HEADER_BYTES || crc32c::crc32c(content) != u32::from_be_bytes(*crc) {
@@ -216,11 +213,20 @@ fn decode_header(head: &[u8]) -> Option<CheckpointHeader> {
     let mut fields = Fields(&head[12..]);
     let entries = fields.u32()?;
     fields.u64()?;
-    let (sequence, next_log_id, durable_group) = (fields.u64()?, fields.u64()?, fields.u64()?);
-    let (number, run, at) = (fields.u64()?, fields.u64()?, fields.u64()?);
-    let (slot, previous_crc, lane_file_bytes) = (fields.u32()?, fields.u32()?, fields.u64()?);
-    let lane_start = LanePoint { number, run, previous_crc, place: JournalPlace { slot, at } };
-    Some(CheckpointHeader { sequence, next_log_id, lane_start, durable_group, lane_file_bytes, is_clean, entries })
+    let (sequence, next_log_id, durable_commit) = (fields.u64()?, fields.u64()?, fields.u64()?);
+    let (number, incarnation, at) = (fields.u64()?, fields.u64()?, fields.u64()?);
+    let (slot, previous_crc, journal_file_bytes) = (fields.u32()?, fields.u32()?, fields.u64()?);
+    let journal_start =
+        JournalCursor { number, incarnation, previous_crc, place: JournalPosition { file_number: slot, at } };
+    Some(CheckpointHeader {
+        sequence,
+        next_log_id,
+        journal_start,
+        durable_commit,
+        journal_file_bytes,
+        is_clean,
+        entries,
+    })
 }
 
 fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
@@ -231,7 +237,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
     let topic_len = fields.u16()?;
     let topic = std::str::from_utf8(fields.slice(topic_len.into())?).ok()?;
     let [end, synced, segment, log_start, high_watermark] = [(); 5].map(|()| fields.offset());
-    let place = SegmentPlace { segment: segment?, position: fields.u32()? };
+    let place = SegmentPosition { segment: segment?, position: fields.u32()? };
     let lsn = fields.u64()?;
     let compacted_end = fields.offset()?;
     let mut segments = Vec::new();
@@ -254,7 +260,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
         name: TopicPartition::new(topic, partition),
         durability,
         end: end?,
-        synced: Reach { offset: synced?, place },
+        synced: LogPosition { offset: synced?, place },
         log_start: log_start?,
         high_watermark: high_watermark?,
         lsn,
@@ -269,8 +275,8 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
 impl fmt::Display for CheckpointError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CheckpointError::Checksum => f.write_str("the checksum does not hold"),
-            CheckpointError::Content { entry } => write!(f, "entry {entry} contradicts itself"),
+            CheckpointError::Checksum => f.write_str("the checksum does not match"),
+            CheckpointError::Content { entry } => write!(f, "entry {entry} is inconsistent"),
             CheckpointError::Magic => f.write_str("not a checkpoint"),
             CheckpointError::Short { bytes, needed } => write!(f, "{bytes} bytes instead of {needed}"),
             CheckpointError::Version { version } => write!(f, "format version {version}; this build knows {VERSION}"),

@@ -1,5 +1,5 @@
-//! One log directory, open: its lock, its logs, and the workers that make them durable. Formats an empty directory
-//! without being asked; refuses one that belongs to another node.
+//! An open log directory: its lock, its logs, and the worker threads that make them durable. An empty directory is
+//! formatted automatically, and one that belongs to another node is rejected.
 use std::fmt;
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -12,33 +12,33 @@ use record::{Offset, Timestamp, TopicId, TopicPartition};
 use tokio::sync::{Notify, oneshot};
 
 use crate::checkpoint::{CheckpointBuilder, CheckpointHeader};
+use crate::cleaner::LogCleaner;
 use crate::committer::Committer;
-use crate::compactor::Compactor;
+use crate::context::{CommitTimes, Counters, LogDirContext, Offline, Ticket, TicketSender, WorkerHandles};
+use crate::disk_reader::Reader;
 use crate::flusher::Flusher;
-use crate::journal::{JournalPlace, LanePoint, LaneSpace};
+use crate::fsync_pool::Syncer;
+use crate::journal::{JournalCursor, JournalFiles, JournalPosition};
 use crate::layout;
-use crate::log::state::{Control, LogState, index_settings};
-use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, answer_now};
-use crate::meta::{self, MetaError, MetaProperties};
-use crate::rare::Rare;
-use crate::reader::Reader;
-use crate::recovery::{OpenError, extra_slot, io_error, recover, sync_dir};
-use crate::registry::Registry;
-use crate::segment::{Segment, Summary};
+use crate::log::state::{LogOperation, LogState, index_settings};
+use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, resolve};
+use crate::log_registry::LogRegistry;
+use crate::meta_properties::{self, MetaError, MetaProperties};
+use crate::rare_states::RareState;
+use crate::recovery::{OpenError, create_journal_file, io_error, recover, sync_dir};
+use crate::segment::{Segment, SegmentSummary};
 use crate::settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
-use crate::shared::{CommitTimes, Counters, Handles, Offline, Shared, Ticket, TicketAnswer};
-use crate::syncers::Syncer;
 
-/// A clone is the same directory.
+/// A handle to an open log directory. Clones refer to the same directory.
 #[derive(Clone)]
 pub struct LogDir {
-    inner: Arc<Inner>,
+    inner: Arc<OpenLogDir>,
 }
 
-struct Inner {
-    shared: Arc<Shared>,
-    registry: Arc<Registry>,
-    facts: MetaProperties,
+struct OpenLogDir {
+    shared: Arc<LogDirContext>,
+    registry: Arc<LogRegistry>,
+    properties: MetaProperties,
     may_lack_logs: bool,
     has_accepted_loss: bool,
     recovered_journal_position: u64,
@@ -46,80 +46,81 @@ struct Inner {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CreateError {
-    /// The directory has this partition of this topic already.
+    /// The directory already has a log for this topic id and partition.
     Exists,
     Offline,
 }
 
 impl LogDir {
-    /// Recovers what is there and starts the workers. Blocks until that is done.
+    /// Recovers the log directory and starts its worker threads. Blocks until that is done.
     pub fn open(env: &Env, path: &Path, identity: &Identity, settings: Settings) -> Result<LogDir, OpenError> {
-        let (mut facts, lock) = claim(env, path, identity, || format(env, path, &settings))?;
-        let shared = Arc::new(Shared::new(env, path.into(), settings));
+        let (mut properties, lock) = claim(env, path, identity, || format(env, path, &settings))?;
+        let shared = Arc::new(LogDirContext::new(env, path.into(), settings));
         let recovered = recover(&shared)?;
-        facts.was_clean = recovered.was_clean;
+        properties.was_clean = recovered.was_clean;
         shared.set_aside.load(&*env.disk, path);
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
-        // The recovery has written one commit of its own.
-        let recovered_journal_position = recovered.lane.next_number() - 1;
+        // Recovery has written one journal commit of its own, which does not count.
+        let recovered_journal_position = recovered.journal.next_number() - 1;
         let registry = Arc::new(recovered.registry);
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
-        let committer = Committer::new(shared.clone(), recovered.lane);
-        shared.set_handles(Handles {
+        let committer = Committer::new(shared.clone(), recovered.journal);
+        shared.set_handles(WorkerHandles {
             committer: env.spawn.worker("committer", Box::new(committer)),
             flusher: env.spawn.worker("flusher", Box::new(flusher)),
-            compactor: env.spawn.worker("compactor", Box::new(Compactor::new(shared.clone(), registry.clone()))),
+            cleaner: env.spawn.worker("compactor", Box::new(LogCleaner::new(shared.clone(), registry.clone()))),
             reader: env.spawn.worker("reader", Box::new(Reader::new(shared.clone()))),
             syncers: (0..shared.settings.syncers)
                 .map(|_| env.spawn.worker("syncer", Box::new(Syncer { shared: shared.clone() })))
                 .collect(),
         });
         for log in registry.after(None, usize::MAX) {
-            log.offer_pieces(&mut log.state());
+            log.schedule_flush(&mut log.state());
         }
         if wants_checkpoint {
             shared.want_checkpoint();
         }
         shared.wake_flusher();
-        let inner = Inner { shared, registry, facts, may_lack_logs, has_accepted_loss, recovered_journal_position };
+        let inner =
+            OpenLogDir { shared, registry, properties, may_lack_logs, has_accepted_loss, recovered_journal_position };
         Ok(LogDir { inner: Arc::new(inner) })
     }
 
-    /// As [`Self::open`], on a thread of its own.
-    pub fn open_beside(
+    /// Like [`Self::open`], but on a thread of its own.
+    pub fn open_in_background(
         env: &Env,
         path: PathBuf,
         identity: Identity,
         settings: Settings,
     ) -> Ticket<Result<LogDir, OpenError>> {
-        let (answer, ticket) = oneshot::channel();
-        let opening = Opening { env: env.clone(), path, identity, settings, answer: Some(answer) };
+        let (sender, ticket) = oneshot::channel();
+        let opening = OpenWorker { env: env.clone(), path, identity, settings, sender: Some(sender) };
         env.spawn.worker("open", Box::new(opening));
         ticket
     }
 
-    /// What a directory says of itself, if it was ever formatted. Changes nothing. After an error the caller must not
-    /// change anything either: Kafka does not start on a directory of its own that has more in it.
+    /// Reads `meta.properties`, if the directory was formatted, and changes nothing. After an error the caller must not
+    /// write to the directory either: it may be Kafka's, and Kafka would not start with foreign files in it.
     pub fn identify(env: &Env, path: &Path, identity: &Identity) -> Result<Option<MetaProperties>, MetaError> {
-        let facts = meta::read(&*env.disk, path, Some(identity))?;
-        if facts.is_none() {
-            meta::check_not_used(&*env.disk, path)?;
+        let properties = meta_properties::read(&*env.disk, path, Some(identity))?;
+        if properties.is_none() {
+            meta_properties::check_not_used(&*env.disk, path)?;
         }
-        Ok(facts)
+        Ok(properties)
     }
 
-    pub fn facts(&self) -> &MetaProperties {
-        &self.inner.facts
+    pub fn properties(&self) -> &MetaProperties {
+        &self.inner.properties
     }
 
-    /// Gives the directory today's format, if it has an older one. From then on older builds refuse it.
-    pub fn raise_format(&self) -> Result<(), MetaError> {
-        meta::raise_format(&*self.inner.shared.env.disk, self.path(), self.facts())
+    /// Upgrades the directory to the current format version, if it is older. Older builds then refuse to open it.
+    pub fn upgrade_format(&self) -> Result<(), MetaError> {
+        meta_properties::upgrade_format(&*self.inner.shared.env.disk, self.path(), self.properties())
     }
 
-    /// Makes a directory that a later [`Self::open`] finds empty. Blocks.
+    /// Formats an empty log directory for a later [`Self::open`]. Blocks.
     pub fn format(
         env: &Env,
         path: &Path,
@@ -131,26 +132,25 @@ impl LogDir {
 
     /// Kafka's `directory.id`.
     pub fn id(&self) -> TopicId {
-        self.inner.facts.directory_id
+        self.inner.properties.directory_id
     }
 
-    /// The journal was damaged where logs may have been created: a log that should be here and is not, is lost and not
-    /// new.
+    /// Whether journal damage may have lost the creation of logs, so that a missing log is lost and not new.
     pub fn may_lack_logs(&self) -> bool {
         self.inner.may_lack_logs
     }
 
-    /// This start has found the file `accept-loss`.
+    /// Whether this startup found the operator's `accept-loss` file.
     pub fn has_accepted_loss(&self) -> bool {
         self.inner.has_accepted_loss
     }
 
-    /// [`Self::journal_position`] as this start has found it.
+    /// The value of [`Self::journal_position`] that recovery found at startup.
     pub fn recovered_journal_position(&self) -> u64 {
         self.inner.recovered_journal_position
     }
 
-    /// How many damaged ranges all logs have together.
+    /// The total number of damaged offset ranges in all logs.
     pub fn faulty_ranges(&self) -> usize {
         self.logs().iter().map(|log| log.faulty_ranges().len()).sum()
     }
@@ -159,11 +159,11 @@ impl LogDir {
         &self.inner.shared.path
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
+    pub(crate) fn shared(&self) -> &Arc<LogDirContext> {
         &self.inner.shared
     }
 
-    /// All logs but strays and those that are being deleted.
+    /// All logs, except for stray logs and those being deleted.
     pub fn logs(&self) -> Vec<Arc<Log>> {
         self.inner.registry.logs()
     }
@@ -176,7 +176,7 @@ impl LogDir {
         self.inner.registry.find(topic_id, partition)
     }
 
-    /// Makes a log at once. The next group records its creation, before the log's first data.
+    /// Creates a log without waiting for the disk. The next commit batch journals the creation before any data.
     pub fn create_log(
         &self,
         name: TopicPartition,
@@ -187,8 +187,8 @@ impl LogDir {
         self.create_log_from(name, topic_id, Offset::ZERO, config, listener)
     }
 
-    /// Makes a log that begins at `start`, with its high watermark there: what came before it is held by something
-    /// else, such as a snapshot or the log of a leader.
+    /// Creates a log whose start offset and high watermark are `start`. Earlier records are held elsewhere, for example
+    /// in a snapshot or by the leader.
     pub fn create_log_from(
         &self,
         name: TopicPartition,
@@ -204,8 +204,8 @@ impl LogDir {
         self.create_at(name, topic_id, start, prepare, config)
     }
 
-    /// Makes a log to be filled with what another directory has of the same partition, from `start` on. Neither
-    /// retention nor compaction touches it before it is configured.
+    /// Creates a future log, to be filled from `source` in another log directory from offset `start` on. Retention and
+    /// compaction skip it until it is configured.
     pub fn create_copy(
         &self,
         source: &Log,
@@ -233,11 +233,11 @@ impl LogDir {
         let now = Timestamp(shared.env.clock.wall_ms());
         let made = self.inner.registry.create(topic_id, partition, |log_id| {
             let directory = shared.path.join(layout::log_dir_name(&name, log_id)).into();
-            let summary = Summary::empty(start, now);
+            let summary = SegmentSummary::empty(start, now);
             let segment = Segment::new(&shared.files, directory, summary, index_settings(&config));
             let mut state = LogState::empty(start, segment, config);
             prepare(&mut state);
-            state.ask(Control::Create);
+            state.request(LogOperation::Create);
             Log::new(shared.clone(), name, topic_id, log_id, start, state)
         });
         let log = made.map_err(|()| CreateError::Exists)?;
@@ -246,8 +246,7 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Makes a log in the place of one that is lost (`may_lack_logs`). It refuses reads and appends, since nobody knows
-    /// what the lost log held.
+    /// Creates a placeholder for a lost log (see `may_lack_logs`). It rejects reads and appends.
     pub fn create_lost_log(
         &self,
         name: TopicPartition,
@@ -260,27 +259,26 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Deletes a log: it takes nothing more and is no longer found. The ticket comes when that is durable, and the
-    /// files go later. A log of the same name and another topic id may be made at once.
+    /// Deletes a log. The ticket resolves when the deletion is durable, and the files are removed later. A log with the
+    /// same name and a new topic id may be created at once.
     pub fn delete_log(&self, log: &Log) -> Ticket<Result<(), Offline>> {
         if self.inner.registry.hide(log) {
             return log.delete();
         }
-        let (answer, ticket) = oneshot::channel();
-        // Who has stopped waiting needs no answer.
-        let _ = answer.send(Ok(()));
+        let (sender, ticket) = oneshot::channel();
+        let _ = sender.send(Ok(()));
         ticket
     }
 
-    /// Keeps a log that the caller does not know: it is no longer found, nothing touches it, and all its files stay.
-    /// The next start asks again.
+    /// Marks a log as a stray, which the metadata does not know. It is not served, but its files are kept. The mark
+    /// lasts until the next restart.
     pub fn keep_stray(&self, log: &Log) {
-        // Retention leaves a log alone that is not configured.
+        // Retention skips logs that are not configured.
         log.state().is_configured = false;
         self.inner.registry.keep_stray(log);
     }
 
-    /// How many directories [`crate::set_aside`] has. It follows the operator's removals within a few seconds.
+    /// The number of backups in `set-aside/`. Removals by the operator show within a few seconds.
     pub fn set_aside_count(&self) -> usize {
         self.inner.shared.set_aside.get()
     }
@@ -293,33 +291,33 @@ impl LogDir {
         self.inner.registry.strays_count()
     }
 
-    /// Whether the operator has made the file `drop-strays`.
+    /// Whether the operator has created the file `drop-strays`.
     pub fn is_to_drop_strays(&self) -> bool {
         // If the directory cannot be read, nothing is dropped.
-        self.inner.shared.is_asked(layout::DROP_STRAYS).unwrap_or(false)
+        self.inner.shared.has_marker_file(layout::DROP_STRAYS).unwrap_or(false)
     }
 
     pub fn has_dropped_strays(&self) {
-        self.inner.shared.has_done(layout::DROP_STRAYS);
+        self.inner.shared.remove_marker_file(layout::DROP_STRAYS);
     }
 
-    /// Whether a Produce of this many bytes may go on to `append`. What was let in is never refused.
+    /// Whether there is memory and disk space for a produce request of this size. Once admitted, it is not refused.
     pub fn admits(&self, bytes: usize) -> bool {
         let shared = &self.inner.shared;
         let settings = &shared.settings;
         let has_memory = shared.budget.admits(bytes);
         if !has_memory {
-            settings.reached(Rare::MemoryFull);
+            settings.reached(RareState::MemoryFull);
         }
         has_memory && !shared.is_full()
     }
 
-    /// Told (`notify_waiters`) when `admits` may have become true, and when a paused log goes on. Register before looking.
-    pub fn room(&self) -> &Notify {
-        &self.inner.shared.budget.room
+    /// Notified when `admits` may have become true, or a paused log resumes. Register for it before checking.
+    pub fn capacity_changed(&self) -> &Notify {
+        &self.inner.shared.budget.capacity_changed
     }
 
-    /// The file system is full: produces are to be answered with KAFKA_STORAGE_ERROR, reads and deletes go on.
+    /// Whether the disk is full. Produce requests then get KAFKA_STORAGE_ERROR, while reads and deletions continue.
     pub fn refuses_produce(&self) -> bool {
         self.inner.shared.is_full()
     }
@@ -328,17 +326,17 @@ impl LogDir {
         self.inner.shared.is_offline()
     }
 
-    /// Told (`notify_waiters`) when `is_offline` has become true. Register before looking.
+    /// Notified when the directory goes offline. Register for it before checking `is_offline`.
     pub fn failure(&self) -> &Notify {
         &self.inner.shared.failure
     }
 
-    /// Reads a slice on the reader's thread, and checks every batch.
+    /// Reads a file slice on the disk reader thread, and verifies every batch.
     pub fn read_slice_cold(&self, slice: FileSlice) -> Ticket<Result<Bytes, ReadError>> {
         self.inner.shared.read_later(move || slice.read_checked())
     }
 
-    /// As [`Log::read`], on the reader's thread, which may ask the disk. All of the answer is in memory and checked.
+    /// Like [`Log::read`], but on the disk reader thread, which may block. The result is verified and in memory.
     pub fn read_cold(
         &self,
         log: &Arc<Log>,
@@ -351,7 +349,7 @@ impl LogDir {
         self.read_checked(log, move |log| log.read_blocking(from, bytes_max, up_to, minimum_one), into_memory)
     }
 
-    /// As [`Self::read_cold`], but batches in files are checked and stay there, to be sent from the file.
+    /// Like [`Self::read_cold`], but returns verified file slices, to be sent with `sendfile`.
     pub fn find_cold(
         &self,
         log: &Arc<Log>,
@@ -378,17 +376,17 @@ impl LogDir {
                 read.size_bytes = read.slices.iter().map(Slice::size_bytes).sum();
                 Ok(read)
             };
-            // The first read has marked the damage that led it astray, and the second steps over it.
+            // If the first read hit damage, it has marked that range, and the second read skips it.
             read().or_else(|error| if error == ReadError::Cold { read() } else { Err(error) })
         })
     }
 
-    /// The memory that all tails use together.
+    /// The memory used by the in-memory tails of all logs.
     pub fn memory_in_use(&self) -> usize {
         self.inner.shared.budget.used()
     }
 
-    /// The memory that all tails may use together.
+    /// The memory limit for the in-memory tails of all logs.
     pub fn memory_bytes_max(&self) -> usize {
         self.inner.shared.settings.memory_bytes_max
     }
@@ -401,78 +399,75 @@ impl LogDir {
         self.inner.shared.counters()
     }
 
-    /// The settings with which the directory was opened.
     pub fn settings(&self) -> &Settings {
         &self.inner.shared.settings
     }
 
-    /// Replaces the settings of compaction. The backoff and the rate count at once, and the memory for keys from the next run on.
+    /// Updates the log cleaner's settings. A new dedupe buffer size applies from the next run, the others at once.
     pub fn configure_compaction(&self, settings: CompactionSettings) {
         let shared = &self.inner.shared;
         let previous = std::mem::replace(&mut *shared.compaction.lock(), settings);
         if previous != settings {
-            shared.wake_compactor();
+            shared.wake_cleaner();
         }
     }
 
-    /// Looks for something to compact before it is time.
+    /// Makes the log cleaner check for work now, without waiting for its backoff.
     pub fn compact(&self) {
         self.inner.shared.want_compaction();
     }
 
-    /// Takes a checkpoint before its time.
+    /// Requests a checkpoint now.
     pub fn checkpoint(&self) {
         self.inner.shared.want_checkpoint();
     }
 
-    /// A clean stop: takes no more appends, writes everything, seals the journal, takes a checkpoint, ends the workers
-    /// and gives the lock back.
+    /// Shuts down cleanly: rejects appends, flushes, writes a checkpoint, stops the workers and releases the lock.
     pub fn close(&self) -> Ticket<Result<(), Offline>> {
         let shared = &self.inner.shared;
-        let (answer, ticket) = oneshot::channel();
+        let (sender, ticket) = oneshot::channel();
         if shared.begin_closing() {
-            shared.work.lock().closing = Some(answer);
-            shared.wake_compactor();
+            shared.work.lock().closing = Some(sender);
+            shared.wake_cleaner();
             shared.wake_flusher();
         } else {
-            // Who has stopped waiting needs no answer.
-            let _ = answer.send(Err(Offline));
+            let _ = sender.send(Err(Offline));
         }
         ticket
     }
 }
 
-/// A formatted directory that is locked while this lives, and in which nothing is open.
-pub struct Held {
+/// A formatted log directory that is locked for as long as this value exists, but whose logs are not opened.
+pub struct LockedLogDir {
     env: Env,
     path: PathBuf,
-    facts: MetaProperties,
+    properties: MetaProperties,
     _lock: Box<dyn Lock>,
 }
 
-impl Held {
-    /// `None` if the directory was never formatted by Ottla. Blocks.
-    pub fn take(env: &Env, path: &Path, identity: &Identity) -> Result<Option<Held>, OpenError> {
-        if meta::read(&*env.disk, path, Some(identity))?.is_none_or(|facts| facts.is_prepared()) {
+impl LockedLogDir {
+    /// Locks the directory (blocking). Returns `None` if Ottla has never formatted it.
+    pub fn take(env: &Env, path: &Path, identity: &Identity) -> Result<Option<LockedLogDir>, OpenError> {
+        if meta_properties::read(&*env.disk, path, Some(identity))?.is_none_or(|properties| properties.is_prepared()) {
             return Ok(None);
         }
         let lock = lock(env, path)?;
-        // Whoever had the lock before may have changed `meta.properties`.
-        let Some(facts) = meta::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
-        Ok(Some(Held { env: env.clone(), path: path.to_owned(), facts, _lock: lock }))
+        // The file is read again, since the previous holder of the lock may have changed it.
+        let Some(properties) = meta_properties::read(&*env.disk, path, Some(identity))? else { return Ok(None) };
+        Ok(Some(LockedLogDir { env: env.clone(), path: path.to_owned(), properties, _lock: lock }))
     }
 
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    pub fn facts(&self) -> &MetaProperties {
-        &self.facts
+    pub fn properties(&self) -> &MetaProperties {
+        &self.properties
     }
 
-    /// As [`LogDir::raise_format`].
-    pub fn raise_format(&self) -> Result<(), MetaError> {
-        meta::raise_format(&*self.env.disk, &self.path, &self.facts)
+    /// See [`LogDir::upgrade_format`].
+    pub fn upgrade_format(&self) -> Result<(), MetaError> {
+        meta_properties::upgrade_format(&*self.env.disk, &self.path, &self.properties)
     }
 }
 
@@ -485,7 +480,7 @@ fn lock(env: &Env, path: &Path) -> Result<Box<dyn Lock>, OpenError> {
     }
 }
 
-/// A directory for something else than logs, such as the metadata log: locked, and known by its `meta.properties`.
+/// Locks a directory that holds no topic logs, such as the metadata directory, and writes `meta.properties` if needed.
 pub fn claim_without_logs(
     env: &Env,
     path: &Path,
@@ -502,47 +497,47 @@ fn claim(
 ) -> Result<(MetaProperties, Box<dyn Lock>), OpenError> {
     env::disk::create_dir_all(&*env.disk, path).map_err(|error| io_error(path, &error))?;
     let lock = lock(env, path)?;
-    let facts = match meta::read(&*env.disk, path, Some(identity))? {
-        Some(facts) if !facts.is_prepared() => facts,
+    let properties = match meta_properties::read(&*env.disk, path, Some(identity))? {
+        Some(properties) if !properties.is_prepared() => properties,
         prepared => {
             format()?;
-            meta::write(env, path, identity, prepared.as_ref())?
+            meta_properties::write(env, path, identity, prepared.as_ref())?
         }
     };
-    Ok((facts, lock))
+    Ok((properties, lock))
 }
 
-/// Opens a directory in one step, however long its recovery takes: nothing else is to happen meanwhile.
-struct Opening {
+/// A worker that opens a log directory in a single step, however long recovery takes.
+struct OpenWorker {
     env: Env,
     path: PathBuf,
     identity: Identity,
     settings: Settings,
-    answer: Option<TicketAnswer<Result<LogDir, OpenError>>>,
+    sender: Option<TicketSender<Result<LogDir, OpenError>>>,
 }
 
-impl Worker for Opening {
+impl Worker for OpenWorker {
     fn step(&mut self) -> Next {
-        if let Some(answer) = self.answer.take() {
+        if let Some(sender) = self.sender.take() {
             let opened = LogDir::open(&self.env, &self.path, &self.identity, self.settings.clone());
-            answer_now(answer, opened);
+            resolve(sender, opened);
         }
         Next::Stop
     }
 }
 
-/// Makes two checkpoints and the first journal file, all synced. The caller then writes `meta.properties`, which says
-/// that they are there. Whatever an interrupted attempt has left is made anew.
+/// Creates and syncs two checkpoints and the first journal file, replacing leftovers of an interrupted attempt. The
+/// caller then writes `meta.properties`, which marks the formatting as complete.
 fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> {
     let disk = &*env.disk;
-    meta::check_not_used(disk, path)?;
-    let lane = path.join(layout::LANE);
-    match disk.create_dir(&lane) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&lane, &error)),
+    meta_properties::check_not_used(disk, path)?;
+    let journal = path.join(layout::JOURNAL);
+    match disk.create_dir(&journal) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&journal, &error)),
         _ => {}
     }
-    for entry in disk.read_dir(&lane).map_err(|error| io_error(&lane, &error))? {
-        let file = lane.join(&entry.name);
+    for entry in disk.read_dir(&journal).map_err(|error| io_error(&journal, &error))? {
+        let file = journal.join(&entry.name);
         disk.remove_file(&file).map_err(|error| io_error(&file, &error))?;
     }
     for (index, name) in layout::CHECKPOINTS.into_iter().enumerate() {
@@ -552,13 +547,18 @@ fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> 
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(io(error)),
             _ => {}
         }
-        let start = LanePoint { number: 1, run: 0, previous_crc: 0, place: JournalPlace { slot: 0, at: 0 } };
+        let start = JournalCursor {
+            number: 1,
+            incarnation: 0,
+            previous_crc: 0,
+            place: JournalPosition { file_number: 0, at: 0 },
+        };
         let bytes = CheckpointBuilder::new().finish(&CheckpointHeader {
             sequence: index as u64 + 1,
             next_log_id: 1,
-            lane_start: start,
-            durable_group: 0,
-            lane_file_bytes: settings.lane_file_bytes,
+            journal_start: start,
+            durable_commit: 0,
+            journal_file_bytes: settings.journal_file_bytes,
             is_clean: true,
             entries: 0,
         });
@@ -566,7 +566,7 @@ fn format(env: &Env, path: &Path, settings: &Settings) -> Result<(), OpenError> 
         file.write_all_at(&[IoSlice::new(&bytes)], 0).map_err(io)?;
         file.sync_data().map_err(io)?;
     }
-    extra_slot(disk, &lane, settings.lane_file_bytes, &mut LaneSpace::default())?;
+    create_journal_file(disk, &journal, settings.journal_file_bytes, &mut JournalFiles::default())?;
     sync_dir(disk, path)
 }
 

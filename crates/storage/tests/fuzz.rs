@@ -1,5 +1,5 @@
-//! Puts any bytes in the place of the engine's files, and into a produce request: nothing panics, nothing is allocated
-//! that was not received, and what is taken is what it says it is.
+//! Fuzzes the engine's file formats and the batches of a produce request. Nothing may panic or allocate more than the
+//! input justifies, and accepted input must be valid.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
@@ -9,10 +9,10 @@ use std::path::Path;
 use env::sim::Disk;
 use env::{Disk as _, OpenOptions};
 use record::{Batches, Decompressor, LeaderEpoch, Timestamp};
-use storage::inspect::{Depth, Line, Value, dump};
+use storage::inspect::{DumpDepth, Line, Value, dump};
 use storage::validate::{Origin, Rules, validate};
 
-/// What a dump says of a file of this name that holds these bytes.
+/// Returns the dump of a file with this name and content.
 fn dumped(name: &str, bytes: &[u8]) -> Vec<Line> {
     let disk = Disk::new(1);
     disk.create_dir(Path::new("/data")).unwrap();
@@ -20,7 +20,7 @@ fn dumped(name: &str, bytes: &[u8]) -> Vec<Line> {
     let file = disk.open(Path::new(&path), OpenOptions::CREATE_NEW).unwrap();
     file.write_all_at(&[IoSlice::new(bytes)], 0).unwrap();
     let mut lines = Vec::new();
-    let depth = Depth { records: true, contents: true };
+    let depth = DumpDepth { records: true, contents: true };
     let mut out = |line: Line| {
         let _ = line.to_string();
         lines.push(line);
@@ -37,15 +37,15 @@ fn number(line: &Line, name: &str) -> Option<i128> {
     })
 }
 
-/// A time behind those in the corpus, which lie in the year 2100.
+/// A time later than all timestamps in the fuzz corpus, which are in the year 2100.
 const NOW: Timestamp = Timestamp(4_200_000_000_000);
 
 const LENGTH_AT: usize = 8;
 const CRC_AT: usize = 17;
 const COVERED_FROM: usize = 21;
 
-/// Mends the checksum of each batch, and lengths that do not fit.
-fn mend_batches(bytes: &mut [u8]) {
+/// Fixes the CRC of each batch, and any length that does not fit, so that the input reaches deeper code.
+fn fix_batches(bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(head) = bytes.get(at..at + record::HEADER_BYTES) {
         let said = i32::from_be_bytes(head[LENGTH_AT..LENGTH_AT + 4].try_into().unwrap());
@@ -59,8 +59,8 @@ fn mend_batches(bytes: &mut [u8]) {
     }
 }
 
-/// Mends the length, and the checksum at the end.
-fn mend_checkpoint(bytes: &mut [u8]) {
+/// Fixes the length and the checksum of a mutated checkpoint.
+fn fix_checkpoint(bytes: &mut [u8]) {
     if bytes.len() < 92 {
         return;
     }
@@ -70,8 +70,8 @@ fn mend_checkpoint(bytes: &mut [u8]) {
     bytes[len - 4..].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Mends the checksums of every group's header and records.
-fn mend_lane(bytes: &mut [u8]) {
+/// Fixes the checksums of all commit batch headers and records in a mutated journal file.
+fn fix_journal(bytes: &mut [u8]) {
     for at in (0..bytes.len().saturating_sub(511)).step_by(4096) {
         let block = &mut bytes[at..];
         block[..8].copy_from_slice(b"OTTLAGRP");
@@ -92,8 +92,8 @@ fn mend_lane(bytes: &mut [u8]) {
     }
 }
 
-/// Mends both lengths and both checksums.
-fn mend_snapshot(bytes: &mut [u8]) {
+/// Fixes both lengths and both checksums of a mutated producer snapshot.
+fn fix_snapshot(bytes: &mut [u8]) {
     let len = bytes.len();
     if len < 60 {
         return;
@@ -111,11 +111,11 @@ fn as_they_are(_: &mut [u8]) {}
 
 #[test]
 fn any_bytes_as_a_segment() {
-    mutate::run("segment", mend_batches, |bytes| {
+    mutate::run("segment", fix_batches, |bytes| {
         let lines = dumped("00000000000000000000.log", bytes);
         let mut end = 0;
         for line in lines.iter().filter(|line| !line.is_inner) {
-            assert_eq!(number(line, "position"), Some(end), "one stands behind the other");
+            assert_eq!(number(line, "position"), Some(end), "batches are contiguous");
             end += number(line, "size").unwrap_or(0);
         }
         assert!(end <= bytes.len() as i128);
@@ -126,14 +126,14 @@ fn any_bytes_as_a_segment() {
 fn any_bytes_as_batches_of_a_produce() {
     let (mut taken, mut refused) = (0, 0);
     let mut decompressor = Decompressor::default();
-    mutate::run("segment", mend_batches, |bytes| {
+    mutate::run("segment", fix_batches, |bytes| {
         let bytes = bytes::Bytes::copy_from_slice(bytes);
         let origin = Origin::Client { produce_version: 9 };
         let first = Batches::new(&bytes).next().and_then(Result::ok).map_or(0, |batch| batch.size_bytes());
         let one = bytes.slice(..first);
         match validate(&one, &Rules::default(), origin, NOW, &mut decompressor) {
             Ok(validated) => {
-                // Exactly one whole batch is stored.
+                // An accepted input must be stored as exactly one valid batch.
                 let header = validated.header_at(record::Offset(7), LeaderEpoch(3));
                 let stored = [header.as_bytes(), validated.body(&one)].concat();
                 let mut batches = Batches::new(&stored);
@@ -164,7 +164,7 @@ fn any_bytes_as_an_index_of_times() {
 #[test]
 fn any_bytes_as_a_checkpoint() {
     let mut taken = 0;
-    mutate::run("checkpoint", mend_checkpoint, |bytes| {
+    mutate::run("checkpoint", fix_checkpoint, |bytes| {
         taken += usize::from(number(&dumped("checkpoint-0", bytes)[0], "sequence").is_some());
     });
     assert!(taken > 0, "none is a checkpoint");
@@ -172,18 +172,18 @@ fn any_bytes_as_a_checkpoint() {
 
 #[test]
 fn any_bytes_as_a_journal_file() {
-    let mut groups = 0;
-    mutate::run("lane", mend_lane, |bytes| {
+    let mut commits = 0;
+    mutate::run("lane", fix_journal, |bytes| {
         let lines = dumped("lane-00000", bytes);
-        groups += lines.iter().filter(|line| number(line, "group").is_some()).count();
+        commits += lines.iter().filter(|line| number(line, "group").is_some()).count();
     });
-    assert!(groups > 0, "no groups");
+    assert!(commits > 0, "no commit batches");
 }
 
 #[test]
 fn any_bytes_as_a_snapshot_of_producers() {
     let mut producers = 0;
-    mutate::run("snapshot", mend_snapshot, |bytes| {
+    mutate::run("snapshot", fix_snapshot, |bytes| {
         let lines = dumped("00000000000000000000.snapshot", bytes);
         producers += lines.iter().filter(|line| number(line, "producerId").is_some()).count();
     });

@@ -1,27 +1,27 @@
-//! The integration tests of `storage`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `storage`. They form one binary, so that shared helpers are compiled and linked once.
 
-// Helpers.
+// Shared test helpers.
 mod consumer;
-mod damaged;
-mod enumeration_model;
+mod corruption_harness;
+mod crash_model;
+mod harness;
 mod java;
-mod rig;
 mod transaction_model;
 
-// Tests.
+// The test modules.
 mod checkpoints;
 mod compacted_transactions;
 mod compaction;
-mod damage;
+mod concurrency;
+mod corruption;
+mod crash_enumeration;
 mod dump_log_segments;
 mod engine;
-mod enumeration;
 mod follower;
 mod fuzz;
 mod kafka_append;
-mod kafka_clean;
-mod links;
+mod kafka_cleaner;
 mod mutants;
-mod threads;
+mod symlinks;
 mod transactions;
 mod truncation;

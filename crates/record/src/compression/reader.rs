@@ -1,25 +1,23 @@
-//! Reads a body through its codec piece by piece, so that a piece is held and not the body. Knows what was taken and
-//! what comes next. The caller knows what the bytes mean, and where a record ends.
+//! A streaming reader that decompresses a batch body chunk by chunk, so that the whole body need not be in memory.
 
-use super::codec::Source;
+use super::codec::DecoderState;
 use super::{Compression, CompressionError, Decompressor, RETAINED_BYTES_MAX};
 use crate::batch::BatchView;
 
 pub struct BodyReader<'a> {
     decompressor: &'a mut Decompressor,
-    source: Source<'a>,
-    /// Bytes that were taken stay in the buffer, too.
+    source: DecoderState<'a>,
+    /// Whether consumed bytes stay in the buffer.
     keeps_all: bool,
-    is_all_there: bool,
-    // taken_bytes <= the buffer's length, or the body's if it is not compressed
+    is_complete: bool,
+    // How many bytes of the buffer, or of an uncompressed body, have been consumed.
     taken_bytes: usize,
     left_bytes_max: usize,
     size_bytes_max: usize,
 }
 
 impl<'a> BodyReader<'a> {
-    /// The body of `batch`, refused where it grows beyond `size_bytes_max`. Bytes that are not compressed are not
-    /// copied.
+    /// Reads the body of `batch`, and fails if it exceeds `size_bytes_max`. An uncompressed body is not copied.
     pub fn new(
         decompressor: &'a mut Decompressor,
         batch: &BatchView<'a>,
@@ -28,7 +26,7 @@ impl<'a> BodyReader<'a> {
     ) -> Result<BodyReader<'a>, CompressionError> {
         let compression = batch.compression().map_err(CompressionError::Unknown)?;
         let mut reader = BodyReader::begin(decompressor, compression, batch.body(), size_bytes_max, keeps_all)?;
-        reader.is_all_there = compression == Compression::None;
+        reader.is_complete = compression == Compression::None;
         Ok(reader)
     }
 
@@ -42,36 +40,36 @@ impl<'a> BodyReader<'a> {
         decompressor.buffer.clear();
         decompressor.buffer.shrink_to(RETAINED_BYTES_MAX);
         let source = decompressor.codecs.begin(compression, bytes)?;
-        let (left_bytes_max, taken_bytes, is_all_there) = (size_bytes_max, 0, false);
-        Ok(BodyReader { decompressor, source, keeps_all, is_all_there, taken_bytes, left_bytes_max, size_bytes_max })
+        let (left_bytes_max, taken_bytes, is_complete) = (size_bytes_max, 0, false);
+        Ok(BodyReader { decompressor, source, keeps_all, is_complete, taken_bytes, left_bytes_max, size_bytes_max })
     }
 
-    /// The bytes that are there and not taken.
+    /// The decompressed bytes that have not been consumed yet.
     pub fn window(&self) -> &[u8] {
         &self.kept()[self.taken_bytes..]
     }
 
-    /// The bytes that are there: all that ever were, if this reader keeps all.
+    /// All buffered bytes. With `keeps_all`, this is everything decompressed so far.
     pub fn kept(&self) -> &[u8] {
         match &self.source {
-            Source::None(bytes) if !bytes.is_empty() => bytes,
+            DecoderState::None(bytes) if !bytes.is_empty() => bytes,
             _ => &self.decompressor.buffer,
         }
     }
 
-    /// Whether nothing comes behind the window.
-    pub fn is_all_there(&self) -> bool {
-        self.is_all_there
+    /// Whether the whole body has been decompressed.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
-    /// Takes from the front of the window.
+    /// Consumes bytes from the front of the window.
     pub fn take(&mut self, size_bytes: usize) {
         assert!(size_bytes <= self.window().len(), "more is taken than is there");
         self.taken_bytes += size_bytes;
     }
 
-    /// Reads the next piece, which may be empty. Returns how much work that was: bytes read or written, whichever is
-    /// more. An error is final.
+    /// Decompresses the next chunk, which may be empty. Returns the bytes read or written, whichever is more, as a
+    /// measure of the work done. Must not be called again after an error.
     pub fn more(&mut self) -> Result<usize, CompressionError> {
         let Decompressor { buffer, codecs } = &mut *self.decompressor;
         if !self.keeps_all {
@@ -80,17 +78,17 @@ impl<'a> BodyReader<'a> {
         }
         let before = buffer.len();
         let too_large = CompressionError::TooLarge { size_bytes_max: self.size_bytes_max };
-        let piece = match codecs.more(&mut self.source, self.left_bytes_max, buffer) {
+        let chunk = match codecs.more(&mut self.source, self.left_bytes_max, buffer) {
             Err(CompressionError::TooLarge { .. }) => return Err(too_large),
-            piece => piece?,
+            chunk => chunk?,
         };
         let written_bytes = buffer.len() - before;
         self.left_bytes_max = self.left_bytes_max.checked_sub(written_bytes).ok_or(too_large)?;
-        self.is_all_there = piece.is_last;
-        Ok(piece.read_bytes.max(written_bytes))
+        self.is_complete = chunk.is_last;
+        Ok(chunk.read_bytes.max(written_bytes))
     }
 
-    /// Gives up the body. The bytes in the decompressor are then of no use.
+    /// Abandons the body and returns the decompressor for reuse.
     pub fn into_decompressor(self) -> &'a mut Decompressor {
         self.decompressor
     }

@@ -1,17 +1,17 @@
-//! Snappy as Kafka has it: blocks in the framing of xerial's snappy-java, which is not the framing of the
-//! snappy project. Some clients (librdkafka) write one bare block instead; both are read, the framing is written.
+//! Snappy in the framing of xerial's snappy-java, which Kafka uses and which differs from the snappy project's. Some
+//! clients (librdkafka) write one unframed block instead. Both are read, and the framed form is written.
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
-use super::codec::Piece;
+use super::codec::Chunk;
 use super::{Compression, CompressionError};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// Magic, version, and the oldest version that reads the stream. Neither Kafka nor this reader looks at the versions.
+/// The size of the header: magic, version and minimum compatible version. Like Kafka, this ignores the versions.
 const HEADER_BYTES: usize = 16;
-/// How much snappy-java puts into a block.
+/// The uncompressed block size that snappy-java uses.
 const BLOCK_BYTES: usize = 32 << 10;
-/// A three-byte copy yields 64 bytes: no snappy block grows more.
+/// The maximum compression ratio of snappy: a three-byte copy instruction yields 64 bytes.
 const GROWTH_MAX: usize = 22;
 
 pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
@@ -23,13 +23,13 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
         let length_at = out.len();
         let block_at = length_at + 4;
         out.resize(block_at + max_compress_len(block.len()), 0);
-        let length = encoder.compress(block, &mut out[block_at..]).expect("the room is what the encoder asks for");
+        let length = encoder.compress(block, &mut out[block_at..]).expect("the buffer has the encoder's maximum size");
         out[length_at..block_at].copy_from_slice(&(length as i32).to_be_bytes());
         out.truncate(block_at + length);
     }
 }
 
-/// The blocks that were not read yet.
+/// A reader over the remaining blocks of a snappy stream.
 pub(super) struct Stream<'a> {
     rest: &'a [u8],
     is_framed: bool,
@@ -41,18 +41,18 @@ impl<'a> Stream<'a> {
         Ok(Stream { rest: if is_framed { header(bytes)? } else { bytes }, is_framed })
     }
 
-    /// Appends the next block to `out`.
+    /// Appends the next decompressed block to `out`.
     pub(super) fn more(
         &mut self,
         decoder: &mut Decoder,
         left_bytes_max: usize,
         out: &mut Vec<u8>,
-    ) -> Result<Piece, CompressionError> {
+    ) -> Result<Chunk, CompressionError> {
         let left_before = self.rest.len();
         if !self.is_framed {
             block(decoder, std::mem::take(&mut self.rest), left_bytes_max, out)?;
         } else if self.rest.starts_with(&MAGIC) {
-            // Streams may follow one another, each with its header.
+            // Several streams may be concatenated, each with its own header.
             self.rest = header(self.rest)?;
         } else if let Some((length, after)) = self.rest.split_first_chunk() {
             let length =
@@ -61,10 +61,10 @@ impl<'a> Stream<'a> {
             block(decoder, compressed, left_bytes_max, out)?;
             self.rest = after;
         } else {
-            // Fewer bytes than a length has are passed over, as snappy-java does.
+            // Trailing bytes too short for a block length are ignored, as in snappy-java.
             self.rest = &[];
         }
-        Ok(Piece { read_bytes: left_before - self.rest.len(), is_last: self.rest.is_empty() })
+        Ok(Chunk { read_bytes: left_before - self.rest.len(), is_last: self.rest.is_empty() })
     }
 }
 

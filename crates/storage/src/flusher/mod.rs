@@ -1,15 +1,15 @@
-//! The flusher: writes tails to segments in pieces, cuts and removes files, makes journal files, and takes checkpoints.
-//! It is one thread that does one thing after the other, at most one write or sync in a step, so its parts need no lock
-//! against each other.
-mod changes;
-mod checkpointing;
-mod closing;
-mod cutting;
-mod keeping;
-mod lane_files;
-mod pieces;
-mod retaining;
-mod snapshots;
+//! The flusher thread. It writes the in-memory tails of logs to their segments, truncates and removes files, creates
+//! journal files, and takes checkpoints. It does one thing at a time, with at most one write or sync per step, so its
+//! parts need no locks between them.
+mod checkpoint_writer;
+mod file_operations;
+mod journal_files;
+mod producer_snapshots;
+mod retention;
+mod segment_writes;
+mod shutdown;
+mod truncation;
+mod truncation_backup;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -19,76 +19,61 @@ use std::time::Duration;
 use env::{Instant, Next, Worker};
 use record::Offset;
 
+use crate::context::{LogDirContext, Offline, TicketSender};
+use crate::fsync_pool::{SyncOwner, SyncProgress};
 use crate::log::Log;
-use crate::rare::Rare;
-use crate::registry::Registry;
+use crate::log_registry::LogRegistry;
+use crate::rare_states::RareState;
 use crate::segment::{Segment, SegmentError};
-use crate::shared::{Offline, Shared, TicketAnswer};
-use crate::syncers::{Owner, SyncProgress};
-use changes::Change;
-pub(crate) use checkpointing::Checkpoints;
-use checkpointing::{Checkpointing, Covered};
-use closing::Closing;
-pub(crate) use cutting::{CutAnswer, CutGoal};
-use lane_files::NewLaneFile;
+pub(crate) use checkpoint_writer::Checkpoints;
+use checkpoint_writer::{PendingCheckpoint, SegmentSync};
+use file_operations::FileOperation;
+use journal_files::NewJournalFile;
+use shutdown::Shutdown;
+pub(crate) use truncation::{TruncationSender, TruncationTarget};
 
-/// What the flusher is asked to do.
+/// The flusher's work queues.
 #[derive(Default)]
 pub(crate) struct FlusherWork {
-    /// Logs whose tails have enough for a piece, each at most once.
+    /// Logs whose in-memory tails are due to be written to their segments. Each appears at most once.
     pub ready: VecDeque<Weak<Log>>,
-    /// Logs whose tails have less to write, each at most once, and when they are to be written.
+    /// Logs with little unwritten data, and the time at which it is written anyway. Each appears at most once.
     pub aging: VecDeque<(Instant, Weak<Log>)>,
     pub jobs: VecDeque<FlusherJob>,
-    /// Somebody asks for a checkpoint now.
+    /// Whether an immediate checkpoint was requested.
     pub wants_checkpoint: bool,
-    pub closing: Option<TicketAnswer<Result<(), Offline>>>,
+    pub closing: Option<TicketSender<Result<(), Offline>>>,
 }
 
 pub(crate) enum FlusherJob {
-    /// The record of a truncation or a reset is durable.
-    Cut {
-        log: Arc<Log>,
-    },
-    DropSegments {
-        log: Arc<Log>,
-    },
-    /// Make the active segment's file, and its name durable.
-    Name {
-        log: Arc<Log>,
-    },
-    /// Find out what a truncation or a reset leaves, set committed records aside if `keeps` says so, and have the
-    /// journal record the change.
-    Plan {
-        log: Arc<Log>,
-        goal: CutGoal,
-        keeps: bool,
-        answer: CutAnswer,
-    },
-    RemoveLog {
-        log: Arc<Log>,
-    },
+    /// Apply a truncation or reset whose journal record is durable.
+    Truncation { log: Arc<Log> },
+    /// Drop the segments below the log start offset.
+    DropSegments { log: Arc<Log> },
+    /// Create the active segment's file and sync its directory.
+    CreateFile { log: Arc<Log> },
+    /// Prepare a truncation or reset, back up the removed records if `sets_aside` is true, and journal the change.
+    PlanTruncation { log: Arc<Log>, goal: TruncationTarget, sets_aside: bool, sender: TruncationSender },
+    /// Remove the files and the directory of a deleted log.
+    RemoveLog { log: Arc<Log> },
     /// Remove the files of segments that compaction has replaced.
-    RemoveSegments {
-        log: Arc<Log>,
-        removed: VecDeque<Arc<Segment>>,
-    },
+    RemoveSegments { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
 }
 
 impl FlusherJob {
     fn log(&self) -> &Arc<Log> {
         match self {
-            FlusherJob::Cut { log }
+            FlusherJob::Truncation { log }
             | FlusherJob::DropSegments { log }
-            | FlusherJob::Name { log }
-            | FlusherJob::Plan { log, .. }
+            | FlusherJob::CreateFile { log }
+            | FlusherJob::PlanTruncation { log, .. }
             | FlusherJob::RemoveLog { log }
             | FlusherJob::RemoveSegments { log, .. } => log,
         }
     }
 }
 
-impl Shared {
+impl LogDirContext {
     pub fn give(&self, job: FlusherJob) {
         self.work.lock().jobs.push_back(job);
         self.wake_flusher();
@@ -101,86 +86,86 @@ impl Shared {
 }
 
 pub(crate) struct Flusher {
-    shared: Arc<Shared>,
-    registry: Arc<Registry>,
-    /// The log whose pieces are being written.
+    shared: Arc<LogDirContext>,
+    registry: Arc<LogRegistry>,
+    /// The log whose in-memory tail is being written to its segments.
     writing: Option<Arc<Log>>,
-    change: Option<Change>,
-    /// Truncations that are being planned.
-    plans: VecDeque<cutting::Plan>,
-    /// Truncations that wait for their record, by the log's identity.
-    planned: BTreeMap<u64, cutting::Planned>,
-    unlinks: VecDeque<changes::Unlink>,
+    change: Option<FileOperation>,
+    /// Truncations that are being prepared.
+    plans: VecDeque<truncation::TruncationPlan>,
+    /// Truncations that are waiting for their journal record to become durable, by log id.
+    planned: BTreeMap<u64, truncation::PlannedTruncation>,
+    unlinks: VecDeque<file_operations::Unlink>,
     unlink_checkpoint_at: Option<Instant>,
-    lane_file: Option<NewLaneFile>,
+    journal_file: Option<NewJournalFile>,
     checkpoints: Checkpoints,
-    checkpointing: Option<Checkpointing>,
-    /// What the syncs that are under way make durable.
-    covered: Vec<Covered>,
-    /// Segments with bytes that no sync has covered.
+    checkpointing: Option<PendingCheckpoint>,
+    /// The segment syncs in progress.
+    covered: Vec<SegmentSync>,
+    /// Segments with unsynced data, by log id and base offset.
     dirty: BTreeMap<(u64, Offset), Arc<Segment>>,
-    /// Directories that got or lost names since their last sync.
+    /// Directories in which files were created or removed since their last sync.
     dirty_directories: BTreeSet<Arc<Path>>,
-    /// A write has found no space: writes are tried again at this time.
+    /// Set when a write has found the disk full: writes are retried at this time.
     full_until: Option<Instant>,
-    /// When the free space is looked at again.
+    /// When the free disk space is next checked.
     space_at: Instant,
     retention_at: Instant,
     producer_expiration_at: Instant,
-    /// When the directories that are set aside are counted again.
+    /// When the backups in `set-aside/` are next counted.
     set_aside_at: Instant,
-    /// A checkpoint's step and a piece take turns.
+    /// Flips with each step, so that checkpoints and segment writes get priority alternately.
     turn: bool,
-    closing: Option<Closing>,
-    /// The warning about deleted files that could not be removed was logged.
+    closing: Option<Shutdown>,
+    /// Whether the warning about files that could not be removed has been logged.
     has_left_behind: bool,
 }
 
-/// What a part of the flusher has done in its turn.
+/// Whether one of the flusher's tasks did any work when it was polled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Did {
-    Something,
-    Nothing,
-    /// Nothing now, but there is something to do at this time.
+enum Work {
+    Done,
+    Idle,
+    /// The task is idle now, but has work at this time.
     Later(Instant),
 }
 
-/// Why the flusher cannot go on with something.
+/// Why one of the flusher's tasks cannot continue.
 #[derive(Debug)]
-enum Trouble {
-    /// A write found no space, or a file no descriptor: the work is tried again later.
+enum FlushError {
+    /// Disk space or file descriptors ran out. The work is retried later.
     Full,
-    /// The directory cannot keep its promises any more.
+    /// Durability can no longer be guaranteed, so the log directory goes offline.
     Fatal { what: &'static str, error: String },
 }
 
-type Step = Result<Did, Trouble>;
+type StepResult = Result<Work, FlushError>;
 
 pub(crate) const FULL_RETRY: Duration = Duration::from_secs(1);
 const SPACE_CHECK: Duration = Duration::from_secs(1);
 
 impl Flusher {
-    pub fn new(shared: Arc<Shared>, registry: Arc<Registry>, checkpoints: Checkpoints) -> Self {
+    pub fn new(shared: Arc<LogDirContext>, registry: Arc<LogRegistry>, checkpoints: Checkpoints) -> Self {
         let now = shared.env.clock.now();
         let retention_at = now + shared.settings.retention_check;
         let producer_expiration_at = now + shared.settings.producer_expiration_check;
         let has_dropped = |log: &Arc<Log>| !log.state().files().dropped.is_empty();
-        let unlinks: VecDeque<changes::Unlink> = registry
+        let unlinks: VecDeque<file_operations::Unlink> = registry
             .after(None, usize::MAX)
             .into_iter()
             .filter(has_dropped)
-            .map(|log| changes::Unlink::new(log, checkpoints.sequence + 2))
+            .map(|log| file_operations::Unlink::new(log, checkpoints.sequence + 2))
             .collect();
         let mut dirty = BTreeMap::new();
         let mut dirty_directories = BTreeSet::new();
         for log in registry.after(None, usize::MAX) {
-            // Recovery has written files that the next checkpoint must sync.
+            // Recovery may have written files that the next checkpoint must sync.
             let mut state = log.state();
             if state.tail().is_empty() && state.take_unsynced_names() && state.files().directory.is_made {
                 dirty_directories.insert(log.directory());
             }
-            // Segments with direct pieces count too: only a sync moves S over these, and the journal keeps their
-            // records until then.
+            // Segments that were written directly need a sync too: only that advances the recovery point, and until
+            // then the journal must keep their records.
             let is_unsynced = |segment: &Segment| {
                 state.ends().synced.offset < state.ends().written.offset
                     && segment.base_offset() >= state.ends().synced.place.segment
@@ -192,7 +177,7 @@ impl Flusher {
                 }
                 let is_unsynced = is_unsynced(segment);
                 if is_unsynced {
-                    shared.settings.reached(Rare::DirectPieceAboveSynced);
+                    shared.settings.reached(RareState::DirectWriteAboveSynced);
                 }
                 is_unsynced
             };
@@ -209,7 +194,7 @@ impl Flusher {
             planned: BTreeMap::new(),
             unlinks,
             unlink_checkpoint_at,
-            lane_file: None,
+            journal_file: None,
             checkpoints,
             checkpointing: None,
             covered: Vec::new(),
@@ -230,21 +215,21 @@ impl Flusher {
         self.shared.env.clock.now()
     }
 
-    /// Runs the parts in the order of their urgency, until one of them does something.
-    fn advance(&mut self) -> Step {
-        // A sync covers what was written before it began. Until that is noted nothing is cut, dropped or moved.
-        match self.shared.sync_next(Owner::Flusher) {
+    /// Polls the flusher's tasks in priority order, until one of them does some work.
+    fn advance(&mut self) -> StepResult {
+        // Nothing is truncated, dropped or moved until the running syncs have finished and been recorded.
+        match self.shared.sync_next(SyncOwner::Flusher) {
             SyncProgress::Nothing => self.covered.drain(..).for_each(|covered| covered.note()),
-            SyncProgress::Synced => return Ok(Did::Something),
-            SyncProgress::Running | SyncProgress::Failed => return Ok(Did::Nothing),
+            SyncProgress::Synced => return Ok(Work::Done),
+            SyncProgress::Running | SyncProgress::Failed => return Ok(Work::Idle),
         }
         self.turn = !self.turn;
-        let parts: [fn(&mut Self) -> Step; 9] = if self.turn {
+        let parts: [fn(&mut Self) -> StepResult; 9] = if self.turn {
             [
                 Self::step_changes,
                 Self::step_plans,
-                Self::step_lane_file,
-                Self::step_pieces,
+                Self::step_journal_file,
+                Self::step_segment_writes,
                 Self::step_checkpoint,
                 Self::step_aging,
                 Self::step_retention,
@@ -255,8 +240,8 @@ impl Flusher {
             [
                 Self::step_changes,
                 Self::step_checkpoint,
-                Self::step_pieces,
-                Self::step_lane_file,
+                Self::step_segment_writes,
+                Self::step_journal_file,
                 Self::step_aging,
                 Self::step_retention,
                 Self::step_set_aside,
@@ -268,11 +253,11 @@ impl Flusher {
         let mut soonest = self.shared.is_full().then_some(self.space_at);
         for part in parts {
             match part(self) {
-                Ok(Did::Nothing) => {}
-                Ok(Did::Something) => return Ok(Did::Something),
-                Ok(Did::Later(at)) => soonest = Some(soonest.map_or(at, |soonest| soonest.min(at))),
-                Err(Trouble::Full) => {
-                    self.shared.settings.reached(Rare::DiskFull);
+                Ok(Work::Idle) => {}
+                Ok(Work::Done) => return Ok(Work::Done),
+                Ok(Work::Later(at)) => soonest = Some(soonest.map_or(at, |soonest| soonest.min(at))),
+                Err(FlushError::Full) => {
+                    self.shared.settings.reached(RareState::DiskFull);
                     let at = self.now() + FULL_RETRY;
                     self.full_until = Some(at);
                     self.shared.set_full(true);
@@ -281,11 +266,11 @@ impl Flusher {
                 Err(fatal) => return Err(fatal),
             }
         }
-        Ok(soonest.map_or(Did::Nothing, Did::Later))
+        Ok(soonest.map_or(Work::Idle, Work::Later))
     }
 
-    /// Refuses produces while what is let in might find no space (invariant 6). A disk that does not tell its free space is
-    /// taken to have some: a write that finds none says so itself.
+    /// Marks the disk as full, which rejects produce requests, if admitted data might not fit (invariant 6). If the
+    /// free space is unknown, the disk counts as not full until a write fails.
     fn check_space(&mut self) {
         let now = self.now();
         if now < self.space_at {
@@ -296,7 +281,7 @@ impl Flusher {
             Ok(space) => {
                 self.shared.note_space(space);
                 let needed = self.shared.settings.free_bytes_min + self.shared.budget.used() as u64;
-                // A tmpfs without a size says 0 of 0.
+                // A tmpfs without a size limit reports 0 of 0 bytes free.
                 let lacks = space.free_bytes < needed && space.total_bytes > 0;
                 self.shared.set_full(lacks || self.full_until.is_some());
             }
@@ -304,7 +289,7 @@ impl Flusher {
         }
     }
 
-    /// The directory is offline: tells every log's listener, and drops all queued work.
+    /// Notifies every log's listener that the directory is offline, and drops all queued work.
     fn leave(&mut self) {
         for log in self.registry.after(None, usize::MAX) {
             let listener = log.state().abandon();
@@ -325,39 +310,39 @@ impl Worker for Flusher {
             self.leave();
             return Next::Stop;
         }
-        if self.closing.as_ref().is_some_and(Closing::is_done) {
+        if self.closing.as_ref().is_some_and(Shutdown::is_done) {
             return Next::Stop;
         }
         match self.advance() {
-            Ok(Did::Something) => Next::Again,
-            Ok(Did::Later(at)) => Next::At(at),
-            Ok(Did::Nothing) => Next::Idle,
-            Err(Trouble::Fatal { what, error }) => {
+            Ok(Work::Done) => Next::Again,
+            Ok(Work::Later(at)) => Next::At(at),
+            Ok(Work::Idle) => Next::Idle,
+            Err(FlushError::Fatal { what, error }) => {
                 self.shared.go_offline(what, &error);
                 Next::Again
             }
-            Err(Trouble::Full) => unreachable!("handled where it came up"),
+            Err(FlushError::Full) => unreachable!("handled where it came up"),
         }
     }
 }
 
-/// Whether somebody still uses the file. NFS and FUSE keep a removed file under a hidden name until it is closed, and
-/// refuse to remove that name.
-fn is_held(error: &std::io::Error) -> bool {
+/// Whether a removal failed because the file is still open. NFS and FUSE keep a removed file under a hidden name until
+/// it is closed, and refuse to remove that name.
+fn is_in_use(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{DirectoryNotEmpty, PermissionDenied, ResourceBusy};
     matches!(error.kind(), DirectoryNotEmpty | PermissionDenied | ResourceBusy)
 }
 
-/// What the error of a write means: without space the write waits. Any other error takes the directory offline, since
+/// Classifies a write error. A full disk means waiting. Any other error takes the log directory offline, since
 /// acknowledged records could not be kept.
-fn trouble(what: &'static str, error: &SegmentError) -> Trouble {
-    if error.is_out_of_space() { Trouble::Full } else { fatal(what, error) }
+fn segment_error(what: &'static str, error: &SegmentError) -> FlushError {
+    if error.is_out_of_space() { FlushError::Full } else { fatal(what, error) }
 }
 
-fn fatal(what: &'static str, error: &dyn std::fmt::Display) -> Trouble {
-    Trouble::Fatal { what, error: error.to_string() }
+fn fatal(what: &'static str, error: &dyn std::fmt::Display) -> FlushError {
+    FlushError::Fatal { what, error: error.to_string() }
 }
 
-fn io_trouble(what: &'static str, error: &std::io::Error) -> Trouble {
-    if env::disk::is_exhausted(error) { Trouble::Full } else { fatal(what, error) }
+fn io_error(what: &'static str, error: &std::io::Error) -> FlushError {
+    if env::disk::is_exhausted(error) { FlushError::Full } else { fatal(what, error) }
 }

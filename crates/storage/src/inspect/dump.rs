@@ -1,37 +1,37 @@
-//! Prints files as text, whatever state they are in: Kafka's files in the words of `kafka-dump-log`, and Ottla's own in
-//! the same manner. What does not check is reported and stepped over.
+//! `ottla log dump`: prints Kafka's file types in the format of `kafka-dump-log`, and Ottla's own in the same style.
+//! Damaged data is reported and skipped.
 use std::path::Path;
 
 use env::{Disk, File, OpenOptions};
 use record::control::{ControlKind, EndTxnMarker};
 use record::{BatchHeader, BatchView, Decompressor, HEADER_BYTES, Record, Records, TimestampType};
 
-use super::line::{Line, Value};
-use super::own;
+use super::dump_line::{Line, Value};
+use super::internal_file_dump;
 use crate::OpenError;
-use crate::journal::lane::parse_slot;
+use crate::journal::writer::parse_journal_file_name;
 use crate::layout;
 use crate::producer_state::Snapshot;
 use crate::recovery::io_error;
 use crate::segment::{FileKind, entries_of_offsets, entries_of_times, parse_file_name};
 
-/// How much of a file is printed.
+/// How much detail a dump prints.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Depth {
-    /// Every record of a batch, not the batch alone.
+pub struct DumpDepth {
+    /// Whether to print each record, and not only the batch headers.
     pub records: bool,
-    /// Keys and values too.
+    /// Whether to print keys and values.
     pub contents: bool,
 }
 
-/// Puts a record into words, if it is of a topic whose records can be decoded.
+/// Formats a record as text, if it belongs to a topic whose records can be decoded.
 pub type Decode<'a> = &'a dyn Fn(&Record<'_>) -> Option<String>;
 
-/// Prints one file. False if it is none of the log engine's files.
+/// Prints one file. Returns false if it is not a file type of the storage engine.
 pub fn dump(
     disk: &dyn Disk,
     path: &Path,
-    depth: Depth,
+    depth: DumpDepth,
     decode: Decode<'_>,
     out: &mut dyn FnMut(Line) -> bool,
 ) -> Result<bool, OpenError> {
@@ -42,21 +42,21 @@ pub fn dump(
         match kind {
             FileKind::Log => return segment(&*file, depth, decode, out).map(|()| true).map_err(io),
             FileKind::OffsetIndex => {
-                let entries = entries_of_offsets(base, &whole(&*file).map_err(io)?);
+                let entries = entries_of_offsets(base, &read_all(&*file).map_err(io)?);
                 let lines =
                     entries.iter().map(|(offset, at)| Line::new().number("offset", offset.0).number("position", *at));
                 lines.into_iter().all(out);
             }
             FileKind::TimeIndex => {
-                let entries = entries_of_times(base, &whole(&*file).map_err(io)?);
+                let entries = entries_of_times(base, &read_all(&*file).map_err(io)?);
                 let line = |(time, offset): &(record::Timestamp, record::Offset)| {
                     Line::new().number("timestamp", time.0).number("offset", offset.0)
                 };
                 entries.iter().map(line).all(out);
             }
             FileKind::ProducerSnapshot => {
-                match Snapshot::decode(&whole(&*file).map_err(io)?) {
-                    Ok(snapshot) => own::producers(&snapshot, false).into_iter().all(out),
+                match Snapshot::decode(&read_all(&*file).map_err(io)?) {
+                    Ok(snapshot) => internal_file_dump::producers(&snapshot, false).into_iter().all(out),
                     Err(error) => out(Line::new().text("damaged", error)),
                 };
             }
@@ -64,19 +64,19 @@ pub fn dump(
         }
         return Ok(true);
     }
-    if let Some(slot) = parse_slot(&name) {
+    if let Some(slot) = parse_journal_file_name(&name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
-        return own::lane(&*file, slot, out).map(|()| true).map_err(io);
+        return internal_file_dump::journal(&*file, slot, out).map(|()| true).map_err(io);
     }
     if layout::CHECKPOINTS.contains(&&*name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
-        own::checkpoint(&whole(&*file).map_err(io)?, out);
+        internal_file_dump::checkpoint(&read_all(&*file).map_err(io)?, out);
         return Ok(true);
     }
     Ok(false)
 }
 
-fn whole(file: &dyn File) -> std::io::Result<Vec<u8>> {
+pub(super) fn read_all(file: &dyn File) -> std::io::Result<Vec<u8>> {
     let mut bytes = vec![0; file.len()?.min(u32::MAX.into()) as usize];
     let read = file.read_at(&mut bytes, 0)?;
     bytes.truncate(read);
@@ -85,7 +85,7 @@ fn whole(file: &dyn File) -> std::io::Result<Vec<u8>> {
 
 fn segment(
     file: &dyn File,
-    depth: Depth,
+    depth: DumpDepth,
     decode: Decode<'_>,
     out: &mut dyn FnMut(Line) -> bool,
 ) -> std::io::Result<()> {
@@ -96,7 +96,7 @@ fn segment(
         bytes.resize(HEADER_BYTES.min((len - at) as usize), 0);
         let read = file.read_at(&mut bytes, at)?;
         let size = BatchHeader::parse(&bytes[..read]).map_or(0, |header| header.size_bytes());
-        // A damaged length may ask for more than the file has: no memory is taken for that.
+        // A damaged length field may exceed the file, and must not cause a large allocation.
         if size > 0 && at + size as u64 <= len {
             bytes.resize(size, 0);
             let read = file.read_at(&mut bytes, at)?;
@@ -149,12 +149,12 @@ fn time_name(batch: &BatchView<'_>) -> &'static str {
     }
 }
 
-/// A batch's records may be this large, decompressed.
+/// The limit on the decompressed size of a batch.
 const BODY_BYTES_MAX: usize = 1 << 30;
 
-fn records(batch: &BatchView<'_>, depth: Depth, decode: Decode<'_>, out: &mut dyn FnMut(Line) -> bool) -> bool {
+fn records(batch: &BatchView<'_>, depth: DumpDepth, decode: Decode<'_>, out: &mut dyn FnMut(Line) -> bool) -> bool {
     if !batch.crc_is_valid() {
-        return true; // The batch's line says so.
+        return true; // The batch's own line already reports the invalid CRC.
     }
     let mut decompressor = Decompressor::default();
     let body = match decompressor.body(batch, BODY_BYTES_MAX) {
@@ -177,7 +177,7 @@ fn records(batch: &BatchView<'_>, depth: Depth, decode: Decode<'_>, out: &mut dy
     true
 }
 
-fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: Depth, decode: Decode<'_>) -> Line {
+fn record_line(batch: &BatchView<'_>, record: &Record<'_>, depth: DumpDepth, decode: Decode<'_>) -> Line {
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
     let names = record.headers.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned());
     let sequence = match batch.base_sequence().0 {

@@ -1,27 +1,27 @@
-//! Gathers one group in memory that O_DIRECT accepts: a sector for the header, then records one behind the other.
-//! The buffer is kept from group to group; only a batch larger than all before makes it grow.
+//! Builds one journal commit batch in a buffer aligned for O_DIRECT: a header sector, then the records. The buffer is
+//! reused, and grows only for a record batch larger than any before.
 use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
 
-use super::group::{GroupHeader, SECTOR};
+use super::header::{CommitBatchHeader, SECTOR};
 use super::record::{self, ALIGN, Body, DATA_BYTES, HEAD_BYTES};
-use super::{BLOCK, JournalPlace};
+use super::{BLOCK, JournalPosition};
 
-pub(crate) struct GroupBuilder {
+pub(crate) struct CommitBatchBuilder {
     buffer: AlignedBuffer,
     len: usize,
-    /// From here on the buffer is zero: a small group behind a small one has little to pad.
+    /// The buffer is all zeros from this position on, so padding a small commit batch is cheap.
     used: usize,
     records: u32,
-    run: u64,
+    incarnation: u64,
     body: Vec<u8>,
 }
 
-impl GroupBuilder {
-    pub fn new(run: u64, capacity: usize) -> Self {
+impl CommitBatchBuilder {
+    pub fn new(incarnation: u64, capacity: usize) -> Self {
         let buffer = AlignedBuffer::new(capacity.max(BLOCK));
-        Self { buffer, len: SECTOR, used: SECTOR, records: 0, run, body: Vec::new() }
+        Self { buffer, len: SECTOR, used: SECTOR, records: 0, incarnation, body: Vec::new() }
     }
 
     pub fn clear(&mut self) {
@@ -34,7 +34,7 @@ impl GroupBuilder {
         self.records == 0
     }
 
-    /// The group's size with its header, without the padding.
+    /// The size of the commit batch, including its header but not its padding.
     pub fn size_bytes(&self) -> usize {
         self.len
     }
@@ -43,7 +43,7 @@ impl GroupBuilder {
         self.records
     }
 
-    /// How much a data record with this many bytes of batches adds to the group at most.
+    /// The size of a journal data record that holds this many bytes of record batches.
     pub fn data_record_bytes(batches: usize) -> usize {
         (HEAD_BYTES + DATA_BYTES + batches).next_multiple_of(ALIGN)
     }
@@ -53,7 +53,7 @@ impl GroupBuilder {
         self.push_parts(log_id, previous_end, body, std::iter::empty(), 0);
     }
 
-    /// `head` is the body of a data record without its batches. These are `parts`, `size_bytes` together.
+    /// Adds a data record: its fields are `head`, and its record batches are `parts`, `size_bytes` in total.
     pub fn push_data<'a>(
         &mut self,
         log_id: u64,
@@ -86,16 +86,19 @@ impl GroupBuilder {
             self.buffer[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
-        assert_eq!(at, start + size, "the parts are as long as was said");
-        record::finish(&mut self.buffer[start..at], self.run, body.kind(), log_id, previous_end);
+        assert_eq!(at, start + size, "the parts have the declared size");
+        record::finish(&mut self.buffer[start..at], self.incarnation, body.kind(), log_id, previous_end);
         self.len = size.next_multiple_of(ALIGN) + start;
         self.buffer[at..self.len].fill(0);
         self.records += 1;
     }
 
     /// Fills in the header and pads to whole blocks. Returns the bytes to write and the header's checksum.
-    pub fn finish(&mut self, header: GroupHeader) -> (&[u8], u32) {
-        assert_eq!((header.size_bytes, header.records, header.run), (self.len as u64, self.records, self.run));
+    pub fn finish(&mut self, header: CommitBatchHeader) -> (&[u8], u32) {
+        assert_eq!(
+            (header.size_bytes, header.records, header.incarnation),
+            (self.len as u64, self.records, self.incarnation)
+        );
         let padded = self.len.next_multiple_of(BLOCK);
         self.reserve(padded);
         self.buffer[self.len..self.used.clamp(self.len, padded)].fill(0);
@@ -115,7 +118,13 @@ impl GroupBuilder {
         }
     }
 
-    pub fn header(&self, template: GroupHeader, place: JournalPlace) -> GroupHeader {
-        GroupHeader { size_bytes: self.len as u64, records: self.records, place, run: self.run, ..template }
+    pub fn header(&self, template: CommitBatchHeader, place: JournalPosition) -> CommitBatchHeader {
+        CommitBatchHeader {
+            size_bytes: self.len as u64,
+            records: self.records,
+            place,
+            incarnation: self.incarnation,
+            ..template
+        }
     }
 }

@@ -1,103 +1,61 @@
-//! The records of a group, each about one log. Each carries its log's end before it, so that a replay sees a gap, and a
-//! checksum seeded with the run, so that a record that another run has left in the same place is not believed.
+//! The format of journal records. Each concerns one log, and carries that log's previous end offset so that replay
+//! detects gaps. Its checksum is seeded with the process incarnation, so stale records in a reused file are rejected.
 use ::record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
-use crate::segment::Summary;
+use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 pub(crate) const HEAD_BYTES: usize = 32;
-/// Records begin at multiples of this.
+/// Journal records are aligned to this many bytes.
 pub(crate) const ALIGN: usize = 8;
-/// What stands before the batches of a data record.
+/// The size of the fields that precede the record batches in a data record.
 pub(crate) const DATA_BYTES: usize = 24;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct JournalRecord<'a> {
     pub log_id: u64,
-    /// The log's end before this record.
+    /// The log end offset before this record.
     pub previous_end: Offset,
     pub body: Body<'a>,
 }
 
-/// Where bytes of a log lie: in the segment that begins at `segment`, from `position` on.
+/// A position in a log's files: the base offset of a segment, and a byte position in it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct SegmentPlace {
+pub(crate) struct SegmentPosition {
     pub segment: Offset,
     pub position: u32,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Body<'a> {
-    Create {
-        topic_id: TopicId,
-        partition: i32,
-        durability: Durability,
-        log_start: Offset,
-        topic: &'a str,
-    },
-    Data {
-        end: Offset,
-        place: SegmentPlace,
-        batches: &'a [u8],
-    },
+    /// A log is created.
+    Create { topic_id: TopicId, partition: i32, durability: Durability, log_start: Offset, topic: &'a str },
+    /// Record batches that end at offset `end`, byte for byte as they are stored at `place`.
+    Data { end: Offset, place: SegmentPosition, batches: &'a [u8] },
+    /// The log is deleted.
     Delete,
-    /// The records of this range are damaged or lost.
-    Faulty {
-        from: Offset,
-        to: Offset,
-    },
-    /// A piece that was written straight to its segment.
-    Identity {
-        end: Offset,
-        place: SegmentPlace,
-        size_bytes: u32,
-        crc: u32,
-    },
-    /// The log is cut. `left` is what stays of its last segment.
-    Cut {
-        to: Offset,
-        /// The newest leader epoch that the log knew.
-        epoch: LeaderEpoch,
-        /// The high watermark that the replica knows after the cut.
-        high_watermark: Offset,
-        /// The directory below `set-aside` that has what was cut off; 0 if that was not kept.
-        set_aside: u32,
-        left: Summary,
-    },
-    LogStart {
-        to: Offset,
-    },
-    /// Compaction: this segment, complete and synced like its name, stands for those that begin in `from..to`.
-    Replace {
-        from: Offset,
-        to: Offset,
-        /// Everything below has been compacted.
-        compacted_end: Offset,
-        summary: Summary,
-    },
-    /// The log is empty from here on: nothing from before counts.
-    Reset {
-        log_start: Offset,
-        /// Where the log's first segment begins. `base <= log_start`, as the log start may lie within a batch.
-        base: Offset,
-        /// The number of the directory, as in `Cut`.
-        set_aside: u32,
-    },
-    SwapIn {
-        entry: &'a [u8],
-    },
-    /// Everything below `end` is synced in segments. Written at the first start of a log that an earlier release made
-    /// `relaxed`; earlier releases wrote it more often.
-    Synced {
-        end: Offset,
-        place: SegmentPlace,
-        durability: Durability,
-    },
-    /// What earlier builds wrote in the place of `Cut`.
-    Truncate {
-        to: Offset,
-        epoch: LeaderEpoch,
-    },
+    /// Marks the offsets `from..to` as damaged or lost.
+    Faulty { from: Offset, to: Offset },
+    /// The position and checksum of data that was written straight to its segment.
+    DirectWrite { end: Offset, place: SegmentPosition, size_bytes: u32, crc: u32 },
+    /// The log is truncated. `left` describes its last segment afterwards. `epoch` is its latest leader epoch, and
+    /// `high_watermark` the value after the truncation. `set_aside` numbers the backup directory, or is 0 without one.
+    Truncation { to: Offset, epoch: LeaderEpoch, high_watermark: Offset, set_aside: u32, left: SegmentSummary },
+    /// The log start offset advances.
+    LogStart { to: Offset },
+    /// A compacted segment, already durable, replaces the segments whose base offsets are in `from..to`.
+    /// Everything below `compacted_end` has then been compacted.
+    Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
+    /// The log is emptied and restarts at a new offset. Its first segment begins at `base`, which may be below
+    /// `log_start` if that lies within a batch. `set_aside` numbers the backup directory, or is 0 without one.
+    Reset { log_start: Offset, base: Offset, set_aside: u32 },
+    /// A log arrives from another log directory. The format reserves this kind, but no release writes it.
+    SwapIn { entry: &'a [u8] },
+    /// Everything below `end` is in synced segments. Written once for a log that an earlier release kept outside the
+    /// journal (`durability=relaxed`); those releases wrote it regularly.
+    Synced { end: Offset, place: SegmentPosition, durability: Durability },
+    /// The truncation record of earlier releases.
+    LegacyTruncation { to: Offset, epoch: LeaderEpoch },
 }
 
 impl Body<'_> {
@@ -105,20 +63,20 @@ impl Body<'_> {
         match self {
             Body::Create { .. } => 1,
             Body::Data { .. } => 2,
-            Body::Identity { .. } => 3,
-            Body::Truncate { .. } => 4,
+            Body::DirectWrite { .. } => 3,
+            Body::LegacyTruncation { .. } => 4,
             Body::LogStart { .. } => 5,
             Body::Delete => 6,
             Body::SwapIn { .. } => 7,
             Body::Replace { .. } => 8,
             Body::Synced { .. } => 9,
             Body::Faulty { .. } => 10,
-            Body::Cut { .. } => 11,
+            Body::Truncation { .. } => 11,
             Body::Reset { .. } => 12,
         }
     }
 
-    /// Everything but the batches of a data record, which the group's builder gathers itself.
+    /// Encodes the body, except for the record batches of a data record, which the commit batch builder copies itself.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Body::Create { topic_id, partition, durability, log_start, topic } => {
@@ -128,7 +86,7 @@ impl Body<'_> {
                 out.push(durability_code(*durability));
                 out.extend_from_slice(topic.as_bytes());
             }
-            Body::Cut { to, epoch, high_watermark, set_aside, left } => {
+            Body::Truncation { to, epoch, high_watermark, set_aside, left } => {
                 out.extend_from_slice(&to.0.to_be_bytes());
                 out.extend_from_slice(&high_watermark.0.to_be_bytes());
                 out.extend_from_slice(&epoch.0.to_be_bytes());
@@ -145,7 +103,7 @@ impl Body<'_> {
                 out.extend_from_slice(&from.0.to_be_bytes());
                 out.extend_from_slice(&to.0.to_be_bytes());
             }
-            Body::Identity { end, place, size_bytes, crc } => {
+            Body::DirectWrite { end, place, size_bytes, crc } => {
                 out.extend_from_slice(&end.0.to_be_bytes());
                 put_place(out, place);
                 out.extend_from_slice(&size_bytes.to_be_bytes());
@@ -169,7 +127,7 @@ impl Body<'_> {
                 put_place(out, place);
                 out.push(durability_code(*durability));
             }
-            Body::Truncate { to, epoch } => {
+            Body::LegacyTruncation { to, epoch } => {
                 out.extend_from_slice(&to.0.to_be_bytes());
                 out.extend_from_slice(&epoch.0.to_be_bytes());
             }
@@ -178,13 +136,13 @@ impl Body<'_> {
 }
 
 impl<'a> JournalRecord<'a> {
-    /// The record at the front of `bytes`, and what follows it. `None` if there is no sound one.
-    pub fn decode(bytes: &'a [u8], run: u64) -> Option<(JournalRecord<'a>, &'a [u8])> {
+    /// Returns the record at the start of `bytes` and the remaining bytes, or `None` if there is no valid record.
+    pub fn decode(bytes: &'a [u8], incarnation: u64) -> Option<(JournalRecord<'a>, &'a [u8])> {
         let head = bytes.get(..HEAD_BYTES)?;
         let size = u32::from_be_bytes(head[4..8].try_into().ok()?) as usize;
         let whole = bytes.get(..size).filter(|_| size >= HEAD_BYTES)?;
         let crc = u32::from_be_bytes(head[0..4].try_into().ok()?);
-        if crc != checksum(run, &whole[4..]) {
+        if crc != checksum(incarnation, &whole[4..]) {
             return None;
         }
         let mut fields = Fields(&whole[HEAD_BYTES..]);
@@ -198,20 +156,20 @@ impl<'a> JournalRecord<'a> {
     }
 }
 
-/// Fills the head of the record that lies in `record`, its body behind the head already there.
-pub(crate) fn finish(record: &mut [u8], run: u64, kind: u8, log_id: u64, previous_end: Offset) {
+/// Fills in the header and checksum of a journal record whose body is already in place.
+pub(crate) fn finish(record: &mut [u8], incarnation: u64, kind: u8, log_id: u64, previous_end: Offset) {
     let size = u32::try_from(record.len()).expect("a record is smaller than 4 GiB");
     record[4..8].copy_from_slice(&size.to_be_bytes());
     record[8] = kind;
     record[9..16].fill(0);
     record[16..24].copy_from_slice(&log_id.to_be_bytes());
     record[24..32].copy_from_slice(&previous_end.0.to_be_bytes());
-    let crc = checksum(run, &record[4..]);
+    let crc = checksum(incarnation, &record[4..]);
     record[0..4].copy_from_slice(&crc.to_be_bytes());
 }
 
-fn checksum(run: u64, bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&run.to_be_bytes()), bytes)
+fn checksum(incarnation: u64, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&incarnation.to_be_bytes()), bytes)
 }
 
 fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
@@ -228,13 +186,13 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
             fields.u32()?;
             Body::Data { end, place, batches: fields.rest() }
         }
-        3 => Body::Identity {
+        3 => Body::DirectWrite {
             end: fields.offset()?,
             place: fields.place()?,
             size_bytes: fields.u32()?,
             crc: fields.u32()?,
         },
-        4 => Body::Truncate { to: fields.offset()?, epoch: LeaderEpoch(fields.i32()?) },
+        4 => Body::LegacyTruncation { to: fields.offset()?, epoch: LeaderEpoch(fields.i32()?) },
         5 => Body::LogStart { to: fields.offset()? },
         6 => Body::Delete,
         7 => Body::SwapIn { entry: fields.rest() },
@@ -246,7 +204,7 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
         },
         9 => Body::Synced { end: fields.offset()?, place: fields.place()?, durability: fields.durability()? },
         10 => Body::Faulty { from: fields.offset()?, to: fields.offset()? },
-        11 => Body::Cut {
+        11 => Body::Truncation {
             to: fields.offset()?,
             high_watermark: fields.offset()?,
             epoch: LeaderEpoch(fields.i32()?),
@@ -259,13 +217,13 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
     fields.0.is_empty().then_some(body)
 }
 
-fn put_place(out: &mut Vec<u8>, place: &SegmentPlace) {
+fn put_place(out: &mut Vec<u8>, place: &SegmentPosition) {
     out.extend_from_slice(&place.segment.0.to_be_bytes());
     out.extend_from_slice(&place.position.to_be_bytes());
 }
 
-/// Encodes a segment for a record or a checkpoint.
-pub(crate) fn put_summary(out: &mut Vec<u8>, summary: &Summary) {
+/// Encodes a segment summary for a journal record or a checkpoint.
+pub(crate) fn put_summary(out: &mut Vec<u8>, summary: &SegmentSummary) {
     for number in [
         summary.base_offset.0,
         summary.end_offset.0,
@@ -287,7 +245,7 @@ pub(crate) fn durability_code(durability: Durability) -> u8 {
     }
 }
 
-/// Reads from the front and never beyond the end.
+/// A bounds-checked reader of big-endian fields.
 pub(crate) struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -335,8 +293,8 @@ impl<'a> Fields<'a> {
         self.i64().map(Offset)
     }
 
-    pub fn summary(&mut self) -> Option<Summary> {
-        Some(Summary {
+    pub fn summary(&mut self) -> Option<SegmentSummary> {
+        Some(SegmentSummary {
             base_offset: self.offset()?,
             end_offset: self.offset()?,
             created: Timestamp(self.i64()?),
@@ -348,8 +306,8 @@ impl<'a> Fields<'a> {
         })
     }
 
-    pub fn place(&mut self) -> Option<SegmentPlace> {
-        Some(SegmentPlace { segment: self.offset()?, position: self.u32()? })
+    pub fn place(&mut self) -> Option<SegmentPosition> {
+        Some(SegmentPosition { segment: self.offset()?, position: self.u32()? })
     }
 
     pub fn durability(&mut self) -> Option<Durability> {

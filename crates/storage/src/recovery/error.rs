@@ -1,32 +1,25 @@
-//! Why a directory is not opened, in words that name the place.
+//! Errors from opening a log directory.
 use std::fmt;
 use std::path::Path;
 
-use super::map::MapError;
-use crate::meta::MetaError;
+use super::plan::ReplayError;
+use crate::meta_properties::MetaError;
+use crate::segment::SegmentError;
 
-/// Why a directory is not opened. Nothing in it was changed for the worse.
+/// Why a log directory could not be opened. The failed attempt has not harmed its data.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum OpenError {
-    /// Neither checkpoint can be believed, and without one nobody knows what was acknowledged.
-    Checkpoints {
-        directory: String,
-        reasons: [String; 2],
-    },
-    Io {
-        path: String,
-        error: String,
-    },
-    /// The journal does not hold what was acknowledged, or contradicts itself.
-    Lane {
-        directory: String,
-        error: String,
-    },
-    /// Another process has the directory.
-    Locked {
-        directory: String,
-    },
+    /// Both checkpoints are invalid, so it is unknown which records were acknowledged.
+    Checkpoints { directory: String, reasons: [String; 2] },
+    /// A disk operation on this path failed.
+    Io { path: String, error: String },
+    /// The journal lacks acknowledged records or is inconsistent.
+    Journal { directory: String, error: String },
+    /// Another process has locked the directory.
+    Locked { directory: String },
+    /// The `meta.properties` file is invalid, or belongs to another cluster or node.
     Meta(MetaError),
+    /// A segment could not be read or repaired.
     Segment(String),
 }
 
@@ -34,8 +27,8 @@ pub(crate) fn io_error(path: &Path, error: &std::io::Error) -> OpenError {
     OpenError::Io { path: path.display().to_string(), error: error.to_string() }
 }
 
-pub(crate) fn lane_error(path: &Path, error: &MapError) -> OpenError {
-    OpenError::Lane { directory: path.display().to_string(), error: error.to_string() }
+pub(crate) fn journal_error(path: &Path, error: &ReplayError) -> OpenError {
+    OpenError::Journal { directory: path.display().to_string(), error: error.to_string() }
 }
 
 impl From<MetaError> for OpenError {
@@ -44,14 +37,20 @@ impl From<MetaError> for OpenError {
     }
 }
 
+impl From<SegmentError> for OpenError {
+    fn from(error: SegmentError) -> Self {
+        OpenError::Segment(error.to_string())
+    }
+}
+
 impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OpenError::Checkpoints { directory, reasons: [first, second] } => {
-                write!(f, "{directory}: neither checkpoint can be believed ({first}; {second})")
+                write!(f, "{directory}: neither checkpoint is valid ({first}; {second})")
             }
             OpenError::Io { path, error } => write!(f, "{path}: {error}"),
-            OpenError::Lane { directory, error } => write!(f, "{directory}: {error}"),
+            OpenError::Journal { directory, error } => write!(f, "{directory}: {error}"),
             OpenError::Locked { directory } => write!(f, "{directory} is used by another process"),
             OpenError::Meta(error) => error.fmt(f),
             OpenError::Segment(error) => f.write_str(error),

@@ -1,4 +1,4 @@
-//! A segment, and beside it the list of its batches.
+//! A test model that pairs a segment with a plain list of its batches.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -17,10 +17,10 @@ pub struct Model {
     pub segment: Arc<Segment>,
     pub chance: Chance,
     pub batches: Vec<Vec<u8>>,
-    pub places: Vec<BatchPlace>,
-    // How many batches are in the file.
+    pub places: Vec<BatchPosition>,
+    // How many batches have been written to the file.
     pub written: usize,
-    // Each removed file is a doubt: nothing else removes index files of a segment that is not empty.
+    // Counts removed files. Only an index invalidation removes files of a non-empty segment.
     pub removed_files: Arc<AtomicUsize>,
 }
 
@@ -40,7 +40,7 @@ impl Model {
                 count.fetch_add(1, Ordering::Relaxed);
             }
         });
-        let segment = Self::open(&disk, Summary::empty(Self::BASE, Self::CREATED));
+        let segment = Self::open(&disk, SegmentSummary::empty(Self::BASE, Self::CREATED));
         Model {
             disk,
             segment,
@@ -52,12 +52,12 @@ impl Model {
         }
     }
 
-    pub fn open(disk: &Disk, summary: Summary) -> Arc<Segment> {
+    pub fn open(disk: &Disk, summary: SegmentSummary) -> Arc<Segment> {
         let files = OpenFiles::new(Arc::new(disk.clone()), 100);
         Segment::new(&files, Path::new(Self::DIRECTORY).into(), summary, IndexSettings::default())
     }
 
-    /// Appends a batch of this many records, the last of which has this timestamp, padded to this size.
+    /// Appends a batch of `records` records, padded to `size_bytes`. The last record has `timestamp`.
     pub fn append_sized(&mut self, records: i64, timestamp: Timestamp, size_bytes: usize) {
         let build = |padding: usize| {
             let mut builder = BatchBuilder::default();
@@ -77,7 +77,7 @@ impl Model {
         let mut batch = BatchMut::parse(&mut bytes).unwrap();
         batch.set_base_offset(self.end().offset);
         batch.set_partition_leader_epoch(LeaderEpoch(3));
-        let place = BatchPlace::of(&batch.view(), self.end().position);
+        let place = BatchPosition::of(&batch.view(), self.end().position);
         self.segment.note(&place);
         self.places.push(place);
         self.batches.push(bytes);
@@ -89,28 +89,28 @@ impl Model {
         self.append_sized(records, timestamp, size);
     }
 
-    pub fn end(&self) -> Written {
+    pub fn end(&self) -> FilePosition {
         self.end_of(self.batches.len())
     }
 
-    pub fn end_of(&self, batches: usize) -> Written {
-        let start = Written { position: 0, offset: Self::BASE };
+    pub fn end_of(&self, batches: usize) -> FilePosition {
+        let start = FilePosition { position: 0, offset: Self::BASE };
         batches.checked_sub(1).map_or(start, |last| self.places[last].end())
     }
 
-    /// Forgets all but the first `count` batches.
+    /// Keeps only the first `count` batches in the model.
     pub fn truncate(&mut self, count: usize) {
         self.batches.truncate(count);
         self.places.truncate(count);
         self.written = self.written.min(count);
     }
 
-    /// Whether the segment has doubted an index since the last call.
-    pub fn has_doubted(&self) -> bool {
+    /// Whether the segment has invalidated its indexes since the last call.
+    pub fn has_invalidated_index(&self) -> bool {
         self.removed_files.swap(0, Ordering::Relaxed) > 0
     }
 
-    /// Writes these batches in one piece.
+    /// Writes these batches to the segment file in one write.
     pub fn write(&mut self, batches: Range<usize>) {
         self.segment.open_or_create().unwrap();
         let position = self.end_of(batches.start).position;
@@ -129,8 +129,8 @@ impl Model {
         self.disk.visible(self.segment.path(kind)).unwrap()
     }
 
-    /// Reads from this offset on, relative to the base, with this many batches in the file.
-    pub fn read_at(&self, offset: i64, batches: usize) -> Located {
+    /// Reads from `offset`, relative to the base offset, as if only the first `batches` batches were written.
+    pub fn read_at(&self, offset: i64, batches: usize) -> ReadResult {
         let request = ReadRequest {
             from: Self::BASE + offset,
             up_to: Offset(i64::MAX),
@@ -141,7 +141,7 @@ impl Model {
         self.segment.read(&request, Access::Blocking).unwrap()
     }
 
-    /// Checks reads from every offset, with random bounds, against the list.
+    /// Reads from every offset with random limits, and compares the results with the model.
     pub fn check(&mut self) {
         let places = self.places.clone();
         let written = self.end_of(self.written);
@@ -160,9 +160,9 @@ impl Model {
         }
     }
 
-    pub fn check_located(&self, request: &ReadRequest, located: &Located, places: &[BatchPlace]) {
-        let below = |place: &&BatchPlace| place.end().position <= request.written.position;
-        let visible: Vec<&BatchPlace> = places
+    pub fn check_located(&self, request: &ReadRequest, located: &ReadResult, places: &[BatchPosition]) {
+        let below = |place: &&BatchPosition| place.end().position <= request.written.position;
+        let visible: Vec<&BatchPosition> = places
             .iter()
             .filter(below)
             .filter(|place| place.last_offset >= request.from && place.last_offset < request.up_to)
@@ -175,10 +175,12 @@ impl Model {
         });
         let fitting = fitting.count().max(usize::from(request.at_least_one)).min(visible.len());
         match located {
-            Located::Cold => panic!("a blocking read was cold"),
-            Located::End => assert!(visible.is_empty(), "{request:?} found the end instead of {visible:?}"),
-            Located::NoRoom => assert!(!visible.is_empty() && fitting == 0, "{request:?} found no room"),
-            Located::At(range) => {
+            ReadResult::Cold => panic!("a blocking read was cold"),
+            ReadResult::End => assert!(visible.is_empty(), "{request:?} found the end instead of {visible:?}"),
+            ReadResult::TooLarge => {
+                assert!(!visible.is_empty() && fitting == 0, "{request:?} found the first batch too large")
+            }
+            ReadResult::At(range) => {
                 assert!(fitting > 0, "{request:?} found something");
                 assert_eq!((range.position, range.base_offset), (visible[0].position, visible[0].base_offset));
                 assert_eq!(range.position + range.size_bytes, visible[fitting - 1].end().position, "{request:?}");

@@ -1,0 +1,410 @@
+//! Writes checkpoints. The flusher first syncs to segments everything that the journal held when the checkpoint began,
+//! then captures the state of each log, and overwrites the older checkpoint file. Journal files that neither checkpoint
+//! needs can then be reused.
+use std::collections::VecDeque;
+use std::io::IoSlice;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use env::File;
+use record::Offset;
+
+use super::{Flusher, StepResult, Work, fatal, io_error};
+use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView, CheckpointHeader};
+use crate::fsync_pool::{SyncOwner, SyncTarget};
+use crate::journal::JournalCursor;
+use crate::journal::writer::journal_file_path;
+use crate::layout;
+use crate::log::Log;
+use crate::log::state::{AppendGate, LogPosition};
+use crate::rare_states::RareState;
+use crate::segment::{Segment, SegmentSummary};
+use crate::settings::Mutant;
+
+/// The two checkpoint files, and where journal replay would begin for each.
+pub(crate) struct Checkpoints {
+    pub files: [Arc<dyn File>; 2],
+    /// The first journal commit that each checkpoint needs, or 0 if the checkpoint is invalid.
+    pub starts: [u64; 2],
+    /// The index of the older file, which is overwritten next.
+    pub older: usize,
+    pub sequence: u64,
+    /// Where journal replay begins for the newer checkpoint.
+    pub start: JournalCursor,
+}
+
+pub(super) struct PendingCheckpoint {
+    plan: CheckpointPlan,
+    stage: CheckpointStage,
+}
+
+struct CheckpointPlan {
+    /// Where journal replay begins for this checkpoint.
+    start: JournalCursor,
+    /// The newest durable journal commit.
+    durable_commit: u64,
+    is_clean: bool,
+}
+
+enum CheckpointStage {
+    /// Flushes the in-memory tails that held durable data when the checkpoint began.
+    WriteOut { logs: VecDeque<Weak<Log>> },
+    /// Syncs the segments that have unsynced data.
+    Sync { segments: VecDeque<DirtySegment> },
+    /// Syncs the directories in which files were created or removed.
+    SyncNames { directories: Vec<Arc<Path>> },
+    /// Captures the state of each log. The logs in `waits` were captured with end offsets that are not yet durable.
+    Capture { after: Option<u64>, builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
+    /// Waits until the captured end offsets are durable in the journal.
+    Wait { builder: CheckpointBuilder, waits: VecDeque<(Weak<Log>, Offset)> },
+    /// Overwrites the older checkpoint file.
+    Write { bytes: Vec<u8> },
+    /// Syncs the checkpoint file.
+    SyncFile,
+}
+
+/// A segment to be synced: its key (log id and base offset), its log, and the segment.
+type DirtySegment = ((u64, Offset), Weak<Log>, Arc<Segment>);
+
+/// A segment sync in progress, and the log position that it will make durable.
+pub(super) struct SegmentSync {
+    log: Arc<Log>,
+    segment: Offset,
+    written: LogPosition,
+}
+
+/// The most files handed to the sync threads at once, about two per thread. The flusher waits for all of them.
+const SYNCS_MAX: usize = 16;
+/// The most logs captured for a checkpoint in one step.
+const CAPTURED_MAX: usize = 512;
+const WAIT: Duration = Duration::from_micros(500);
+
+impl Flusher {
+    pub(super) fn step_checkpoint(&mut self) -> StepResult {
+        if self.is_waiting_for_space() {
+            return Ok(Work::Idle);
+        }
+        match self.checkpointing.take() {
+            Some(checkpointing) => self.advance_checkpoint(checkpointing),
+            None if self.is_checkpoint_due() => {
+                self.begin_checkpoint(false);
+                Ok(Work::Done)
+            }
+            None => Ok(Work::Idle),
+        }
+    }
+
+    fn is_checkpoint_due(&self) -> bool {
+        let is_wanted = std::mem::take(&mut self.shared.work.lock().wants_checkpoint);
+        let journal = self.shared.journal.lock();
+        let would_help = journal.published.number > self.checkpoints.starts.iter().copied().min().unwrap_or(0);
+        let is_full = journal.wanted_bytes.is_some() && journal.free.is_empty();
+        if self.leaves_tails() {
+            return is_full && would_help;
+        }
+        (journal.written_bytes >= journal.checkpoint_at_bytes || is_full) && would_help || is_wanted
+    }
+
+    pub(super) fn begin_checkpoint(&mut self, is_clean: bool) {
+        let start = {
+            let mut journal = self.shared.journal.lock();
+            journal.checkpoint_at_bytes = journal.written_bytes + self.shared.settings.checkpoint_bytes;
+            if self.shared.settings.has(Mutant::RecycleBeforeCheckpoint) {
+                let start = journal.published.number;
+                journal.recycle(start);
+            }
+            journal.published
+        };
+        // Every log with durable data that is not yet in a segment is in one of these queues, or is being written.
+        let mut logs: VecDeque<Weak<Log>> = self.writing.iter().map(Arc::downgrade).collect();
+        {
+            let work = self.shared.work.lock();
+            logs.extend(work.ready.iter().cloned());
+            logs.extend(work.aging.iter().map(|(_, log)| log.clone()));
+        }
+        let stage = CheckpointStage::WriteOut { logs };
+        let durable_commit = start.number.saturating_sub(1);
+        self.checkpointing =
+            Some(PendingCheckpoint { plan: CheckpointPlan { start, durable_commit, is_clean }, stage });
+    }
+
+    /// Begins the final checkpoint of a clean shutdown. If unflushed data stays in the journal, the checkpoint keeps
+    /// the replay position of the previous one.
+    pub(super) fn begin_last_checkpoint(&mut self) {
+        if !self.leaves_tails() {
+            self.begin_checkpoint(true);
+            return;
+        }
+        let durable_commit = self.shared.journal.lock().published.number.saturating_sub(1);
+        let plan = CheckpointPlan { start: self.checkpoints.start, durable_commit, is_clean: true };
+        let stage = CheckpointStage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() };
+        self.checkpointing = Some(PendingCheckpoint { plan, stage });
+    }
+
+    /// Abandons the current checkpoint to speed up a shutdown. Returns false if there is none, if it has begun to
+    /// capture logs, or if the journal needs it to free space.
+    pub(super) fn abandon_checkpoint(&mut self) -> bool {
+        let is_early = |checkpointing: &PendingCheckpoint| {
+            matches!(
+                checkpointing.stage,
+                CheckpointStage::WriteOut { .. } | CheckpointStage::Sync { .. } | CheckpointStage::SyncNames { .. }
+            )
+        };
+        if self.shared.journal.lock().wanted_bytes.is_some() || !self.checkpointing.as_ref().is_none_or(is_early) {
+            return false;
+        }
+        self.checkpointing.take().is_some()
+    }
+
+    pub(super) fn is_checkpointing(&self) -> bool {
+        self.checkpointing.is_some()
+    }
+
+    fn advance_checkpoint(&mut self, checkpointing: PendingCheckpoint) -> StepResult {
+        let mut did = Work::Done;
+        let PendingCheckpoint { plan, stage } = checkpointing;
+        let stage = match stage {
+            CheckpointStage::WriteOut { mut logs } => {
+                let written = match logs.front().map(Weak::upgrade) {
+                    None => Ok(None),
+                    Some(None) => Ok(Some(Work::Idle)),
+                    Some(Some(log)) => self.flush_tail(&log).map(Some),
+                };
+                match written {
+                    Ok(None) => CheckpointStage::Sync { segments: self.segments_to_sync(usize::MAX) },
+                    Ok(Some(Work::Idle)) => {
+                        logs.pop_front();
+                        CheckpointStage::WriteOut { logs }
+                    }
+                    Ok(Some(_)) => CheckpointStage::WriteOut { logs },
+                    Err(segment_error) => {
+                        self.checkpointing =
+                            Some(PendingCheckpoint { plan, stage: CheckpointStage::WriteOut { logs } });
+                        return Err(segment_error);
+                    }
+                }
+            }
+            CheckpointStage::Sync { mut segments } => {
+                self.sync_segments(&mut segments);
+                if segments.is_empty() && self.covered.is_empty() {
+                    CheckpointStage::SyncNames { directories: self.dirty_directories.iter().cloned().collect() }
+                } else {
+                    CheckpointStage::Sync { segments }
+                }
+            }
+            CheckpointStage::SyncNames { mut directories } => match directories.is_empty() {
+                false => {
+                    let some = directories.split_off(directories.len().saturating_sub(SYNCS_MAX));
+                    let is_kept_from_it = self.shared.settings.has(Mutant::CheckpointBeforeDirectorySync);
+                    for directory in some {
+                        if self.dirty_directories.remove(&directory) && !is_kept_from_it {
+                            self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Directory(directory));
+                        }
+                    }
+                    CheckpointStage::SyncNames { directories }
+                }
+                true => {
+                    CheckpointStage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() }
+                }
+            },
+            CheckpointStage::Capture { after, mut builder, mut waits } => {
+                match self.capture(after, &mut builder, &mut waits) {
+                    CaptureProgress::All => CheckpointStage::Wait { builder, waits },
+                    CaptureProgress::UpTo(after) => CheckpointStage::Capture { after: Some(after), builder, waits },
+                    CaptureProgress::Not { after } => {
+                        did = Work::Later(self.now() + WAIT);
+                        CheckpointStage::Capture { after, builder, waits }
+                    }
+                }
+            }
+            CheckpointStage::Wait { builder, mut waits } => {
+                while waits.front().is_some_and(|(log, end)| is_durable(log, *end)) {
+                    waits.pop_front();
+                }
+                if waits.is_empty() {
+                    CheckpointStage::Write { bytes: self.finish(builder, &plan) }
+                } else {
+                    did = Work::Later(self.now() + WAIT);
+                    CheckpointStage::Wait { builder, waits }
+                }
+            }
+            CheckpointStage::Write { bytes } => {
+                let file = &self.checkpoints.files[self.checkpoints.older];
+                if let Err(error) = file.write_all_at(&[IoSlice::new(&bytes)], 0) {
+                    self.checkpointing = Some(PendingCheckpoint { plan, stage: CheckpointStage::Write { bytes } });
+                    return Err(io_error("a checkpoint cannot be written", &error));
+                }
+                CheckpointStage::SyncFile
+            }
+            CheckpointStage::SyncFile => {
+                let file = &self.checkpoints.files[self.checkpoints.older];
+                file.sync_data().map_err(|error| fatal("a sync of a checkpoint failed", &error))?;
+                self.complete_checkpoint(&plan);
+                return Ok(Work::Done);
+            }
+        };
+        self.checkpointing = Some(PendingCheckpoint { plan, stage });
+        Ok(did)
+    }
+
+    fn segments_to_sync(&self, max: usize) -> VecDeque<DirtySegment> {
+        let log = |log_id: u64| self.registry.after(log_id.checked_sub(1), 1).first().map(Arc::downgrade);
+        let entry =
+            |(key, segment): (&(u64, Offset), &Arc<Segment>)| (*key, log(key.0).unwrap_or_default(), segment.clone());
+        self.dirty.iter().take(max).map(entry).collect()
+    }
+
+    /// Syncs some segments ahead of the next checkpoint, since each unsynced segment keeps a file open.
+    pub(super) fn sync_some_segments(&mut self) {
+        let mut segments = self.segments_to_sync(SYNCS_MAX);
+        self.sync_segments(&mut segments);
+    }
+
+    /// Starts syncing the next segments. A sync covers only what was written before it began.
+    fn sync_segments(&mut self, segments: &mut VecDeque<DirtySegment>) {
+        while self.covered.len() < SYNCS_MAX
+            && let Some((key, log, segment)) = segments.pop_front()
+        {
+            if self.dirty.remove(&key).is_none() {
+                continue; // The segment was truncated, dropped or deleted meanwhile.
+            }
+            let Some(log) = log.upgrade().filter(|log| log.log_id() == key.0) else { continue };
+            let written = log.state().ends().written;
+            self.covered.push(SegmentSync { log, segment: key.1, written });
+            if !self.shared.settings.has(Mutant::CheckpointBeforeSegmentSync) {
+                self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Segment(segment));
+            }
+        }
+    }
+
+    fn capture(
+        &mut self,
+        after: Option<u64>,
+        builder: &mut CheckpointBuilder,
+        waits: &mut VecDeque<(Weak<Log>, Offset)>,
+    ) -> CaptureProgress {
+        let logs = self.registry.after(after, CAPTURED_MAX);
+        let Some(last) = logs.last().map(|log| log.log_id()) else { return CaptureProgress::All };
+        let mut done = after;
+        for log in logs {
+            let mut state = log.state();
+            // A truncation is durable but not yet applied in memory, so the log is captured later.
+            if state.is_truncating() {
+                return CaptureProgress::Not { after: done };
+            }
+            done = Some(log.log_id());
+            // A deleted log must be left out, since replay may begin after the journal record of its deletion.
+            if state.is_gone() {
+                continue;
+            }
+            let synced = state.ends().synced;
+            state.compaction.checkpointed.capture(&synced);
+            let summaries: Vec<SegmentSummary> =
+                state.files().dropped.iter().chain(&state.files().segments).map(|segment| segment.summary()).collect();
+            builder.push(&CheckpointEntryView {
+                log_id: log.log_id(),
+                topic_id: log.topic_id(),
+                name: log.name(),
+                durability: state.recorded_as(),
+                end: state.ends().log_end,
+                synced: state.ends().synced,
+                log_start: state.ends().log_start,
+                high_watermark: log.high_watermark_learned(),
+                lsn: state.lsn(),
+                compacted_end: state.compaction.compacted_end(),
+                segments: &summaries,
+                epochs: &state.epochs,
+                faulty: &state.faulty,
+                producers: &state.producers,
+            });
+            if state.ends().durable_end < state.ends().log_end {
+                waits.push_back((Arc::downgrade(&log), state.ends().log_end));
+            }
+        }
+        CaptureProgress::UpTo(last)
+    }
+
+    fn finish(&self, builder: CheckpointBuilder, plan: &CheckpointPlan) -> Vec<u8> {
+        builder.finish(&CheckpointHeader {
+            sequence: self.checkpoints.sequence + 1,
+            next_log_id: self.registry.next_log_id(),
+            journal_start: plan.start,
+            durable_commit: plan.durable_commit,
+            journal_file_bytes: self.shared.settings.journal_file_bytes,
+            is_clean: plan.is_clean,
+            entries: 0,
+        })
+    }
+
+    fn complete_checkpoint(&mut self, plan: &CheckpointPlan) {
+        let checkpoints = &mut self.checkpoints;
+        assert!(checkpoints.start.number <= plan.start.number, "a replay never begins earlier than before");
+        checkpoints.sequence += 1;
+        checkpoints.starts[checkpoints.older] = plan.start.number;
+        checkpoints.start = plan.start;
+        checkpoints.older = 1 - checkpoints.older;
+        let mut is_another_wanted = false;
+        for log in self.registry.after(None, usize::MAX) {
+            let mut state = log.state();
+            state.compaction.checkpointed.complete();
+            is_another_wanted |= state.compaction.checkpointed.lacks_producers() && !state.is_gone();
+        }
+        self.shared.work.lock().wants_checkpoint |= is_another_wanted;
+        if self.shared.compaction_waits.swap(false, Ordering::AcqRel) {
+            self.shared.want_compaction();
+        }
+        self.shared.counters.checkpoints.add(1);
+        if self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
+            self.shared.remove_marker_file(layout::ACCEPT_LOSS);
+        }
+        // The journal keeps what the older checkpoint needs, in case the newer checkpoint file gets corrupted.
+        let [one, other] = checkpoints.starts;
+        let is_careless = self.shared.settings.has(Mutant::RecycleAfterOneCheckpoint);
+        let oldest = if is_careless { one.max(other) } else { one.min(other) };
+        let (recycled, is_waited_for, short) = {
+            let mut journal = self.shared.journal.lock();
+            (journal.recycle(oldest), journal.wanted_bytes.is_some(), journal.take_short())
+        };
+        for slot in short {
+            let path = journal_file_path(&self.shared.path.join(layout::JOURNAL), slot.number);
+            if let Err(error) = self.shared.env.disk.remove_file(&path) {
+                tracing::warn!(path = %path.display(), "a truncated journal file cannot be removed: {error}");
+            }
+        }
+        self.shared.counters.recycled_files.add(recycled as u64);
+        if is_waited_for {
+            self.shared.wake_committer();
+        }
+    }
+
+    /// Whether the checkpoint is waiting for journal commits. The journal may then have to exceed its size limit.
+    pub(super) fn checkpoint_waits_for_commits(&self) -> bool {
+        matches!(&self.checkpointing, Some(PendingCheckpoint { stage: CheckpointStage::Wait { .. }, .. }))
+    }
+}
+
+impl SegmentSync {
+    /// Advances the log's recovery point after the sync has returned.
+    pub(super) fn note(&self) {
+        self.log.state().segment_is_synced(self.segment, self.written);
+    }
+}
+
+enum CaptureProgress {
+    All,
+    UpTo(u64),
+    Not { after: Option<u64> },
+}
+
+fn is_durable(log: &Weak<Log>, end: Offset) -> bool {
+    let Some(log) = log.upgrade() else { return true };
+    let state = log.state();
+    if state.gate() == AppendGate::Deleted && !state.is_gone() && state.ends().durable_end < end {
+        log.shared.settings.reached(RareState::DeletionDuringCheckpoint);
+    }
+    // If the log was truncated or deleted since its capture, replay finds that record. A deletion that is not yet
+    // durable does not count: its record may be lost, and the journal must then reach the captured end offset.
+    state.ends().durable_end >= end || state.ends().log_end < end || state.is_gone()
+}

@@ -1,0 +1,107 @@
+//! Applies time and size retention to all logs periodically. As for DeleteRecords, the journal first records the new
+//! log start offset. Idle producers are also expired here, at their own interval.
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use record::Timestamp;
+
+use super::{Flusher, FlusherJob, StepResult, Work};
+use crate::log::Log;
+use crate::log::state::AppendGate;
+use crate::rare_states::RareState;
+use crate::retention::{self, RetainedSegment, RetentionRules};
+
+impl Flusher {
+    pub(super) fn step_retention(&mut self) -> StepResult {
+        let now = self.now();
+        if self.closing.is_some() {
+            return Ok(Work::Idle);
+        }
+        let due = self.retention_at.min(self.producer_expiration_at);
+        if now < due {
+            return Ok(Work::Later(due));
+        }
+        if now >= self.producer_expiration_at {
+            for log in self.registry.after(None, usize::MAX) {
+                expire_producers(&log, now);
+            }
+            self.producer_expiration_at = self.now() + self.shared.settings.producer_expiration_check;
+        }
+        if now >= self.retention_at {
+            let clock = &self.shared.env.clock;
+            let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
+            for log in self.registry.after(None, usize::MAX) {
+                retain(&log, expiry, wall);
+            }
+            self.retention_at = self.now() + self.shared.settings.retention_check;
+        }
+        Ok(Work::Done)
+    }
+}
+
+fn expire_producers(log: &Log, now: Instant) {
+    let mut state = log.state();
+    if state.gate() == AppendGate::Open && state.is_configured {
+        let expiration_ms = state.config().producer_expiration_ms;
+        state.producers.remove_expired(now, Duration::from_millis(expiration_ms.max(0) as u64));
+    }
+}
+
+fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
+    let listener = log.state().listener.clone();
+    let is_follower = listener.is_some_and(|listener| listener.is_follower());
+    let log_start = {
+        let mut state = log.state();
+        if state.gate() != AppendGate::Open || !state.is_configured {
+            return;
+        }
+        let retained: Vec<RetainedSegment> = state
+            .files()
+            .segments
+            .iter()
+            .map(|segment| {
+                let summary = segment.summary();
+                RetainedSegment {
+                    base_offset: summary.base_offset,
+                    size_bytes: summary.size_bytes.into(),
+                    largest_timestamp: summary.largest_timestamp(),
+                }
+            })
+            .collect();
+        let rules = RetentionRules {
+            deletes: state.config().deletes,
+            retention_ms: state.config().retention_ms,
+            retention_bytes: state.config().retention_bytes,
+        };
+        let view = retention::RetainedLog {
+            segments: &retained,
+            log_start: state.ends().log_start,
+            log_end: state.ends().log_end,
+            high_watermark: log.high_watermark_learned(),
+            is_follower,
+        };
+        let expired = retention::expired(&view, &rules, expiry).len();
+        if expired == 0 {
+            return;
+        }
+        if expired == retained.len() {
+            // All segments have expired, so a new active segment is rolled, as in Kafka.
+            log.shared.settings.reached(RareState::RetentionOfAll);
+            let base = state.ends().log_end;
+            log.roll(&mut state, base, wall);
+        }
+        let to = state.files().segments[expired].base_offset();
+        assert!(to <= view.high_watermark, "retention removes committed records only");
+        if to <= state.ends().log_start {
+            // The log start offset has already passed these segments, but they were still being written at the time.
+            drop(state);
+            log.shared.give(FlusherJob::DropSegments { log: log.clone() });
+            return;
+        }
+        to
+    };
+    tracing::info!(log = %log.name(), %log_start, "retention removes the segments below the new log start");
+    // The result is ignored, since the next retention check tries again.
+    drop(log.advance_log_start(log_start));
+}

@@ -1,0 +1,370 @@
+//! Log truncation and reset, in three phases. First the flusher computes the remaining last segment and producer state,
+//! and backs up committed records to `set-aside/`. Then the journal records the change. Once that record is durable,
+//! the log is changed in memory and on disk, and accepts appends again.
+use std::collections::VecDeque;
+use std::io::ErrorKind;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use record::{BatchView, Offset};
+
+use super::truncation_backup::{self, TruncationBackup};
+use super::{FileOperation, FlushError, Flusher, StepResult, Work, fatal, io_error};
+use crate::context::TicketSender;
+use crate::log::state::{AppendGate, LogOperation, LogState};
+use crate::log::{Log, TruncateError, resolve};
+use crate::log_tail::TailBatch;
+use crate::producer_snapshots;
+use crate::producer_state::ProducerState;
+use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};
+use crate::settings::Mutant;
+
+pub(crate) type TruncationSender = TicketSender<Result<Offset, TruncateError>>;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TruncationTarget {
+    /// Removes the batch that contains this offset, and all later ones.
+    Truncate { to: Offset },
+    /// Empties the log and restarts it at this offset.
+    Reset { start: Offset },
+}
+
+/// The state of the log after the truncation or reset.
+enum TruncationOutcome {
+    /// `left` is the remaining last segment, and `producers` is the producer state at its end.
+    Truncation { left: SegmentSummary, producers: ProducerState },
+    /// The log is empty and begins at `start`.
+    Reset { start: Offset },
+}
+
+/// A truncation or reset that is being prepared and has not been handed to the committer yet.
+pub(super) struct TruncationPlan {
+    log: Arc<Log>,
+    sender: TruncationSender,
+    outcome: TruncationOutcome,
+    /// The segments to read to rebuild the producer state, each with its start and end position.
+    files: VecDeque<(Arc<Segment>, FilePosition, u32)>,
+    /// Batches that are only in memory. They are applied to the producer state after the segments.
+    tail: Vec<TailBatch>,
+    /// The backup of the committed records that the truncation removes, if there are any.
+    backup: Option<TruncationBackup>,
+}
+
+/// A truncation or reset whose journal record is not durable yet.
+pub(super) struct PlannedTruncation {
+    outcome: TruncationOutcome,
+    backup_dir: Option<PathBuf>,
+    sender: TruncationSender,
+}
+
+/// A truncation or reset whose journal record is durable, and which is being applied to the files.
+pub(super) struct Truncation {
+    log: Arc<Log>,
+    removed: VecDeque<Arc<Segment>>,
+    backup_dir: Option<PathBuf>,
+    stage: TruncationStage,
+    sender: TruncationSender,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum TruncationStage {
+    Remove,
+    RemoveSnapshots,
+    WriteSnapshot,
+    TruncateFile,
+    SyncFile,
+    SyncDirectory,
+}
+
+/// How many bytes one step reads while it rebuilds the producer state.
+const STEP_BYTES: u32 = 1 << 20;
+
+impl Flusher {
+    /// Whether a truncation of this log is being prepared, so that its files must not change.
+    pub(super) fn is_planning(&self, log: &Log) -> bool {
+        self.plans.iter().any(|plan| std::ptr::eq(&*plan.log, log)) || self.planned.contains_key(&log.log_id())
+    }
+
+    pub(super) fn begin_plan(
+        &mut self,
+        log: Arc<Log>,
+        goal: TruncationTarget,
+        sets_aside: bool,
+        sender: TruncationSender,
+    ) -> Result<(), FlushError> {
+        let backup = if sets_aside { Some(self.begin_backup(&log)?) } else { None };
+        let (files, tail) = (VecDeque::new(), Vec::new());
+        let to = match goal {
+            TruncationTarget::Truncate { to } => to,
+            TruncationTarget::Reset { start } => {
+                let outcome = TruncationOutcome::Reset { start };
+                self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
+                return Ok(());
+            }
+        };
+        let (segment, written, unwritten, log_start) = {
+            let state = log.state();
+            let segment = state.files().segments[state.files().index_of(to)].clone();
+            let written = state.written_of(&segment);
+            let unwritten = places_behind(&state, &segment, written);
+            (segment, written, unwritten, state.ends().log_start)
+        };
+        let left = segment
+            .plan_truncation(to.max(log_start), written, &mut unwritten.into_iter())
+            .map_err(|error| fatal("a truncation cannot be planned", &error))?;
+        // A compacted segment takes no appends, and one may have been swapped in while this truncation was queued.
+        if left.end_offset < log_start || left.generation > 0 {
+            log.open_gate(&mut log.state());
+            resolve(sender, Err(TruncateError::ResetRequired));
+            return Ok(());
+        }
+        let (producers, files, tail) = self.find_producers(&log, &left)?;
+        let outcome = TruncationOutcome::Truncation { left, producers };
+        self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
+        Ok(())
+    }
+
+    /// Returns the latest known producer state before the truncation offset, and the data to replay on top of it.
+    fn find_producers(&self, log: &Arc<Log>, left: &SegmentSummary) -> Result<ProducerReplay, FlushError> {
+        let end = left.end_offset;
+        let (known, first, epochs) = {
+            let state = log.state();
+            if state.producers.is_empty() {
+                return Ok((ProducerState::new(end), VecDeque::new(), Vec::new()));
+            }
+            let first = state.files().segments[0].base_offset();
+            (state.known_producers_at(end).filter(|known| known.end() >= first), first, state.epochs.clone())
+        };
+        let from = known.as_ref().map_or(first, |known| known.end().next());
+        let disk = &*self.shared.env.disk;
+        let newer = producer_snapshots::newest(disk, &log.directory(), log.log_id(), &epochs, (from, end));
+        let newer = newer.map_err(|error| io_error("a log's directory cannot be read", &error))?;
+        let producers = newer.or(known).unwrap_or_else(|| ProducerState::new(first));
+        let from = producers.end();
+        let (segments, tail) = {
+            let state = log.state();
+            let behind = state.files().segments.iter().skip(state.files().index_of(from));
+            let files: Vec<_> = behind.map(|segment| (segment.clone(), state.written_of(segment))).collect();
+            let written = state.ends().written.offset;
+            let in_memory = |batch: &&TailBatch| batch.base >= written && batch.next > from && batch.next <= end;
+            (files, state.tail().batches().filter(in_memory).cloned().collect())
+        };
+        let mut files = VecDeque::new();
+        for (segment, written) in segments.into_iter().filter(|(segment, _)| segment.base_offset() < end) {
+            let is_last = segment.base_offset() == left.base_offset;
+            let up_to = if is_last { written.position.min(left.size_bytes) } else { written.position };
+            let start = FilePosition { position: 0, offset: segment.base_offset() };
+            let start = if from > start.offset && written.position > 0 {
+                let next = segment.place_reaching(from, written);
+                let next = next.map_err(|error| fatal("a truncation cannot be planned", &error))?;
+                next.map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset })
+            } else {
+                start
+            };
+            files.push_back((segment, start, up_to));
+        }
+        Ok((producers, files, tail))
+    }
+
+    /// Advances one of the truncations that are being prepared by one step.
+    pub(super) fn step_plans(&mut self) -> StepResult {
+        let Some(mut plan) = self.plans.pop_front() else { return Ok(Work::Idle) };
+        if plan.log.state().gate() == AppendGate::Deleted {
+            // The files of a deleted log may be removed at any moment.
+            resolve(plan.sender, Err(TruncateError::Deleted));
+            return Ok(Work::Done);
+        }
+        if plan.read_some()? {
+            self.plans.push_back(plan);
+            return Ok(Work::Done);
+        }
+        if let Some(mut backup) = plan.backup.take() {
+            let left = plan.left().copied();
+            let kept = if self.is_waiting_for_space() {
+                Ok(Some(Work::Idle))
+            } else {
+                self.advance_backup(&plan.log, left.as_ref(), &mut backup)
+            };
+            plan.backup = Some(backup);
+            if !matches!(kept, Ok(None)) {
+                self.plans.push_back(plan);
+                return kept.map(|did| did.unwrap_or(Work::Done));
+            }
+        }
+        let (log, planned) = plan.record();
+        self.planned.insert(log.log_id(), planned);
+        Ok(Work::Done)
+    }
+
+    /// Applies a durable truncation or reset in memory, under one lock. The files are changed afterwards, before the
+    /// log accepts appends again.
+    pub(super) fn begin_truncation(&mut self, log: Arc<Log>) -> Result<(), FlushError> {
+        let Some(planned) = self.planned.remove(&log.log_id()) else {
+            return Err(fatal("a truncation", &"recorded but never planned"));
+        };
+        let PlannedTruncation { outcome, backup_dir, sender } = planned;
+        let end = log.ends().log_end;
+        let removed = match outcome {
+            TruncationOutcome::Truncation { left, producers } => log.apply_truncation(left, producers),
+            TruncationOutcome::Reset { start } => log.restart(start),
+        };
+        if let Some(directory) = &backup_dir {
+            truncation_backup::report_set_aside(&log, directory, end, log.ends().log_end);
+        }
+        for segment in &removed {
+            self.dirty.remove(&(log.log_id(), segment.base_offset()));
+        }
+        self.change = Some(FileOperation::Truncation(Truncation {
+            log,
+            removed,
+            backup_dir,
+            stage: TruncationStage::Remove,
+            sender,
+        }));
+        Ok(())
+    }
+
+    pub(super) fn advance_truncation(
+        &mut self,
+        mut truncation: Truncation,
+    ) -> Result<Option<FileOperation>, FlushError> {
+        let what = "a truncation failed";
+        let log = &truncation.log;
+        let active = log.state().files().active().clone();
+        let disk = &*self.shared.env.disk;
+        if !log.state().files().directory.is_made {
+            finish_truncation(truncation); // The log has no files yet.
+            return Ok(None);
+        }
+        truncation.stage = match truncation.stage {
+            // Segments are removed newest first, so that a crash always leaves a prefix of the log.
+            TruncationStage::Remove => match truncation.removed.pop_back() {
+                Some(segment) => {
+                    assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
+                    let removed = match &truncation.backup_dir {
+                        Some(directory) => segment.set_aside(directory),
+                        None => segment.remove_files(),
+                    };
+                    removed.map_err(|error| fatal(what, &error))?;
+                    TruncationStage::Remove
+                }
+                None => TruncationStage::RemoveSnapshots,
+            },
+            TruncationStage::RemoveSnapshots => {
+                let end = log.state().ends().log_end;
+                let ends = producer_snapshots::list(disk, &log.directory()).map_err(|error| fatal(what, &error))?;
+                if !self.shared.settings.has(Mutant::KeepSnapshotsBeyondCut) {
+                    for beyond in ends.into_iter().filter(|beyond| *beyond > end) {
+                        producer_snapshots::remove(disk, &log.directory(), beyond)
+                            .map_err(|error| fatal(what, &error))?;
+                    }
+                }
+                TruncationStage::WriteSnapshot
+            }
+            TruncationStage::WriteSnapshot => {
+                let state = log.state();
+                let (producers, info) = (state.producers.clone(), state.snapshot_info(log.log_id()));
+                drop(state);
+                // A failure is harmless: without the snapshot, recovery reads more of the log and gets the same state.
+                if !producers.is_empty()
+                    && let Err(error) = producer_snapshots::write(disk, &log.directory(), &producers, &info)
+                {
+                    tracing::debug!(log = %log.name(), "a producer snapshot cannot be written: {error}");
+                }
+                TruncationStage::TruncateFile
+            }
+            TruncationStage::TruncateFile => match active.truncate_files() {
+                Ok(()) => TruncationStage::SyncFile,
+                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => TruncationStage::SyncDirectory,
+                Err(error) => return Err(fatal(what, &error)),
+            },
+            TruncationStage::SyncFile => {
+                active.sync().map_err(|error| fatal(what, &error))?;
+                TruncationStage::SyncDirectory
+            }
+            TruncationStage::SyncDirectory => {
+                // A moved file must be durable in its new directory before its removal from the old one is.
+                for directory in truncation.backup_dir.iter().map(PathBuf::as_path).chain([&*log.directory()]) {
+                    disk.sync_dir(directory).map_err(|error| fatal(what, &error))?;
+                }
+                finish_truncation(truncation);
+                return Ok(None);
+            }
+        };
+        Ok(Some(FileOperation::Truncation(truncation)))
+    }
+}
+
+/// A producer state, and the segment ranges and in-memory batches to replay on top of it.
+type ProducerReplay = (ProducerState, VecDeque<(Arc<Segment>, FilePosition, u32)>, Vec<TailBatch>);
+
+impl TruncationPlan {
+    /// The last segment after the truncation, or `None` for a reset.
+    fn left(&self) -> Option<&SegmentSummary> {
+        match &self.outcome {
+            TruncationOutcome::Truncation { left, .. } => Some(left),
+            TruncationOutcome::Reset { .. } => None,
+        }
+    }
+
+    /// Replays more batches into the producer state. Returns false when nothing is left to read.
+    fn read_some(&mut self) -> Result<bool, FlushError> {
+        let TruncationOutcome::Truncation { producers, .. } = &mut self.outcome else { return Ok(false) };
+        let Some((segment, from, up_to)) = self.files.pop_front() else { return Ok(false) };
+        let enough = from.position.saturating_add(STEP_BYTES);
+        let scanned = segment
+            .scan(from, up_to, &mut |batch, place| {
+                producers.apply(batch, batch.body());
+                if place.end().position < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })
+            .map_err(|error| fatal("producers cannot be rebuilt", &error))?;
+        match scanned.stop {
+            // The producers of the damaged part are taken from the current producer state instead.
+            Some(stop) => tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault),
+            None if scanned.end.position < up_to => self.files.push_front((segment, scanned.end, up_to)),
+            None => {}
+        }
+        Ok(true)
+    }
+
+    /// Completes the producer state, and asks the committer to journal the truncation or reset.
+    fn record(self) -> (Arc<Log>, PlannedTruncation) {
+        let TruncationPlan { log, sender, mut outcome, tail, backup, .. } = self;
+        let set_aside = backup.as_ref().map_or(0, |backup| backup.number);
+        let operation = match &mut outcome {
+            TruncationOutcome::Truncation { left, producers } => {
+                for batch in &tail {
+                    let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
+                    producers.apply(&view, view.body());
+                }
+                producers.apply_nothing(left.end_offset);
+                producers.keep_below(left.end_offset, &log.state().producers);
+                LogOperation::Truncation { left: *left, set_aside }
+            }
+            TruncationOutcome::Reset { start } => LogOperation::Reset { start: *start, set_aside },
+        };
+        log.record(operation);
+        (log, PlannedTruncation { outcome, backup_dir: backup.map(|backup| backup.directory), sender })
+    }
+}
+
+/// Returns the positions of a segment's batches that are only in memory.
+fn places_behind(state: &LogState, segment: &Segment, written: FilePosition) -> Vec<BatchPosition> {
+    let place = |batch: &TailBatch| {
+        let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
+        BatchPosition::of(&view, batch.place.position)
+    };
+    let is_behind =
+        |batch: &&TailBatch| batch.place.segment == segment.base_offset() && batch.place.position >= written.position;
+    state.tail().batches().filter(is_behind).map(place).collect()
+}
+
+fn finish_truncation(truncation: Truncation) {
+    let Truncation { log, sender, .. } = truncation;
+    let mut state = log.state();
+    let end = state.ends().log_end;
+    log.open_gate(&mut state);
+    drop(state);
+    resolve(sender, Ok(end));
+}

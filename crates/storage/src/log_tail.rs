@@ -1,0 +1,143 @@
+//! A log's in-memory tail: the newest batches, from where its segment files end to the log end offset. Batches are
+//! copied in once, into shared slabs, and are freed when they have been written to their segment.
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use record::Offset;
+
+use crate::journal::record::SegmentPosition;
+use crate::memory_budget::MemoryBudget;
+
+const SLAB_BYTES_MIN: usize = 4 << 10;
+const SLAB_BYTES_MAX: usize = 16 << 10;
+
+#[derive(Default)]
+pub(crate) struct Tail {
+    batches: VecDeque<TailBatch>,
+    slab: BytesMut,
+    /// For each slab: the bytes charged to the memory budget, and the end offset of its last batch.
+    slabs: VecDeque<(usize, Offset)>,
+    size_bytes: usize,
+}
+
+#[derive(Clone)]
+pub(crate) struct TailBatch {
+    pub base: Offset,
+    pub next: Offset,
+    pub place: SegmentPosition,
+    pub bytes: Bytes,
+    /// Whether the batch was already written directly to its segment, possibly after a gap.
+    pub in_file: bool,
+}
+
+impl Tail {
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    pub fn batches(&self) -> impl ExactSizeIterator<Item = &TailBatch> + DoubleEndedIterator {
+        self.batches.iter()
+    }
+
+    /// Appends a copy of a batch, which is given as two slices to be concatenated.
+    pub fn push(
+        &mut self,
+        base: Offset,
+        next: Offset,
+        place: SegmentPosition,
+        parts: [&[u8]; 2],
+        budget: &MemoryBudget,
+    ) {
+        let size = parts[0].len() + parts[1].len();
+        if self.slab.capacity() - self.slab.len() < size {
+            let slab_bytes = if self.batches.is_empty() { SLAB_BYTES_MIN } else { SLAB_BYTES_MAX };
+            // A large batch gets a slab of its own.
+            let capacity = if size > slab_bytes / 2 { size } else { slab_bytes };
+            budget.charge(capacity);
+            self.slab = BytesMut::with_capacity(capacity);
+            self.slabs.push_back((capacity, next));
+        }
+        for part in parts {
+            self.slab.extend_from_slice(part);
+        }
+        let bytes = self.slab.split().freeze();
+        self.slabs.back_mut().expect("a slab was just written").1 = next;
+        self.size_bytes += size;
+        self.batches.push_back(TailBatch { base, next, place, bytes, in_file: false });
+    }
+
+    /// The index of the first batch that ends above `offset`.
+    #[inline]
+    fn index_of(&self, offset: Offset) -> usize {
+        self.batches.partition_point(|batch| batch.next <= offset)
+    }
+
+    /// The batches from the one that contains `from` on.
+    #[inline]
+    pub fn from(&self, from: Offset) -> impl Iterator<Item = &TailBatch> {
+        self.batches.range(self.index_of(from)..)
+    }
+
+    /// Frees the batches below `offset`, which have been written to their segment.
+    pub fn forget_below(&mut self, offset: Offset, budget: &MemoryBudget) {
+        while self.batches.front().is_some_and(|batch| batch.next <= offset) {
+            let batch = self.batches.pop_front().expect("checked above");
+            self.size_bytes -= batch.bytes.len();
+        }
+        self.release_slabs(offset, budget);
+        self.check();
+    }
+
+    /// Drops all batches that end above `offset`.
+    pub fn truncate(&mut self, offset: Offset, budget: &MemoryBudget) {
+        while self.batches.back().is_some_and(|batch| batch.next > offset) {
+            let batch = self.batches.pop_back().expect("checked above");
+            self.size_bytes -= batch.bytes.len();
+        }
+        let mut released = 0;
+        let end = self.batches.back().map(|batch| batch.next);
+        // Frees the slabs after the one that holds the last remaining batch.
+        while self.slabs.len() > 1 || end.is_none() {
+            let Some(&(capacity, _)) = self.slabs.back() else { break };
+            let starts = self.slabs.len().checked_sub(2).map(|index| self.slabs[index].1);
+            if end.is_some_and(|end| starts.is_none_or(|starts| end > starts)) {
+                break;
+            }
+            self.slabs.pop_back();
+            released += capacity;
+        }
+        if let (Some(last), Some(end)) = (self.slabs.back_mut(), end) {
+            last.1 = end;
+        }
+        self.slab = BytesMut::new();
+        budget.release(released);
+        self.check();
+    }
+
+    /// Asserts that an empty tail holds no memory, which would be unavailable to other logs until the next append.
+    fn check(&self) {
+        let holds_nothing = self.size_bytes == 0 && self.slabs.is_empty();
+        assert!(!self.batches.is_empty() || holds_nothing, "an empty tail holds no memory");
+    }
+
+    pub fn mark_in_file(&mut self, from: Offset, to: Offset) {
+        let range = self.index_of(from)..self.batches.partition_point(|batch| batch.next <= to);
+        self.batches.range_mut(range).for_each(|batch| batch.in_file = true);
+    }
+
+    fn release_slabs(&mut self, offset: Offset, budget: &MemoryBudget) {
+        let mut released = 0;
+        while self.slabs.front().is_some_and(|(_, last)| *last <= offset) {
+            released += self.slabs.pop_front().expect("checked above").0;
+        }
+        if self.batches.is_empty() {
+            // Frees the partly used slab, so that an idle log holds no memory.
+            self.slab = BytesMut::new();
+        }
+        budget.release(released);
+    }
+}

@@ -1,0 +1,45 @@
+//! The memory limit for the in-memory tails of all logs, charged by allocated (not used) bytes. Only admission can be
+//! refused: an append that was admitted always gets its memory.
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+pub(crate) struct MemoryBudget {
+    used: AtomicUsize,
+    max: usize,
+    /// Notified when appends may be possible again: memory or disk space was freed, or a paused log has resumed.
+    pub capacity_changed: Notify,
+}
+
+impl MemoryBudget {
+    pub fn new(max: usize) -> Self {
+        Self { used: AtomicUsize::new(0), max, capacity_changed: Notify::new() }
+    }
+
+    pub fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// An unused budget admits any size, or else a batch larger than the whole budget would wait for ever.
+    pub fn admits(&self, bytes: usize) -> bool {
+        let used = self.used();
+        used == 0 || used.saturating_add(bytes) <= self.max
+    }
+
+    /// Whether memory is so short that in-memory tails should be flushed to their segments early.
+    pub fn is_under_pressure(&self) -> bool {
+        self.used() > self.max / 2
+    }
+
+    pub fn charge(&self, bytes: usize) {
+        self.used.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub fn release(&self, bytes: usize) {
+        if bytes > 0 {
+            let before = self.used.fetch_sub(bytes, Ordering::Relaxed);
+            assert!(before >= bytes, "released more than was charged");
+            self.capacity_changed.notify_waiters();
+        }
+    }
+}
