@@ -130,7 +130,7 @@ pub enum Group {
 pub const GROUPS: &[(&str, Group)] = &[
     ("ottla odd_kernels::", Group::System),
     ("ottla small_machines::", Group::System),
-    ("controller tests::random::kafka_decides", Group::Oracle),
+    ("controller tests::random_scenarios::kafka_decides", Group::Oracle),
     ("_oracle::", Group::Oracle),
     ("quorum kafka::", Group::Oracle),
     ("storage dump_log_segments::", Group::Oracle),

@@ -13,9 +13,9 @@ use protocol::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingA
 use protocol::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
 use protocol::{ErrorCode, Uuid};
 
-use crate::answer::ApiError;
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft, RECORDS_MAX, too_many_records};
-use crate::machine::Machine;
 
 pub fn create_refused(request: &CreateAclsRequest, code: ErrorCode) -> CreateAclsResponse {
     all_created(request, |_| Err(refusal(code)))
@@ -231,7 +231,7 @@ fn told_entry(entry: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::world::World;
+    use crate::tests::test_controller::World;
 
     fn wanted(name: &str) -> AclCreation {
         AclCreation {

@@ -9,10 +9,10 @@ use protocol::config_record::ConfigRecord;
 use protocol::end_transaction_record::EndTransactionRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 
+use crate::controller_state::{ELIGIBLE_LEADER_REPLICAS, Machine};
 use crate::decision::Draft;
-use crate::decoy_secret;
 use crate::features::MIN_ISR;
-use crate::machine::{ELIGIBLE_LEADER_REPLICAS, Machine};
+use crate::scram_decoy_secret;
 
 /// The levels that a new cluster finalizes if the operator has chosen none.
 const FEATURES: [(&str, i16); 6] = [
@@ -32,7 +32,7 @@ pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
     }
     if machine.image.features.level(MetadataVersion::FEATURE).is_some() {
         // The credentials may be from a controller of Kafka, or of an older release.
-        decoy_secret::add_if_missing(machine, &mut draft);
+        scram_decoy_secret::add_if_missing(machine, &mut draft);
         return draft;
     }
     let mut first = machine.options.first_records.clone();
@@ -59,7 +59,7 @@ pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
             ..Default::default()
         });
     }
-    decoy_secret::add_if_missing(machine, &mut draft);
+    scram_decoy_secret::add_if_missing(machine, &mut draft);
     if is_whole {
         draft.push(EndTransactionRecord::default());
     }

@@ -9,9 +9,9 @@ use protocol::alter_client_quotas_response::{AlterClientQuotasResponse, EntityDa
 use protocol::client_quota_record::ClientQuotaRecord;
 use protocol::{ErrorCode, HashOrder};
 
-use crate::answer::ApiError;
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft};
-use crate::machine::Machine;
 
 /// The type of a quota's value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

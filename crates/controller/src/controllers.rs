@@ -10,9 +10,9 @@ use protocol::unregister_controller_request::UnregisterControllerRequest;
 use protocol::unregister_controller_response::UnregisterControllerResponse;
 use record::BrokerId;
 
-use crate::answer::ApiError;
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft};
-use crate::machine::Machine;
 
 pub fn register_refused(_: &ControllerRegistrationRequest, code: ErrorCode) -> ControllerRegistrationResponse {
     ControllerRegistrationResponse { error_code: code.code(), ..Default::default() }

@@ -4,7 +4,7 @@ use metadata::{Delta, Image, ReplayError};
 use protocol::MetadataRecord;
 use record::BrokerId;
 
-use crate::answer::ApiError;
+use crate::api_error::ApiError;
 
 /// Kafka's `QuorumController.MAX_RECORDS_PER_USER_OP`, which is also the limit of partitions in one request, and of records in
 /// one batch.

@@ -14,9 +14,9 @@ use protocol::{ErrorCode, Uuid};
 use security::Principal;
 use security::sasl::ScramHash;
 
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft};
-use crate::machine::Machine;
-use crate::periodic::Outcome;
+use crate::periodic_tasks::Outcome;
 
 /// Most expired tokens that one pass removes.
 const REMOVED_MAX: usize = 1000;

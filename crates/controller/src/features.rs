@@ -10,9 +10,9 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 
-use crate::answer::ApiError;
+use crate::api_error::ApiError;
+use crate::controller_state::{ELIGIBLE_LEADER_REPLICAS, Machine};
 use crate::decision::{Decision, Draft};
-use crate::machine::{ELIGIBLE_LEADER_REPLICAS, Machine};
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 /// The quorum's own feature. Clients see it like the others, but its level is in the quorum's records.

@@ -63,15 +63,15 @@ use security::Principal;
 use tally::{Counter, Histogram};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::allowance::Allowance;
+use crate::broker_sessions::Sessions;
 use crate::brokers::{self, OldProcess};
 use crate::configs::Sender;
-use crate::configs::at_broker::AskedBroker;
+use crate::configs::broker_validation::AskedBroker;
+use crate::controller_state::Machine;
 use crate::decision::Decision;
-use crate::machine::Machine;
-use crate::message::{Message, PendingQuestion};
+use crate::mutation_quota::Allowance;
 use crate::options::Options;
-use crate::sessions::Sessions;
+use crate::pending_request::{Message, PendingQuestion};
 use crate::{
     acls, client_quotas, configs, controllers, delegation_tokens, features, partitions, producer_ids, scram, topics,
 };

@@ -10,8 +10,8 @@ use metadata::{Broker, Replicas};
 use protocol::ErrorCode;
 use record::BrokerId;
 
-use crate::answer::ApiError;
-use crate::machine::Machine;
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::options::Placement;
 
 /// Replicas for these partitions, the leader first.

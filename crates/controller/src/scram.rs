@@ -14,10 +14,10 @@ use protocol::remove_user_scram_credential_record::RemoveUserScramCredentialReco
 use protocol::{ErrorCode, MetadataRecord};
 use security::sasl::ScramHash;
 
-use crate::answer::ApiError;
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft};
-use crate::decoy_secret;
-use crate::machine::Machine;
+use crate::scram_decoy_secret;
 
 /// Kafka's `ScramMechanism.minIterations`, which both mechanisms share.
 const ITERATIONS_MIN: i32 = 4096;
@@ -56,7 +56,7 @@ pub fn alter(
         return Decision::nothing(alter_refused(request, ErrorCode::PolicyViolation));
     }
     records().for_each(|record| draft.push(record.clone()));
-    decoy_secret::add_if_missing(machine, &mut draft);
+    scram_decoy_secret::add_if_missing(machine, &mut draft);
     Decision { draft, answer: answer(outcomes), note: None }
 }
 

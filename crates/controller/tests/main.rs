@@ -4,5 +4,5 @@
 mod support;
 
 // Tests.
-mod kafka_answers;
-mod life;
+mod kafka_responses;
+mod lifecycle;

@@ -3,10 +3,10 @@
 //! requests, the log and the time, and sends the answers.
 
 pub mod group;
-mod mutant;
+mod planted_bugs;
+mod shard_state;
 pub mod share_partition;
 pub mod share_state;
-mod stage;
 pub mod transaction;
 
 pub use group::{
@@ -14,4 +14,4 @@ pub use group::{
     TransactionalProducer, partition_for,
 };
 #[cfg(feature = "mutants")]
-pub use mutant::{Mutant, plant};
+pub use planted_bugs::{Mutant, plant};

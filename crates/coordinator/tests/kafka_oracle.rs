@@ -7,7 +7,6 @@
 //! Where Kafka's answer hangs on the order of a hash map, the lives avoid the question: a group has two members at most,
 //! so that there is one to lead after the leader, and all members rank protocols alike.
 
-#[path = "oracle/requests.rs"]
 mod requests;
 
 use std::collections::BTreeMap;
@@ -16,8 +15,8 @@ use std::time::Duration;
 use coordinator::{DeletedTopic, GroupAnswer, GroupConfig, GroupRequest};
 use protocol::ErrorCode;
 
-use crate::both::{Both, Seen};
-use crate::java::Kafka;
+use crate::coordinator_pair::{Both, Seen};
+use crate::kafka_process::Kafka;
 use crate::support::caller;
 
 const LIVES: u64 = 40;

@@ -1,30 +1,28 @@
 //! The integration tests of `coordinator`. They are one program, so that what they share is compiled and linked once.
 
 // Helpers.
-#[path = "oracle/both.rs"]
-mod both;
-#[path = "oracle/compare.rs"]
-mod compare;
-#[path = "oracle/java.rs"]
-mod java;
+#[path = "oracle/coordinator_pair.rs"]
+mod coordinator_pair;
+#[path = "oracle/kafka_process.rs"]
+mod kafka_process;
+#[path = "oracle/normalization.rs"]
+mod normalization;
 mod support;
-#[path = "share_states/world.rs"]
-mod world;
 
 // Tests.
-mod consumer_lives;
+mod classic_group_simulation;
+mod consumer_group_simulation;
 mod consumer_records;
-mod invariants;
+mod error_responses;
+mod group_records;
 mod kafka_oracle;
 mod migration_oracle;
-mod records;
-mod refusals;
-mod share_lives;
+mod share_coordinator;
+mod share_partition_simulation;
 mod share_partitions;
 mod share_state_oracle;
-mod share_states;
-mod streams_lives;
+mod streams_group_simulation;
+mod streams_heartbeats;
 mod streams_records;
-mod streams_sequences;
 mod transactions;
 mod transcripts;

@@ -3,8 +3,7 @@
 //!
 //! The assignor is `range`, whose outcome hangs on no hash map, and a classic group has two members at most.
 
-#[path = "oracle/mixed.rs"]
-mod mixed;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +11,8 @@ use std::time::Duration;
 use coordinator::group::{Assignor, MigrationPolicy};
 use coordinator::{GroupAnswer, GroupConfig, GroupRequest};
 
-use crate::both::{Both, Seen};
-use crate::java::Kafka;
+use crate::coordinator_pair::{Both, Seen};
+use crate::kafka_process::Kafka;
 use crate::support::caller;
 use crate::support::consumer::topic_id;
 
@@ -198,7 +197,7 @@ impl Life {
             id: member.member_id,
             instance_id: member.group_instance_id,
             is_classic: true,
-            owned: mixed::partitions_of(&member.member_assignment),
+            owned: requests::partitions_of(&member.member_assignment),
         });
         members.collect()
     }

@@ -9,8 +9,8 @@ use coordinator::share_state::{Operation, ShareKey, ShareStateAnswer, ShareState
 use protocol::{ErrorCode, Message, Uuid};
 use record::Offset;
 
-use crate::java::Kafka;
-use crate::world::{self, INTERVAL, World, write};
+use crate::kafka_process::Kafka;
+use crate::support::share_coordinator::{self, INTERVAL, World, write};
 
 const LIVES: u64 = 60;
 const EVENTS_PER_LIFE: usize = 300;
@@ -301,7 +301,7 @@ mod requests {
         let start = |offset: Option<Offset>| offset.map_or(-1, |offset| offset.0);
         match answer {
             ShareStateAnswer::Read(Ok(state)) => {
-                let (state_epoch, _, batches) = world::parts(&state);
+                let (state_epoch, _, batches) = share_coordinator::parts(&state);
                 (0, vec![state_epoch.into(), start(state.start_offset)], batches)
             }
             ShareStateAnswer::Summary(Ok(summary)) => {

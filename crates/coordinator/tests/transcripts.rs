@@ -24,7 +24,7 @@ use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 
-use crate::support::print::{self, lengthen};
+use crate::support::formatting::{self, lengthen};
 use crate::support::{self, World, caller};
 
 #[test]
@@ -253,11 +253,11 @@ impl Stage {
 
     fn tell(&mut self, answers: Answers<String>, outcome: &mut String) {
         for record in self.world.log.appended.drain(..) {
-            let _ = writeln!(outcome, "{}", print::record(&record));
+            let _ = writeln!(outcome, "{}", formatting::record(&record));
         }
         for (ticket, answer) in answers {
             assert!(!self.answered.contains(&ticket), "{ticket} was answered before");
-            let _ = writeln!(outcome, "{}", print::answer(&ticket, &answer));
+            let _ = writeln!(outcome, "{}", formatting::answer(&ticket, &answer));
             self.answered.push(ticket);
         }
     }

@@ -3,14 +3,14 @@
 //! no clock, no task and no log format: the caller brings the machine, the log and the time, and sends the answers that
 //! come back.
 
-mod log;
-mod now;
-mod runner;
-mod step;
+mod partition_writer;
+mod runtime;
+mod state_machine;
+mod time;
 mod timers;
 
-pub use log::{AppendError, MachineLog};
-pub use now::Now;
-pub use runner::{Full, Limits, Runner};
-pub use step::{Answer, Answers, Failure, Machine, Step};
+pub use partition_writer::{AppendError, MachineLog};
+pub use runtime::{Full, Limits, Runner};
+pub use state_machine::{Answer, Answers, Failure, Machine, Step};
+pub use time::Now;
 pub use timers::Timers;

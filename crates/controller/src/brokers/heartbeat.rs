@@ -10,8 +10,8 @@ use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
 use super::fence::fence;
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft, Note};
-use crate::machine::Machine;
 use crate::partitions::{Leaving, demote, elect_leaderless, leave, take_reports};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -2,8 +2,8 @@
 //! altered whole or not at all, and independently of the others. The broker that was asked has already checked what
 //! only a broker can judge ([`at_broker`]).
 
-pub mod at_broker;
-mod lists;
+pub mod broker_validation;
+mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,12 +20,12 @@ use protocol::incremental_alter_configs_response::{
 use protocol::{ErrorCode, HashOrder};
 use record::BrokerId;
 
-use self::lists::{Operation, changed_list};
-use crate::answer::ApiError;
+use self::operations::{Operation, changed_list};
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::decision::{Decision, Draft};
-use crate::decoy_secret;
 use crate::features::MIN_ISR;
-use crate::machine::Machine;
+use crate::scram_decoy_secret;
 use crate::topics::check_topic_name;
 
 /// Java's `Short.MAX_VALUE`, counted in Java's characters.
@@ -237,7 +237,7 @@ impl Altering<'_> {
         value: Option<&str>,
     ) -> Result<(), ApiError> {
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
-        decoy_secret::check_config_name(name)?;
+        scram_decoy_secret::check_config_name(name)?;
         let keeps_eligible = self.machine.keeps_eligible();
         match (resource, name, value) {
             (Resource::Broker(_), MIN_ISR, _) if keeps_eligible => {

@@ -1,31 +1,31 @@
 //! All decisions on existing partitions: who leads, who is in sync, which brokers have a replica, and in which
 //! directory. The rules are those of Kafka's `ReplicationControlManager`.
 
-mod alter;
-mod assign;
-mod change;
-mod compare;
-mod demote;
-mod elect;
-mod leaderless;
-mod leave;
-mod reassign;
+mod alter_partition;
+mod change_builder;
+mod disk_demotion;
+mod leader_and_isr_updates;
+mod leader_election;
+mod log_comparison;
+mod reassignment;
+mod replica_directories;
+mod replica_log_reports;
 
 use metadata::{Image, Partition, PartitionId, Replicas, directory_id};
 use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
-pub use self::alter::{alter, alter_refused, attempt, set_attempt};
-pub use self::assign::{assign, assign_refused};
-use self::change::{Change, Election, Rules};
+pub use self::alter_partition::{alter, alter_refused, attempt, set_attempt};
+use self::change_builder::{Change, Election, Rules};
 pub use self::demote::demote;
-pub use self::elect::{elect, elect_refused, elect_uncleanly, lead_as_preferred};
-pub use self::leaderless::{Leaderless, take_reports};
-pub use self::leave::{Leaving, elect_leaderless, leave};
-pub use self::reassign::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
+pub use self::leader_and_isr_updates::{Leaving, elect_leaderless, leave};
+pub use self::leader_election::{elect, elect_refused, elect_uncleanly, lead_as_preferred};
+pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
+pub use self::replica_directories::{assign, assign_refused};
+pub use self::replica_log_reports::{Leaderless, take_reports};
+use crate::controller_state::{Machine, RulesOnce, TopicRules};
 use crate::decision::Draft;
-use crate::machine::{Machine, RulesOnce, TopicRules};
 
 /// Changes partitions one after the other, and writes the records into a draft.
 struct Changing<'m> {

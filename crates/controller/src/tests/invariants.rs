@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use metadata::{Image, Partition, PartitionId, Replicas};
 use record::BrokerId;
 
-use crate::machine::Machine;
+use crate::controller_state::Machine;
 use crate::partitions::can_lead;
 
 /// Compares the state after a decision with the one before it.

@@ -1,20 +1,20 @@
 //! Creating, growing and deleting topics, by the rules and with the words of Kafka's `ControllerApis` and
 //! `ReplicationControlManager`.
 
-mod create;
-mod delete;
-mod partitions;
+mod create_partitions;
+mod create_topics;
+mod delete_topics;
 
 use metadata::{Partition, Replicas};
 use protocol::ErrorCode;
 use protocol::partition_record::PartitionRecord;
 use record::{BrokerId, TopicId};
 
-pub use self::create::{create, create_refused};
-pub use self::delete::{delete, delete_by_name, delete_refused};
-pub use self::partitions::{create_partitions, create_partitions_refused};
-use crate::answer::ApiError;
-use crate::machine::Machine;
+pub use self::create_partitions::{create_partitions, create_partitions_refused};
+pub use self::create_topics::{create, create_refused};
+pub use self::delete_topics::{delete, delete_by_name, delete_refused};
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
 use crate::partitions::default_directory;
 
 /// The first record of a partition. The first of its replicas that can lead does. `None` if no replica can.

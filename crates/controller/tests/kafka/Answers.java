@@ -1,5 +1,5 @@
 // Sends the requests of `script.txt` to an Apache Kafka and prints each with its answers: the truth behind
-// `answers.txt`, which the test `kafka_answers.rs` holds our controller against. With a fresh Kafka 4.4 (one node,
+// `answers.txt`, which the test `kafka_responses.rs` holds our controller against. With a fresh Kafka 4.4 (one node,
 // node.id=1, num.partitions=2, everything else by default) and its jars in $JARS:
 //   java -cp "$JARS/*" Answers.java 9092 < script.txt > answers.txt
 // Format it with `--feature eligible.leader.replicas.version=0`: with that feature, min.insync.replicas is set for the

@@ -1,5 +1,5 @@
 // Kafka's own controller, without its log: reads records that our controller has written, and says for a request what it would
-// decide. It stands in Kafka's package because its managers are seen nowhere else. `src/tests/kafka.rs` asks the questions.
+// decide. It is in Kafka's package because its managers are package-private. `src/tests/kafka_process.rs` drives it.
 package org.apache.kafka.controller;
 
 import java.io.*;

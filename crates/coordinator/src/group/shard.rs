@@ -15,7 +15,7 @@ use super::{
     Caller, DeletedTopic, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupSummary, Groups, Initialization,
     Matched, ReplayError, Replayed, SharePartitions, Unmatched,
 };
-use crate::stage::Stage;
+use crate::shard_state::Stage;
 
 const SYNC_NAMES_PROTOCOL_VERSION: i16 = 5;
 /// Producers that speak only earlier versions can crash when they hear that a coordinator loads (KAFKA-7296).

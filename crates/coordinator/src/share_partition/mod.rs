@@ -9,19 +9,19 @@ use std::time::Duration;
 use env::Instant;
 use record::Offset;
 
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
-mod acknowledge;
-mod acquire;
-mod again;
-mod in_flight;
-mod persist;
+mod acknowledgement;
+mod acquisition;
+mod in_flight_batch;
+mod persistence;
+mod redelivery;
 
-pub use acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement};
-pub use acquire::{AcquireMode, Acquired, Fetched, LogBatch, Wanted};
-pub use in_flight::RecordState;
-use in_flight::{InFlightBatch, Run, common};
-pub use persist::{Cause, DeadLetters, LoadError, StateBatch, Write};
+pub use acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgement};
+pub use acquisition::{AcquireMode, Acquired, Fetched, LogBatch, Wanted};
+pub use in_flight_batch::RecordState;
+use in_flight_batch::{InFlightBatch, Run, common};
+pub use persistence::{Cause, DeadLetters, LoadError, StateBatch, Write};
 
 /// `start <= end`; equal while nothing is in flight. Every batch in flight lies between them.
 #[derive(Debug)]

@@ -2,17 +2,17 @@
 //! leaders of these partitions. One [`ShareStateShard`] is one partition of `__share_group_state`. Knows no group and no member:
 //! only who may write.
 mod api;
-mod batches;
+mod batch_combiner;
 mod config;
-mod decide;
 mod key;
+mod periodic_tasks;
 mod record;
+mod request_handlers;
 mod shard;
-mod states;
-mod sweeps;
+mod state_machine;
 
 pub use api::{Operation, ReadState, ShareStateAnswer, ShareStateError, ShareStateRequest, Summary, WriteState};
-pub use batches::StateBatch;
+pub use batch_combiner::StateBatch;
 pub use config::ShareStateConfig;
 pub use key::ShareKey;
 pub use record::{ShareStateRecord, Snapshot, StateChange, Update};

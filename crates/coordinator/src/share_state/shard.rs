@@ -7,10 +7,10 @@ use machine::{Full, Limits, MachineLog, Now, Runner, Step};
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
-use super::states::States;
+use super::state_machine::States;
 use super::{ShareStateAnswer, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest};
 use crate::group::ReplayError;
-use crate::stage::Stage;
+use crate::shard_state::Stage;
 
 /// Answers that are to be sent now, in this order.
 pub type Answers<T> = Vec<(T, ShareStateAnswer)>;

@@ -3,16 +3,16 @@
 //! partition of `__transaction_state`. The server gets the outcome as [`Markers`], and writes them to the partitions.
 mod api;
 mod config;
-mod decide;
-mod ending;
-mod entry;
-mod expiring;
+mod end_txn;
+mod expiration;
 mod record;
+mod request_handlers;
 mod shard;
-mod transactions;
+mod state_machine;
+mod transaction_metadata;
 
 pub use api::{TransactionAnswer, TransactionRequest};
 pub use config::TransactionConfig;
-pub use entry::{Partitions, Producer, Transaction, TransactionState};
 pub use record::{ReplayError, TransactionRecord};
 pub use shard::{Answers, Markers, TransactionShard};
+pub use transaction_metadata::{Partitions, Producer, Transaction, TransactionState};

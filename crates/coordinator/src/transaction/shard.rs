@@ -7,12 +7,12 @@ use machine::{Full, Limits, Machine, MachineLog, Now, Runner};
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};
 
-use super::transactions::Transactions;
+use super::state_machine::Transactions;
 use super::{
     Partitions, Producer, ReplayError, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord,
     TransactionRequest,
 };
-use crate::stage::Stage;
+use crate::shard_state::Stage;
 
 /// Answers that are to be sent now, in this order.
 pub type Answers<T> = Vec<(T, TransactionAnswer)>;

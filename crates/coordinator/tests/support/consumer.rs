@@ -15,7 +15,7 @@ use protocol::partition_record::PartitionRecord;
 use protocol::topic_record::TopicRecord;
 use protocol::{MetadataRecord, Uuid, decode_with_version, encode_with_version};
 
-use super::print::{error, lengthen};
+use super::formatting::{error, lengthen};
 
 /// A cluster with these topics.
 pub fn image(topics: &[(&str, i32)]) -> Arc<Image> {

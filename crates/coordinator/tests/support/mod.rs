@@ -1,11 +1,12 @@
 //! A partition of `__consumer_offsets` in memory, a shard over it, and time in the hand of the test.
 
-pub mod chance;
 pub mod consumer;
-pub mod print;
+pub mod formatting;
+pub mod log_model;
+pub mod rng;
 pub mod share;
+pub mod share_coordinator;
 pub mod streams;
-pub mod written;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,10 +15,10 @@ use std::time::Duration;
 use coordinator::group::ShareGroupAnswer;
 use coordinator::{Answers, Caller, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard};
 use env::{Instant, Rng};
+pub use log_model::Written;
 use machine::{AppendError, MachineLog, Now};
 use metadata::Image;
 use record::Offset;
-pub use written::Written;
 
 /// Wall time at the start of a test, in milliseconds.
 pub const START_MS: i64 = 1_000_000;

@@ -15,7 +15,7 @@ use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use protocol::share_group_state_partition_metadata_value::TopicPartitionsInfo;
 
 use super::consumer::{partitions, topic_id, topic_name};
-use super::print::error;
+use super::formatting::error;
 
 pub fn request(fields: &BTreeMap<&str, &str>) -> ShareGroupHeartbeatRequest {
     let text = |name: &str| fields.get(name).map(|text| (*text).to_owned());

@@ -9,7 +9,7 @@ use protocol::streams_group_heartbeat_request::{
     Topology,
 };
 
-use super::print::error;
+use super::formatting::error;
 
 /// `plain` reads t; `store` also keeps a state; `count` writes what it reads to a repartition topic, and counts that.
 pub fn topology(name: &str, epoch: i32) -> Topology {

@@ -3,19 +3,19 @@
 //! moves it.
 
 mod group;
+mod group_context;
 mod heartbeat;
-mod join;
-mod leave;
+mod join_group;
+mod leave_group;
 mod member;
 mod rebalance;
 mod replay;
-mod sync;
-mod turn;
+mod sync_group;
 
 pub(crate) use group::{CONSUMER, Group, MemberError, Phase};
+pub(crate) use group_context::Turn;
 pub(crate) use heartbeat::HeartbeatError;
-pub(crate) use join::{MEMBER_ID_REQUIRED_VERSION, random_uuid};
-pub(crate) use leave::left;
+pub(crate) use join_group::{MEMBER_ID_REQUIRED_VERSION, random_uuid};
+pub(crate) use leave_group::left;
 pub(crate) use member::{Member, Protocol, millis};
-pub(crate) use sync::{SyncError, contradicts};
-pub(crate) use turn::Turn;
+pub(crate) use sync_group::{SyncError, contradicts};

@@ -12,15 +12,15 @@ use protocol::consumer_group_heartbeat_response::{Assignment, ConsumerGroupHeart
 use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
 
 use super::ConsumerGroup;
-use super::draft::Draft;
-use super::leave::forget_timers;
+use super::heartbeat_validation::{check, is_full, owned, random_member_id, refused};
 use super::member::{Assigned, Partitions, Progress, by_topic, pattern_of};
+use super::member_removal::forget_timers;
 use super::record::ConsumerChange;
-use super::request::{check, is_full, owned, random_member_id, refused};
+use super::record_helpers::Draft;
 use crate::group::classic::Phase;
 use crate::group::modern::{AWAY, HeartbeatError, JOINS, LEAVES, MemberState, Sender, hash_topics};
 use crate::group::{Caller, GroupAnswer, GroupRecord, Groups, Timer};
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 impl<T> Groups<T> {
     pub fn consumer_heartbeat(

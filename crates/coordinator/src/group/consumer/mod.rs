@@ -3,27 +3,27 @@
 
 mod assignor;
 mod config;
-mod delete;
+mod deletion;
 mod describe;
-mod draft;
 mod group;
 mod heartbeat;
-mod leave;
+mod heartbeat_validation;
 mod member;
+mod member_removal;
 mod migration;
-mod offsets;
-mod pattern;
-mod reconcile;
+mod offset_validation;
+mod reconciliation;
 mod record;
-mod request;
+mod record_helpers;
+mod regex_subscription;
 mod subscription;
-mod target;
+mod target_assignment;
 
 pub use assignor::Assignor;
 pub use config::ConsumerGroupConfig;
 pub use migration::MigrationPolicy;
-pub use pattern::{Matched, Unmatched};
 pub use record::ConsumerChange;
+pub use regex_subscription::{Matched, Unmatched};
 
 pub(crate) use group::{ConsumerGroup, ConsumerPhase};
-pub(crate) use leave::forget_timers;
+pub(crate) use member_removal::forget_timers;

@@ -8,7 +8,7 @@ use protocol::Uuid;
 use super::ConsumerGroup;
 use super::assignor::{Assignor, Subscriber, Subscriptions};
 use super::member::Member;
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
     /// The assignor that most members ask for. Among equals the first by name wins.

@@ -2,16 +2,16 @@
 //! members, the sender and the errors of a heartbeat, whose offsets count, and the changes of a group during one step.
 //! Knows neither subscriptions nor tasks.
 
-mod draft;
 mod epoch;
-mod offsets;
-mod refusal;
-mod roster;
-mod topics;
+mod heartbeat_error;
+mod members;
+mod metadata_hash;
+mod offset_validation;
+mod pending_records;
 
-pub(crate) use draft::{Draft, Recorded};
 pub(crate) use epoch::{AWAY, JOINS, LEAVES, MemberState, is_time_for_target};
-pub(crate) use offsets::{Standing, check_commit, check_fetch};
-pub(crate) use refusal::{GroupType, HeartbeatError, RefusedHeartbeat};
-pub(crate) use roster::{Enrolled, Roster, Sender};
-pub(crate) use topics::hash_topics;
+pub(crate) use heartbeat_error::{GroupType, HeartbeatError, RefusedHeartbeat};
+pub(crate) use members::{Enrolled, Roster, Sender};
+pub(crate) use metadata_hash::hash_topics;
+pub(crate) use offset_validation::{Standing, check_commit, check_fetch};
+pub(crate) use pending_records::{Draft, Recorded};

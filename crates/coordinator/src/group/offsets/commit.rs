@@ -11,7 +11,7 @@ use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::{ErrorCode, Uuid};
 
 use crate::group::classic::{Group, MemberError, Phase};
-use crate::group::refusal::commit_refused;
+use crate::group::error_responses::commit_refused;
 use crate::group::{Caller, GroupAnswer, GroupRecord, Groups};
 
 /// From this version on OffsetCommit has an error for an unknown group.

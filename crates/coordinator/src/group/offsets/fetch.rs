@@ -8,7 +8,7 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Committed, Offsets};
 use crate::group::Groups;
-use crate::group::refusal::{fetch_refused, no_offset};
+use crate::group::error_responses::{fetch_refused, no_offset};
 
 impl<T> Groups<T> {
     pub fn fetch_offsets(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {

@@ -1,10 +1,10 @@
 //! Committed offsets: where each group goes on reading. Kafka's `OffsetMetadataManager`.
 
 mod commit;
-mod delete;
-mod expire;
+mod deletion;
+mod expiration;
 mod fetch;
-mod transaction;
+mod txn_commit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

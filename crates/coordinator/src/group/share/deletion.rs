@@ -6,10 +6,10 @@ use machine::Step;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
-use super::draft::Draft;
 use super::initialization::topic_name;
 use super::record::ShareChange;
-use super::topics::ShareTopics;
+use super::record_helpers::Draft;
+use super::state_partition_metadata::ShareTopics;
 use super::{ShareGroup, SharePartitions};
 use crate::group::modern::Recorded;
 use crate::group::{DeletedTopic, GroupRecord, Groups};

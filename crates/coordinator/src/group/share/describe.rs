@@ -6,8 +6,8 @@ use protocol::share_group_describe_response::{Assignment, DescribedGroup, Member
 use record::TopicId;
 
 use super::assignor;
-use super::draft::by_topic;
 use super::group::Member;
+use super::record_helpers::by_topic;
 use crate::group::Groups;
 
 impl<T> Groups<T> {

@@ -7,7 +7,7 @@ use protocol::Uuid;
 use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 
 use super::record::ShareChange;
-use super::topics::ShareTopics;
+use super::state_partition_metadata::ShareTopics;
 use crate::group::GroupRecord;
 use crate::group::modern::Recorded;
 

@@ -12,10 +12,10 @@ use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 
 use super::ShareGroup;
 use super::assignor::{Subscriber, assign};
-use super::draft::{Draft, by_topic};
 use super::group::{Member, Partitions};
+use super::heartbeat_validation::{check, refused};
 use super::record::ShareChange;
-use super::request::{check, refused};
+use super::record_helpers::{Draft, by_topic};
 use crate::group::modern::{HeartbeatError, JOINS, LEAVES, hash_topics, is_time_for_target};
 use crate::group::{Caller, GroupAnswer, Groups, Timer};
 

@@ -10,9 +10,9 @@ use metadata::Image;
 use protocol::Uuid;
 use record::{Offset, TopicId};
 
-use super::draft::Draft;
 use super::group::Partitions;
-use super::topics::OfTopic;
+use super::record_helpers::Draft;
+use super::state_partition_metadata::OfTopic;
 use super::{ShareGroup, SharePartitions};
 use crate::group::Groups;
 

@@ -13,8 +13,8 @@ use protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsRespon
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
-use super::draft::Draft;
-use super::topics::OfTopic;
+use super::record_helpers::Draft;
+use super::state_partition_metadata::OfTopic;
 use super::{Initialization, ShareGroupAnswer, ShareGroupRequest, SharePartitions};
 use crate::group::{GroupAnswer, Groups};
 

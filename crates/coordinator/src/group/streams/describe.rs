@@ -11,7 +11,7 @@ use protocol::streams_group_topology_value::{Subtopology as Known, TopicInfo as 
 
 use super::StreamsGroup;
 use super::config::ASSIGNOR;
-use super::live::{Live, Offsets};
+use super::groups::{Live, Offsets};
 use super::member::Member;
 use super::tasks::{Task, by_subtopology};
 use crate::group::Groups;

@@ -4,23 +4,23 @@
 
 mod assignor;
 mod config;
-mod configured;
-mod delete;
+mod configured_topology;
+mod deletion;
 mod describe;
-mod draft;
 mod endpoints;
 mod group;
+mod groups;
 mod heartbeat;
-mod leave;
-mod live;
+mod heartbeat_response;
+mod heartbeat_validation;
 mod member;
-mod news;
-mod offsets;
-mod reconcile;
+mod member_removal;
+mod offset_validation;
+mod reconciliation;
 mod record;
-mod request;
+mod record_helpers;
 mod status;
-mod target;
+mod target_assignment;
 mod tasks;
 mod topology;
 
@@ -28,7 +28,7 @@ pub use config::StreamsGroupConfig;
 pub use record::StreamsChange;
 
 pub(crate) use group::{StreamsGroup, StreamsPhase};
-pub(crate) use live::Streams;
+pub(crate) use groups::Streams;
 
 /// The answer to a heartbeat, and topics that the server is to make in the name of the client.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use machine::{Now, Step};
 use metadata::Image;
 
-use super::embedded::write_assignment;
+use super::consumer_protocol::write_assignment;
 use crate::group::classic::{Group, Member as ClassicMember, Protocol, Turn};
 use crate::group::consumer::ConsumerGroup;
-use crate::group::consumer::draft::Draft;
 use crate::group::consumer::member::Member;
+use crate::group::consumer::record_helpers::Draft;
 use crate::group::{GroupConfig, Groups};
 
 impl ConsumerGroup {

@@ -2,10 +2,10 @@
 //! one member speaks the consumer protocol, the coordinator assigns for all, and tells the others by the classic
 //! protocol. When no member speaks it any more, the members assign for themselves again.
 
+mod classic_join;
+mod classic_requests;
+mod consumer_protocol;
 mod downgrade;
-mod embedded;
-mod join;
-mod members;
 mod upgrade;
 
 use std::time::Duration;

@@ -8,15 +8,15 @@ use protocol::consumer_group_member_metadata_value::{
 };
 use protocol::{ErrorCode, Uuid};
 
-use super::embedded::{Subscription, UnreadableAssignment, read_assignment};
+use super::consumer_protocol::{Subscription, UnreadableAssignment, read_assignment};
 use crate::group::Groups;
 use crate::group::classic::{Group, Member as ClassicMember};
 use crate::group::consumer::config::ConsumerGroupConfig;
-use crate::group::consumer::draft::Draft;
 use crate::group::consumer::member::{Assigned, Partitions, Progress};
 use crate::group::consumer::record::ConsumerChange;
+use crate::group::consumer::record_helpers::Draft;
 use crate::group::modern::{HeartbeatError, MemberState, hash_topics};
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
 // Why a classic group stays one. The error code is always the same, so only the text tells.
 const BY_POLICY: &str = "online upgrade is disabled";

@@ -1,0 +1,171 @@
+//! The controller's task runs on every node. Committed records go to the follower. Questions go to the active
+//! controller, if it is on this node. Answers leave once the image that they rest on is published.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use env::{Env, Instant};
+use metadata::{Image, LoadError};
+use record::Offset;
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::active_controller::Active;
+use crate::broker_sessions::Sessions;
+use crate::handle::{Counts, Handle};
+use crate::log::{Event, Events, MetadataLog};
+use crate::metadata_loader::{Follower, OnUpdate};
+use crate::mutation_quota::Allowance;
+use crate::options::Options;
+use crate::pending_request::Message;
+
+/// Starts to follow the log, and to decide whenever this node leads its quorum.
+pub fn start(
+    env: &Env,
+    log: Arc<dyn MetadataLog>,
+    events: Box<dyn Events>,
+    options: Options,
+    on_update: OnUpdate,
+) -> Handle {
+    let (messages, inbox) = mpsc::channel(options.requests_max.max(1));
+    let options = Arc::new(options);
+    let image = Arc::new(ArcSwap::from_pointee(Image::default()));
+    let ended = Arc::new(Semaphore::new(0));
+    let counts = Arc::new(Counts::default());
+    let sessions = Arc::new(Sessions::new(options.times.session_max));
+    let controller = Controller {
+        env: env.clone(),
+        log,
+        events,
+        inbox,
+        follower: Follower::new(&options, image.clone(), on_update, counts.clone(), env.clock.now()),
+        active: None,
+        closes_at: None,
+        options: options.clone(),
+        sessions: sessions.clone(),
+        counts: counts.clone(),
+    };
+    let end = ended.clone();
+    env.spawn.task(
+        "controller",
+        Box::pin(async move {
+            controller.run().await;
+            end.close();
+        }),
+    );
+    let clock = env.clock.clone();
+    let allowance = Allowance::default();
+    Handle { messages, image, clock, ended, allowance, refusal: None, counts, options, sessions }
+}
+
+/// How long a closing controller waits for its proposals to be committed.
+const CLOSE_WITHIN: Duration = Duration::from_millis(500);
+
+struct Controller {
+    env: Env,
+    log: Arc<dyn MetadataLog>,
+    events: Box<dyn Events>,
+    inbox: mpsc::Receiver<Message>,
+    follower: Follower,
+    active: Option<Active>,
+    /// Set when the controller has been asked to close: it ends once no proposal is open, and at this time at the latest.
+    closes_at: Option<Instant>,
+    options: Arc<Options>,
+    sessions: Arc<Sessions>,
+    counts: Arc<Counts>,
+}
+
+impl Controller {
+    async fn run(mut self) {
+        let outcome = self.follow_and_decide().await;
+        // Nothing will be committed here any more.
+        self.active.take().into_iter().for_each(Active::end);
+        match outcome {
+            End::Closed => self.log.close().await,
+            End::Failed(error) => tracing::error!(%error, "the metadata cannot be followed any further"),
+            End::LogEnded => tracing::error!("the metadata log has ended: this node can serve no longer"),
+        }
+    }
+
+    async fn follow_and_decide(&mut self) -> End {
+        loop {
+            if self.closes_at.is_some() && self.active.as_ref().is_none_or(Active::is_at_rest) {
+                return End::Closed;
+            }
+            let is_closing = self.closes_at.is_some();
+            let has_room = self.active.as_ref().is_none_or(Active::has_room);
+            let next_tick = self.active.as_ref().filter(|_| has_room).map_or(Instant::NEVER, Active::next_tick);
+            tokio::select! { biased;
+                event = poll_fn(|context| self.events.poll_next(context)) => {
+                    let Some(event) = event else { return End::LogEnded };
+                    if let Err(error) = self.take(event).await {
+                        return End::Failed(error);
+                    }
+                }
+                () = self.env.clock.sleep_until(next_tick), if next_tick < Instant::NEVER && !is_closing => {
+                    self.active.iter_mut().for_each(Active::tick);
+                }
+                message = self.inbox.recv(), if has_room && !is_closing => match (message, &mut self.active) {
+                    (Some(Message::Ask(question)), Some(active)) => active.decide(question),
+                    // The question is dropped, and so answered with NOT_CONTROLLER.
+                    (Some(Message::Ask(_)), None) => {}
+                    (Some(Message::Close) | None, _) => self.closes_at = Some(self.env.clock.now() + CLOSE_WITHIN),
+                },
+                // Without a majority of the quorum nothing is ever committed.
+                () = self.env.clock.sleep_until(self.closes_at.unwrap_or(Instant::NEVER)), if is_closing => {
+                    return End::Closed;
+                }
+            }
+        }
+    }
+
+    /// Takes this event and all others that are there, then publishes once.
+    async fn take(&mut self, event: Event) -> Result<(), LoadError> {
+        let mut next = Some(event);
+        while let Some(event) = next {
+            self.take_one(event)?;
+            next = poll_fn(|context| {
+                Poll::Ready(match self.events.poll_next(context) {
+                    Poll::Ready(event) => event, // The loop of the task sees the end of the log again.
+                    Poll::Pending => None,
+                })
+            })
+            .await;
+        }
+        self.follower.publish(&*self.log);
+        let published: Offset = self.follower.published_to();
+        self.active.iter_mut().for_each(|active| active.published(published));
+        self.follower.take_snapshot_if_due(&*self.log, self.env.clock.now());
+        Ok(())
+    }
+
+    fn take_one(&mut self, event: Event) -> Result<(), LoadError> {
+        match event {
+            Event::Batch { base, end, records, .. } => self.follower.apply(base, end, &records)?,
+            Event::Snapshot { id, batches } => self.follower.load_snapshot(id, batches, self.env.clock.now())?,
+            Event::Leading { epoch } => {
+                tracing::info!(epoch = epoch.value(), "this node is the active controller");
+                self.active.take().into_iter().for_each(Active::end);
+                let (log, options, sessions) = (self.log.clone(), self.options.clone(), self.sessions.clone());
+                let counts = self.counts.clone();
+                self.active = Some(Active::begin(epoch, &self.env, log, options, sessions, &self.follower, counts));
+            }
+            Event::Resigned { epoch } => {
+                if let Some(active) = self.active.take_if(|active| active.epoch() <= epoch) {
+                    tracing::info!(epoch = epoch.value(), "this node is the active controller no longer");
+                    active.end();
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Why the task has ended.
+enum End {
+    Closed,
+    Failed(LoadError),
+    LogEnded,
+}

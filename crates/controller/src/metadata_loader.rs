@@ -1,0 +1,147 @@
+//! Follows the committed log on every node: applies its records, publishes the image, and takes snapshots when they are
+//! due. Decides nothing.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use env::Instant;
+use metadata::{Image, LoadError, Loader, MetadataVersion, Update};
+use protocol::MetadataRecord;
+use record::{Offset, OffsetAndEpoch};
+
+use crate::controller_state::{Registrations, note_registration};
+use crate::handle::Counts;
+use crate::log::{Batches, MetadataLog};
+use crate::options::{Options, Snapshots};
+
+/// Gets each new image before any answer that rests on it leaves. The first update names everything in the image.
+pub type OnUpdate = Box<dyn FnMut(&Update) + Send>;
+
+/// Kafka's `LeaderRecoveryState` of a partition whose new leader may lack acknowledged records.
+const RECOVERING: i8 = 1;
+/// The bytes that a record takes in the log beside its value, roughly.
+const RECORD_OVERHEAD_BYTES: u64 = 10;
+
+pub struct Follower {
+    loader: Loader,
+    registered_at: Registrations,
+    published: Arc<ArcSwap<Image>>,
+    on_update: OnUpdate,
+    counts: Arc<Counts>,
+    has_published: bool,
+    /// Whether this node may lead. If so, it must not go on with an image that lacks a record.
+    ends_at_misfits: bool,
+    snapshots: Snapshots,
+    bytes_since_snapshot: u64,
+    last_snapshot_at: Instant,
+}
+
+impl Follower {
+    pub fn new(
+        options: &Options,
+        published: Arc<ArcSwap<Image>>,
+        on_update: OnUpdate,
+        counts: Arc<Counts>,
+        now: Instant,
+    ) -> Self {
+        Self {
+            loader: Loader::default(),
+            registered_at: Registrations::new(),
+            published,
+            on_update,
+            counts,
+            has_published: false,
+            ends_at_misfits: options.may_lead,
+            snapshots: options.snapshots,
+            bytes_since_snapshot: 0,
+            last_snapshot_at: now,
+        }
+    }
+
+    pub fn apply(&mut self, base: Offset, end: OffsetAndEpoch, records: &[bytes::Bytes]) -> Result<(), LoadError> {
+        for (place, value) in records.iter().enumerate() {
+            self.load(value, base + place as i64)?;
+            self.bytes_since_snapshot += value.len() as u64 + RECORD_OVERHEAD_BYTES;
+        }
+        self.loader.advance(end);
+        Ok(())
+    }
+
+    pub fn load_snapshot(&mut self, id: OffsetAndEpoch, batches: Batches, now: Instant) -> Result<(), LoadError> {
+        self.loader.begin_snapshot();
+        self.registered_at.clear();
+        // A broker that has read up to the snapshot's end has read every registration in it.
+        let last = Offset(id.offset.value() - 1);
+        for value in batches.flatten() {
+            self.load(&value, last)?;
+        }
+        self.loader.end_snapshot();
+        self.loader.advance(id);
+        (self.bytes_since_snapshot, self.last_snapshot_at) = (0, now);
+        Ok(())
+    }
+
+    fn load(&mut self, value: &[u8], offset: Offset) -> Result<(), LoadError> {
+        let record = MetadataRecord::decode(value).map_err(LoadError::Unreadable)?;
+        note_registration(&mut self.registered_at, &record, offset);
+        if let MetadataRecord::PartitionChange(change) = &record
+            && change.leader_recovery_state == RECOVERING
+        {
+            self.counts.unclean_elections.add(1);
+        }
+        match self.loader.replay(record) {
+            Err(error) if self.ends_at_misfits => Err(LoadError::DoesNotFit(error)),
+            Err(error) => {
+                tracing::error!(%error, offset = offset.value(), "a metadata record does not fit; this broker goes on without it");
+                Ok(())
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+
+    /// Publishes the newest image. The first one has the whole log: with an older image this node would serve topics
+    /// that were deleted long ago, and take the logs of newer topics for strays.
+    pub fn publish(&mut self, log: &dyn MetadataLog) {
+        if !self.has_published {
+            let image = self.loader.stable_image();
+            let is_whole = log.high_watermark().is_some_and(|end| end <= self.loader.image().position.offset);
+            // A log without its first records says nothing yet (KAFKA-15389).
+            if !is_whole || image.features.level(MetadataVersion::FEATURE).is_none() || self.loader.is_in_transaction()
+            {
+                return;
+            }
+            self.loader.tell_all();
+        }
+        let Some(update) = self.loader.take_update() else { return };
+        self.has_published = true;
+        // The node acts on the update first: when an answer says that a topic exists, its partitions should be served.
+        (self.on_update)(&update);
+        self.published.store(update.image);
+    }
+
+    /// Every record below this offset is published. It is 0 before the first publication.
+    pub fn published_to(&self) -> Offset {
+        if self.has_published { self.published.load().position.offset } else { Offset::ZERO }
+    }
+
+    /// Takes a snapshot after enough bytes or enough time, as Kafka does (`SnapshotGenerator`), but not during a
+    /// metadata transaction.
+    pub fn take_snapshot_if_due(&mut self, log: &dyn MetadataLog, now: Instant) {
+        let is_late = self.snapshots.after.is_some_and(|after| now >= self.last_snapshot_at + after);
+        let is_due = self.bytes_since_snapshot >= self.snapshots.after_bytes || is_late;
+        if is_due && self.bytes_since_snapshot > 0 && !self.loader.is_in_transaction() {
+            let image = self.loader.image().clone();
+            log.take_snapshot(image.position, Box::new(metadata::batches(image)));
+            (self.bytes_since_snapshot, self.last_snapshot_at) = (0, now);
+        }
+    }
+
+    /// The image that a new controller goes on from, and whether it has to abort a transaction first.
+    pub fn stable(&self) -> (Image, bool) {
+        (self.loader.stable_image().clone(), self.loader.is_in_transaction())
+    }
+
+    pub fn registered_at(&self) -> Registrations {
+        self.registered_at.clone()
+    }
+}

@@ -1,0 +1,71 @@
+//! What follows for partitions when a disk is demoted (`disks`), which Kafka does not have. Its replicas hand their
+//! leaderships to ISR members on good disks, and leave the ISR where min ISR and at least two good replicas remain. They
+//! stay electable: if nobody else can lead, they do.
+
+use metadata::disks::isr_floor;
+use metadata::{Partition, PartitionId, Replicas, Standing};
+use record::BrokerId;
+
+use super::{Changing, can_lead};
+use crate::controller_state::Machine;
+use crate::decision::Draft;
+
+/// Takes what others can take over from the replicas of a broker that are on demoted disks that still fail.
+pub fn demote(machine: &Machine, draft: &mut Draft, broker: BrokerId) {
+    let mut failing = machine.sessions.disks.failing();
+    failing.retain(|disk| disk.broker == broker && disk.is_demoted && disk.state.is_failing());
+    if failing.is_empty() {
+        return;
+    }
+    let image = draft.image().clone();
+    let mut changing = Changing::new(machine, None);
+    for (id, _) in image.topics.of_broker(broker).filter(|(_, standing)| *standing == Standing::InSync) {
+        let Some(partition) = image.topics.partition(id) else { continue };
+        let directory = partition.directory_of(broker);
+        if !directory.is_some_and(|directory| failing.iter().any(|disk| disk.demotes(broker, directory))) {
+            continue;
+        }
+        let is_good = |member: &BrokerId| {
+            let is_on_good_disk = |directory| machine.sessions.disks.is_good(*member, directory);
+            can_lead(&image, partition, *member) && partition.directory_of(*member).is_some_and(is_on_good_disk)
+        };
+        let (good, others): (Replicas, Replicas) = partition.isr.iter().copied().partition(is_good);
+        let leaves = good.len() >= floor(&mut changing, id, partition);
+        let resigns = partition.leader == Some(broker) && !good.is_empty();
+        if leaves || resigns {
+            changing.passed_over = if resigns { others } else { Replicas::new() };
+            changing.change(draft, id, |change, _| change.isr.retain(|member| !leaves || *member != broker));
+        }
+    }
+}
+
+/// Whether `wanted` adds a demoted replica to an ISR that can do without it.
+pub(super) fn adds_demoted(
+    changing: &mut Changing<'_>,
+    id: PartitionId,
+    partition: &Partition,
+    wanted: &Replicas,
+) -> bool {
+    let machine = changing.machine;
+    let is_demoted = |broker: &&BrokerId| is_demoted(machine, partition, **broker);
+    wanted.iter().filter(is_demoted).any(|broker| !partition.isr.contains(broker))
+        && partition.isr.iter().filter(|member| !is_demoted(member)).count() >= floor(changing, id, partition)
+}
+
+/// Whether the preferred leader of a partition is demoted, and so does not get the leadership back by itself.
+pub(super) fn prefers_demoted(machine: &Machine, id: PartitionId) -> bool {
+    let Some(partition) = machine.image.topics.partition(id) else { return false };
+    partition.preferred_leader().is_some_and(|preferred| is_demoted(machine, partition, preferred))
+}
+
+fn is_demoted(machine: &Machine, partition: &Partition, broker: BrokerId) -> bool {
+    partition.directory_of(broker).is_some_and(|directory| machine.sessions.disks.is_demoted(broker, directory))
+}
+
+fn floor(changing: &mut Changing<'_>, id: PartitionId, partition: &Partition) -> usize {
+    let min_isr = changing.rules.of(changing.machine, id).map_or(usize::MAX, |rules| rules.min_isr);
+    isr_floor(min_isr.min(partition.replicas.len()))
+}
+
+#[cfg(test)]
+mod tests;

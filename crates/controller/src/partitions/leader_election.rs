@@ -1,0 +1,172 @@
+//! ElectLeaders gives a partition back to its preferred leader, or lets any replica lead that can. The controller also does both
+//! by itself from time to time. The rules and texts are those of Kafka's `ReplicationControlManager.electLeaders`.
+
+use std::sync::Arc;
+
+use metadata::{PartitionId, Topic};
+use protocol::ErrorCode;
+use protocol::elect_leaders_request::ElectLeadersRequest;
+use protocol::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
+
+use super::{Changing, Election};
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
+use crate::decision::{Decision, Draft};
+use crate::periodic_tasks::Outcome;
+
+/// Most elections of one decision that the controller makes by itself (`MAX_ELECTIONS_PER_IMBALANCE`).
+const ELECTIONS_MAX: usize = 1000;
+
+pub fn elect_refused(request: &ElectLeadersRequest, code: ErrorCode) -> ElectLeadersResponse {
+    refused(request, &code.into())
+}
+
+/// Answers with one error for the whole request and for each partition in it.
+fn refused(request: &ElectLeadersRequest, error: &ApiError) -> ElectLeadersResponse {
+    let named = request.topic_partitions.iter().flatten().map(|topic| ReplicaElectionResult {
+        topic: topic.topic.clone(),
+        partition_result: topic.partitions.iter().map(|index| result(*index, Some(error.clone()))).collect(),
+        ..Default::default()
+    });
+    ElectLeadersResponse {
+        error_code: error.code.code(),
+        replica_election_results: named.collect(),
+        ..Default::default()
+    }
+}
+
+fn result(index: i32, error: Option<ApiError>) -> PartitionResult {
+    PartitionResult {
+        partition_id: index,
+        error_code: error.as_ref().map_or(ErrorCode::None, |error| error.code).code(),
+        error_message: error.and_then(|error| error.message),
+        ..Default::default()
+    }
+}
+
+pub fn elect(machine: &Machine, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
+    if matches!(&request.topic_partitions, Some(topics) if topics.is_empty()) {
+        return Decision::nothing(ElectLeadersResponse::default()); // Kafka does not check the type of an empty request.
+    }
+    let election = match request.election_type {
+        0 => Election::Preferred,
+        1 => Election::UncleanOnRequest,
+        other => {
+            let error = ApiError::new(ErrorCode::InvalidRequest, format!("Unknown election type {other}"));
+            return Decision::nothing(refused(request, &error));
+        }
+    };
+    let mut electing = Electing { changing: Changing::new(machine, None), draft: Draft::of(&machine.image), election };
+    let results = match &request.topic_partitions {
+        Some(topics) => topics
+            .iter()
+            .map(|topic| ReplicaElectionResult {
+                topic: topic.topic.clone(),
+                partition_result: topic
+                    .partitions
+                    .iter()
+                    .map(|index| result(*index, electing.named(&topic.topic, *index).err()))
+                    .collect(),
+                ..Default::default()
+            })
+            .collect(),
+        None => machine.image.topics.iter().map(|topic| electing.of_topic(topic)).collect(),
+    };
+    let answer = ElectLeadersResponse { replica_election_results: results, ..Default::default() };
+    Decision { draft: electing.draft, answer, note: None }
+}
+
+struct Electing<'m> {
+    changing: Changing<'m>,
+    draft: Draft,
+    election: Election,
+}
+
+impl Electing<'_> {
+    /// Elects in all partitions of a topic. The answer has only the partitions that needed an election.
+    fn of_topic(&mut self, topic: &Arc<Topic>) -> ReplicaElectionResult {
+        let mut partition_result = Vec::new();
+        for (index, _) in topic.partitions.iter() {
+            match self.one((topic.id, index)) {
+                Err(error) if error.code == ErrorCode::ElectionNotNeeded => {}
+                outcome => partition_result.push(result(index, outcome.err())),
+            }
+        }
+        ReplicaElectionResult { topic: topic.name.to_string(), partition_result, ..Default::default() }
+    }
+
+    fn named(&mut self, name: &str, index: i32) -> Result<(), ApiError> {
+        let unknown = |text: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
+        let topic =
+            self.draft.image().topics.by_name(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
+        if topic.partitions.find(index).is_none() {
+            return Err(unknown(format!("No such partition as {name}-{index}")));
+        }
+        let id = (topic.id, index);
+        self.one(id)
+    }
+
+    fn one(&mut self, id: PartitionId) -> Result<(), ApiError> {
+        let partition = self.draft.image().topics.partition(id).expect("whoever asks has seen it");
+        let has_leader = match self.election {
+            Election::Preferred => partition.leader.is_some() && partition.leader == partition.preferred_leader(),
+            _ => partition.leader.is_some(),
+        };
+        if has_leader {
+            return Err(ApiError::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition."));
+        }
+        if !self.draft.has_room_for(1) {
+            return Err(ErrorCode::PolicyViolation.into());
+        }
+        let election = self.election;
+        let changed = self.changing.change(&mut self.draft, id, |change, _| change.election = election);
+        // A record that only takes a rolled-back replica out of the ELR is no election.
+        changed.filter(|record| election == Election::Preferred || record.leader >= 0).map(drop).ok_or_else(|| {
+            match election {
+                Election::Preferred => {
+                    ApiError::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.")
+                }
+                _ => ApiError::new(
+                    ErrorCode::EligibleLeadersNotAvailable,
+                    "Eligible topic partition leaders are not available.",
+                ),
+            }
+        })
+    }
+}
+
+/// Leads partitions back to their preferred leaders.
+pub fn lead_as_preferred(machine: &Machine) -> Decision<Outcome> {
+    let due =
+        machine.image.topics.not_led_as_preferred().filter(|id| !super::disk_demotion::prefers_demoted(machine, *id));
+    hold(machine, due, |_| Some(Election::Preferred))
+}
+
+/// Lets any replica lead a partition without a leader, if its topic allows unclean elections.
+pub fn elect_uncleanly(machine: &Machine) -> Decision<Outcome> {
+    hold(machine, machine.image.topics.leaderless(), |is_unclean_allowed| {
+        is_unclean_allowed.then_some(Election::Unclean)
+    })
+}
+
+fn hold(
+    machine: &Machine,
+    partitions: impl Iterator<Item = PartitionId>,
+    election: impl Fn(bool) -> Option<Election>,
+) -> Decision<Outcome> {
+    let mut draft = Draft::of(&machine.image);
+    let mut changing = Changing::new(machine, None);
+    for id in partitions {
+        if draft.records().len() == ELECTIONS_MAX {
+            return Decision { draft, answer: Outcome::Again, note: None };
+        }
+        let Some(rules) = changing.rules.of(machine, id) else { continue };
+        if let Some(election) = election(rules.is_unclean_allowed) {
+            changing.change(&mut draft, id, |change, _| change.election = election);
+        }
+    }
+    Decision { draft, answer: Outcome::Done, note: None }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,224 @@
+//! AlterPartitionReassignments changes which brokers have a replica of a partition. Old and new brokers are both
+//! replicas until the new ones are in sync. The rules and texts are those of Kafka's `ReplicationControlManager`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use metadata::{Partition, PartitionId, Replicas, Topic};
+use protocol::ErrorCode;
+use protocol::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
+use protocol::alter_partition_reassignments_response::{
+    AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use protocol::list_partition_reassignments_response::{
+    ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use record::BrokerId;
+
+use super::{Changing, can_lead};
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
+use crate::decision::{Decision, Draft, too_many_records};
+use crate::topics::check_assignment;
+
+pub fn reassign_refused(
+    request: &AlterPartitionReassignmentsRequest,
+    code: ErrorCode,
+) -> AlterPartitionReassignmentsResponse {
+    let responses = request.topics.iter().map(|topic| {
+        let refused = topic.partitions.iter().map(|wanted| response(wanted.partition_index, Err(code.into())));
+        ReassignableTopicResponse { name: topic.name.clone(), partitions: refused.collect(), ..Default::default() }
+    });
+    AlterPartitionReassignmentsResponse {
+        error_code: code.code(),
+        error_message: None,
+        responses: responses.collect(),
+        ..Default::default()
+    }
+}
+
+pub fn reassign(
+    machine: &Machine,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Decision<AlterPartitionReassignmentsResponse> {
+    let may_change_factor = request.allow_replication_factor_change;
+    let mut reassigning = Reassigning { changing: Changing::new(machine, None), draft: Draft::of(&machine.image) };
+    let responses = request.topics.iter().map(|topic| ReassignableTopicResponse {
+        name: topic.name.clone(),
+        partitions: topic
+            .partitions
+            .iter()
+            .map(|wanted| response(wanted.partition_index, reassigning.one(&topic.name, wanted, may_change_factor)))
+            .collect(),
+        ..Default::default()
+    });
+    let answer = AlterPartitionReassignmentsResponse {
+        // Kafka answers an empty request before it reads the other fields.
+        allow_replication_factor_change: may_change_factor || request.topics.is_empty(),
+        error_message: request.topics.is_empty().then(String::new),
+        responses: responses.collect(),
+        ..Default::default()
+    };
+    Decision { draft: reassigning.draft, answer, note: None }
+}
+
+fn response(index: i32, outcome: Result<(), ApiError>) -> ReassignablePartitionResponse {
+    let error = outcome.err();
+    ReassignablePartitionResponse {
+        partition_index: index,
+        error_code: error.as_ref().map_or(ErrorCode::None, |error| error.code).code(),
+        error_message: error.and_then(|error| error.message),
+        ..Default::default()
+    }
+}
+
+struct Reassigning<'m> {
+    changing: Changing<'m>,
+    draft: Draft,
+}
+
+impl Reassigning<'_> {
+    fn one(&mut self, name: &str, wanted: &ReassignablePartition, may_change_factor: bool) -> Result<(), ApiError> {
+        let index = wanted.partition_index;
+        let unknown = |text: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
+        let topic = self.draft.image().topics.by_name(name);
+        let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?.clone();
+        let partition = topic.partitions.find(index);
+        let partition = partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
+        if !self.draft.has_room_for(1) {
+            return Err(too_many_records());
+        }
+        match &wanted.replicas {
+            None => self.cancel(&topic, index, partition),
+            Some(target) => self.begin((topic.id, index), partition, target, may_change_factor),
+        }
+    }
+
+    fn begin(
+        &mut self,
+        id: PartitionId,
+        partition: &Partition,
+        target: &[i32],
+        may_change_factor: bool,
+    ) -> Result<(), ApiError> {
+        check_assignment(self.changing.machine, target, None)?;
+        // If a reassignment is under way, the number of replicas that it will lead to counts.
+        let present = partition.replicas.iter().filter(|broker| !partition.removing.contains(broker)).count();
+        if !may_change_factor && target.len() != present {
+            let text = format!("The replication factor is changed from {present} to {}", target.len());
+            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
+        }
+        let target: Replicas = target.iter().map(|id| BrokerId(*id)).collect();
+        let without = |brokers: &Replicas, others: &Replicas| -> Replicas {
+            let mut rest: Replicas = brokers.iter().copied().filter(|broker| !others.contains(broker)).collect();
+            rest.sort_unstable();
+            rest
+        };
+        let removing = without(&partition.replicas, &target);
+        let mut adding = without(&target, &partition.replicas);
+        if adding.is_empty() {
+            // Replicas that an earlier reassignment was adding are still wanted.
+            adding = partition.adding.iter().copied().filter(|broker| target.contains(broker)).collect();
+        }
+        self.changing.change(&mut self.draft, id, |change, _| {
+            change.replicas = target.iter().chain(&removing).copied().collect();
+            (change.removing, change.adding) = (removing, adding);
+        });
+        Ok(())
+    }
+
+    /// Cancels a reassignment, and goes back to the old replicas (`PartitionReassignmentRevert`).
+    fn cancel(&mut self, topic: &Arc<Topic>, index: i32, partition: &Partition) -> Result<(), ApiError> {
+        if !partition.is_reassigning() {
+            return Err(ErrorCode::NoReassignmentInProgress.into());
+        }
+        let stays = |broker: &BrokerId| !partition.adding.contains(broker);
+        let replicas: Replicas = partition.replicas.iter().copied().filter(stays).collect();
+        let isr: Replicas = partition.isr.iter().copied().filter(stays).collect();
+        if isr.is_empty() {
+            // Only new replicas are in sync, so an old one would have to lead without being in sync.
+            let rules = self.changing.rules.of(self.changing.machine, (topic.id, index));
+            let image = self.draft.image();
+            let leads = replicas.iter().any(|broker| can_lead(image, partition, *broker));
+            if !(leads && rules.is_some_and(|rules| rules.is_unclean_allowed)) {
+                let text = format!(
+                    "Unable to revert partition assignment for {}:{index} because it would require an unclean leader \
+                     election.",
+                    topic.name
+                );
+                return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
+            }
+        }
+        self.changing.change(&mut self.draft, (topic.id, index), |change, rules| {
+            (change.replicas, change.isr) = (replicas, isr);
+            change.adding.clear();
+            change.removing.clear();
+            change.election = rules.election();
+        });
+        Ok(())
+    }
+}
+
+pub fn list_reassignments_refused(
+    request: &ListPartitionReassignmentsRequest,
+    code: ErrorCode,
+) -> ListPartitionReassignmentsResponse {
+    let topics = request.topics.iter().flatten().map(|topic| OngoingTopicReassignment {
+        name: topic.name.clone(),
+        partitions: topic
+            .partition_indexes
+            .iter()
+            .map(|index| OngoingPartitionReassignment { partition_index: *index, ..Default::default() })
+            .collect(),
+        ..Default::default()
+    });
+    ListPartitionReassignmentsResponse {
+        error_code: code.code(),
+        error_message: None,
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+pub fn list_reassignments(
+    machine: &Machine,
+    request: &ListPartitionReassignmentsRequest,
+) -> Decision<ListPartitionReassignmentsResponse> {
+    let topics = &machine.image.topics;
+    let named = |topic: &protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics| {
+        let found = topics.by_name(&topic.name)?;
+        let ongoing = topic.partition_indexes.iter().filter_map(|index| ongoing(found, *index));
+        Some(OngoingTopicReassignment { name: topic.name.clone(), partitions: ongoing.collect(), ..Default::default() })
+    };
+    let listed: Vec<OngoingTopicReassignment> = match &request.topics {
+        Some(wanted) => wanted.iter().filter_map(named).collect(),
+        None => {
+            let mut by_topic: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+            for (id, index) in topics.reassigning() {
+                let Some(topic) = topics.by_id(id) else { continue };
+                by_topic.entry(&topic.name).or_default().extend(ongoing(topic, index));
+            }
+            let topic = |(name, partitions): (&str, _)| OngoingTopicReassignment {
+                name: name.to_owned(),
+                partitions,
+                ..Default::default()
+            };
+            by_topic.into_iter().map(topic).collect()
+        }
+    };
+    let topics = listed.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
+    Decision::nothing(ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() })
+}
+
+fn ongoing(topic: &Topic, index: i32) -> Option<OngoingPartitionReassignment> {
+    let partition = topic.partitions.find(index).filter(|partition| partition.is_reassigning())?;
+    let numbers = |brokers: &Replicas| brokers.iter().map(|broker| broker.value()).collect();
+    Some(OngoingPartitionReassignment {
+        partition_index: index,
+        replicas: numbers(&partition.replicas),
+        adding_replicas: numbers(&partition.adding),
+        removing_replicas: numbers(&partition.removing),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,77 @@
+//! AssignReplicasToDirs: a broker says in which of its log directories a replica is. A replica in a directory that does not serve
+//! leaves the in-sync set. The rules are those of Kafka's `ReplicationControlManager.handleAssignReplicasToDirs`.
+
+use metadata::PartitionId;
+use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use protocol::assign_replicas_to_dirs_response::{
+    AssignReplicasToDirsResponse, DirectoryData, PartitionData, TopicData,
+};
+use protocol::{ErrorCode, Uuid};
+use record::{BrokerId, TopicId};
+
+use super::Changing;
+use crate::controller_state::Machine;
+use crate::decision::{Decision, Draft};
+
+pub fn assign_refused(_: &AssignReplicasToDirsRequest, code: ErrorCode) -> AssignReplicasToDirsResponse {
+    AssignReplicasToDirsResponse { error_code: code.code(), ..Default::default() }
+}
+
+pub fn assign(machine: &Machine, request: &AssignReplicasToDirsRequest) -> Decision<AssignReplicasToDirsResponse> {
+    if !machine.image.metadata_version().has_directories() {
+        return Decision::nothing(assign_refused(request, ErrorCode::UnsupportedVersion));
+    }
+    let id = BrokerId(request.broker_id);
+    if let Err(error) = machine.check_broker_epoch(id, request.broker_epoch) {
+        return Decision::nothing(assign_refused(request, error.code));
+    }
+    let mut draft = Draft::of(&machine.image);
+    let mut changing = Changing::new(machine, None);
+    let mut directories = Vec::new();
+    for directory in &request.directories {
+        let is_online = machine.image.brokers.find(id).is_some_and(|broker| broker.has_online(directory.id));
+        changing.gone = (!is_online).then_some(id);
+        let mut topics = Vec::new();
+        for topic in &directory.topics {
+            let mut partitions = Vec::new();
+            for partition in &topic.partitions {
+                let partition_id = (TopicId(topic.topic_id.0), partition.partition_index);
+                let assigned = assign_one(&mut changing, &mut draft, id, partition_id, directory.id);
+                partitions.push(PartitionData {
+                    partition_index: partition.partition_index,
+                    error_code: assigned.err().unwrap_or(ErrorCode::None).code(),
+                    ..Default::default()
+                });
+            }
+            topics.push(TopicData { topic_id: topic.topic_id, partitions, ..Default::default() });
+        }
+        directories.push(DirectoryData { id: directory.id, topics, ..Default::default() });
+    }
+    let answer = AssignReplicasToDirsResponse { directories, ..Default::default() };
+    Decision { draft, answer, note: None }
+}
+
+fn assign_one(
+    changing: &mut Changing<'_>,
+    draft: &mut Draft,
+    broker: BrokerId,
+    id: PartitionId,
+    directory: Uuid,
+) -> Result<(), ErrorCode> {
+    let topic = draft.image().topics.by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
+    let partition = topic.partitions.find(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if !partition.replicas.contains(&broker) {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    let gone = changing.gone;
+    changing.change(draft, id, |change, rules| {
+        change.moved = Some((broker, directory));
+        change.isr.retain(|member| gone != Some(*member));
+        change.election = rules.election();
+    });
+    if draft.image().topics.partition(id).is_some_and(|partition| partition.leader.is_none()) {
+        // In its new directory the replica may be able to lead.
+        changing.change(draft, id, |change, rules| change.election = rules.election());
+    }
+    Ok(())
+}

@@ -1,0 +1,176 @@
+//! Collects what brokers report about their logs of partitions without a leader, and keeps the time that the controller
+//! waits for absent replicas. None of this is in the metadata log: brokers repeat their reports in every heartbeat, so a
+//! new controller has them at once. Those heartbeats also end the wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use env::Instant;
+use metadata::replica_log::{LogReport, ReplicaLog};
+use metadata::{Image, Partition, PartitionId};
+use record::{BrokerId, LeaderEpoch};
+
+use super::log_comparison::{Candidate, Comparison};
+use super::{Changing, can_lead};
+use crate::controller_state::Machine;
+use crate::decision::Draft;
+
+/// The reports of all partitions that have no leader.
+#[derive(Default)]
+pub struct Leaderless(BTreeMap<PartitionId, Reports>);
+
+struct Reports {
+    leader_epoch: LeaderEpoch,
+    /// Each log with the epoch of the broker's registration that has reported it.
+    logs: BTreeMap<BrokerId, (i64, Option<ReplicaLog>)>,
+    first_reported_at: Instant,
+    /// When a replica first reported that may lead once the wait is over.
+    waits_since: Option<Instant>,
+    /// When the operator was last told why the partition has no leader.
+    warned_at: Option<Instant>,
+}
+
+impl Leaderless {
+    /// What there is to compare. `None` if a running replica cannot be asked, because its broker is Kafka or an older
+    /// release: then Kafka's rule elects.
+    pub(super) fn comparison<'a>(
+        &'a self,
+        machine: &Machine,
+        image: &Image,
+        id: PartitionId,
+        partition: &Partition,
+        gone: Option<BrokerId>,
+    ) -> Option<Comparison<'a>> {
+        let reports = self.0.get(&id).filter(|reports| reports.leader_epoch == partition.leader_epoch);
+        let registered = partition.replicas.iter().filter_map(|replica| image.brokers.find(*replica));
+        if !registered.clone().any(|broker| broker.reports_logs()) {
+            return None;
+        }
+        let (mut candidates, mut lacks_report) = (Vec::new(), false);
+        for broker in registered.filter(|broker| broker.is_active() && gone != Some(broker.id)) {
+            if !broker.reports_logs() {
+                return None;
+            }
+            let report = reports.and_then(|reports| reports.logs.get(&broker.id));
+            let report = report.filter(|(epoch, _)| *epoch == broker.epoch).map(|(_, log)| log);
+            lacks_report |= report.is_none();
+            let Some(log) = report.and_then(Option::as_ref).filter(|log| broker.has_online(log.directory)) else {
+                continue;
+            };
+            // Without the ELR feature the last member of the ISR stays in it, whatever it has lost.
+            let is_in_isr = partition.isr.contains(&broker.id) && (log.kept_running || !broker.has_lost_records);
+            let is_eligible = is_in_isr || partition.isr.is_empty() && partition.elr.contains(&broker.id);
+            let is_in_place = log.kept_running || can_lead(image, partition, broker.id);
+            candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place });
+        }
+        let last_leader = partition.last_known_elr.first().or(partition.isr.first()).copied();
+        // `ottla quorum recover` names no last leader. Its operator has said already that disks are gone for good.
+        let are_in_place = last_leader.is_none() || candidates.iter().all(|candidate| candidate.is_in_place);
+        let wait = machine.options.times.election_wait;
+        Some(Comparison {
+            is_complete: candidates.len() == partition.replicas.len() && are_in_place,
+            is_wait_over: reports.and_then(|it| it.waits_since).is_some_and(|since| since + wait <= machine.now),
+            candidates,
+            lacks_report,
+            last_leader,
+        })
+    }
+
+    fn insert(&mut self, broker: BrokerId, broker_epoch: i64, report: LogReport, now: Instant) {
+        let LogReport { partition, leader_epoch, log } = report;
+        let empty =
+            Reports { leader_epoch, logs: BTreeMap::new(), first_reported_at: now, waits_since: None, warned_at: None };
+        self.0.entry(partition).or_insert(empty).logs.insert(broker, (broker_epoch, log));
+    }
+}
+
+fn is_leaderless_in(image: &Image, id: PartitionId, epoch: LeaderEpoch) -> bool {
+    image.topics.partition(id).is_some_and(|partition| partition.leader.is_none() && partition.leader_epoch == epoch)
+}
+
+/// Keeps the reports of a heartbeat, and elects the leaders that they allow.
+pub fn take_reports(machine: &Machine, draft: &mut Draft, broker: BrokerId, epoch: i64, mut reports: Vec<LogReport>) {
+    let image = &machine.image;
+    reports.retain(|report| is_leaderless_in(image, report.partition, report.leader_epoch));
+    let reported: Vec<PartitionId> = reports.iter().map(|report| report.partition).collect();
+    {
+        let mut leaderless = machine.leaderless.borrow_mut();
+        leaderless.0.retain(|id, known| is_leaderless_in(image, *id, known.leader_epoch));
+        reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report, machine.now));
+    }
+    let mut changing = Changing::new(machine, None);
+    for id in &reported {
+        changing.change(draft, *id, |change, rules| change.election = rules.election());
+    }
+    wait_for_the_rest(machine, draft.image(), &reported);
+}
+
+/// Begins the wait for partitions that still have no leader, and tells the operator what they wait for.
+fn wait_for_the_rest(machine: &Machine, image: &Image, reported: &[PartitionId]) {
+    let mut leaderless = machine.leaderless.borrow_mut();
+    let (mut waiting, mut blocked) = (Warning::default(), Warning::default());
+    for &id in reported {
+        let Some(partition) = image.topics.partition(id).filter(|partition| partition.leader.is_none()) else {
+            continue;
+        };
+        let Some(comparison) = leaderless.comparison(machine, image, id, partition, None) else { continue };
+        let has_trusted = comparison.trusted().is_some();
+        let is_undecided = comparison.lacks_report || comparison.candidates.is_empty();
+        let is_here =
+            |replica: &BrokerId| comparison.candidates.iter().any(|it| it.broker == *replica && it.is_in_place);
+        let absent: Vec<BrokerId> = partition.replicas.iter().copied().filter(|replica| !is_here(replica)).collect();
+        let reports = leaderless.0.get_mut(&id).expect("the heartbeat has just reported it");
+        if has_trusted != reports.waits_since.is_some() {
+            (reports.waits_since, reports.warned_at) = (has_trusted.then_some(machine.now), None);
+        }
+        // The first broker that is back is often not eligible, and the others follow within moments.
+        let is_early = !has_trusted && machine.now < reports.first_reported_at + machine.options.times.election_wait;
+        if !is_undecided && !is_early && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= machine.now) {
+            reports.warned_at = Some(machine.now);
+            if has_trusted { &mut waiting } else { &mut blocked }.add(id, absent);
+        }
+    }
+    if let Some((partition, partitions, brokers)) = waiting.fields(image) {
+        tracing::warn!(
+            partition,
+            partitions,
+            ?brokers,
+            wait_ms = machine.options.times.election_wait.as_millis() as u64,
+            "the leader election waits for the replicas on these brokers, whose logs may have more records"
+        );
+    }
+    if let Some((partition, partitions, brokers)) = blocked.fields(image) {
+        tracing::warn!(
+            partition,
+            partitions,
+            ?brokers,
+            "no leader can be elected: the running replicas may lack acknowledged records. Start these brokers with their \
+             disks, or elect the best running replica with `ottla partition elect --all --unclean`"
+        );
+    }
+}
+
+const WARNING_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+
+/// One line of the log stands for all partitions of a heartbeat.
+#[derive(Default)]
+struct Warning {
+    first: Option<PartitionId>,
+    count: usize,
+    brokers: BTreeSet<i32>,
+}
+
+impl Warning {
+    fn add(&mut self, id: PartitionId, absent: Vec<BrokerId>) {
+        self.first.get_or_insert(id);
+        self.count += 1;
+        self.brokers.extend(absent.into_iter().map(BrokerId::value));
+    }
+
+    fn fields(self, image: &Image) -> Option<(String, usize, BTreeSet<i32>)> {
+        let (topic, index) = self.first?;
+        Some((format!("{}-{index}", image.topics.by_id(topic)?.name), self.count, self.brokers))
+    }
+}
+
+#[cfg(test)]
+mod tests;

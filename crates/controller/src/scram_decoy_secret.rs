@@ -1,0 +1,51 @@
+//! The random secret from which all nodes make up the same SCRAM salts for unknown users. Only a cluster with SCRAM
+//! credentials gets one, and no client can read or change it.
+
+use metadata::own_configs::config_record;
+use metadata::{Resource, ScramCredentials};
+use protocol::ErrorCode;
+
+use crate::api_error::ApiError;
+use crate::controller_state::Machine;
+use crate::decision::Draft;
+
+/// Adds the record of a new secret if the draft has credentials and no secret.
+pub fn add_if_missing(machine: &Machine, draft: &mut Draft) {
+    let scram = &draft.image().scram;
+    if scram.decoy_secret().is_none() && scram.iter().next().is_some() {
+        let mut bytes = [0; 32];
+        machine.rng.fill(&mut bytes);
+        let secret = bytes.map(|byte| format!("{byte:02x}")).concat();
+        draft.push(config_record(&Resource::BrokerDefault, None, ScramCredentials::DECOY_SECRET, Some(&secret)));
+    }
+}
+
+/// Refuses a request that would set or remove the secret.
+pub fn check_config_name(name: &str) -> Result<(), ApiError> {
+    match name == ScramCredentials::DECOY_SECRET {
+        true => Err(ApiError::new(ErrorCode::InvalidConfig, format!("{name} is internal and cannot be altered."))),
+        false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::Image;
+    use protocol::feature_level_record::FeatureLevelRecord;
+    use protocol::user_scram_credential_record::UserScramCredentialRecord;
+
+    use super::*;
+    use crate::bootstrap::first_records;
+    use crate::machine::tests::machine;
+
+    #[test]
+    fn a_controller_that_finds_credentials_without_a_secret_writes_one_once() {
+        let mut older = Draft::of(&Image::default());
+        older.push(FeatureLevelRecord { name: "metadata.version".into(), feature_level: 21, ..Default::default() });
+        assert!(first_records(&machine(older.image().clone()), false).records().is_empty());
+        older.push(UserScramCredentialRecord { name: "alice".into(), mechanism: 1, ..Default::default() });
+        let first = first_records(&machine(older.image().clone()), false);
+        assert_eq!(first.image().scram.decoy_secret().map(str::len), Some(64));
+        assert!(first_records(&machine(first.image().clone()), false).records().is_empty());
+    }
+}

@@ -1,0 +1,126 @@
+//! Removes members: because they leave, for good or for a while, or because they were silent or slow for too long.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use machine::{Now, Step, Timers};
+use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+
+use super::member::{Assigned, Progress};
+use super::record::ConsumerChange;
+use super::record_helpers::Draft;
+use crate::group::modern::{AWAY, HeartbeatError, MemberState, hash_topics};
+use crate::group::{Groups, Timer};
+use crate::planted_bugs::{Mutant, has};
+
+impl<T> Groups<T> {
+    pub(super) fn leave_consumer_group(
+        &mut self,
+        request: &ConsumerGroupHeartbeatRequest,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
+        let group = self.consumers.get(request.group_id.as_str()).ok_or(HeartbeatError::GroupNotFound)?;
+        let (member_id, member) = group.members.leaving(&request.member_id, request.instance_id.as_deref())?;
+        if request.member_epoch == AWAY {
+            // The session goes on: a static member that does not return by then is removed. Nobody waits for the
+            // partitions that it had to give up.
+            let revocation = Timer::ConsumerRevocation(request.group_id.as_str().into(), member_id.clone());
+            self.timers.cancel(&revocation);
+            if has(Mutant::AwayRestartsSession) {
+                let session = Timer::ConsumerSession(request.group_id.as_str().into(), member_id.clone());
+                self.timers.set(session, now.at + self.config.consumer.session_timeout);
+            }
+            let assigned = member.progress.assigned.keys().map(|partition| (*partition, 0)).collect();
+            let away = Progress { epoch: AWAY, assigned, revoking: Assigned::new(), ..member.progress.clone() };
+            let mut draft = Draft::of(&request.group_id, Some(group));
+            draft.write_progress(member_id, &away);
+            draft.commit(step);
+        } else {
+            let leaving = BTreeSet::from([member_id.clone()]);
+            self.remove_consumers(&request.group_id, &leaving, now, step);
+        }
+        Ok(ConsumerGroupHeartbeatResponse {
+            member_id: Some(request.member_id.clone()),
+            member_epoch: request.member_epoch,
+            ..Default::default()
+        })
+    }
+
+    pub fn consumer_session_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
+        tracing::info!(group_id, %member_id, "a member was silent for too long, and is removed from its group");
+        self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
+    }
+
+    /// The timer is cancelled once the member has given up what it was told to.
+    pub fn consumer_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
+        let member = self.consumers.get(group_id).and_then(|group| group.members.get(member_id));
+        if member.is_some_and(|member| member.progress.state == MemberState::Unrevoked) {
+            tracing::info!(group_id, %member_id, "a member did not give up its partitions in time, and is removed");
+            self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
+        }
+    }
+
+    /// Removes members; unknown ids are ignored. If nobody is left who speaks the consumer protocol, the group becomes
+    /// a classic one.
+    pub(super) fn remove_consumers(
+        &mut self,
+        group_id: &str,
+        leaving: &BTreeSet<Arc<str>>,
+        now: Now,
+        step: &mut Step<Self>,
+    ) {
+        let Some(group) = self.consumers.get(group_id) else { return };
+        let leaving = leaving.iter().filter(|id| group.members.contains_key(*id)).cloned().collect::<BTreeSet<_>>();
+        if leaving.is_empty() {
+            return;
+        }
+        leaving.iter().for_each(|member_id| forget_timers(&mut self.timers, group_id, member_id));
+        let mut draft = Draft::of(group_id, Some(group));
+        if group.ends_without(&leaving, &self.config) {
+            let classic = draft.downgrade(&leaving, group.epoch, &self.image, now, step);
+            let why = Some("the last member of the consumer protocol has left");
+            return self.go_on_as_classic(classic, why.filter(|_| !has(Mutant::DowngradeWithoutRebalance)), now, step);
+        }
+        leaving.iter().for_each(|member_id| draft.remove_member(member_id));
+        draft.forget_unused_patterns();
+        draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
+        if draft.members.is_empty() {
+            draft.write_target_epoch(0); // The next member need not wait for its assignment.
+        }
+        draft.commit(step);
+    }
+
+    /// Gives each member its full time, after a load and after the log has refused records of the group.
+    pub fn restart_consumer_timers(&mut self, group_id: &Arc<str>, now: Now) {
+        let Some(group) = self.consumers.get(group_id) else { return };
+        let session_timeout = self.config.of_consumer_group(&self.image, group_id).session_timeout;
+        for (member_id, member) in group.members.iter() {
+            self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
+            if member.progress.state == MemberState::Unrevoked && !has(Mutant::RevocationUntimedAfterLoad) {
+                let timer = Timer::ConsumerRevocation(group_id.clone(), member_id.clone());
+                self.timers.set(timer, now.at + member.rebalance_timeout());
+            }
+        }
+    }
+}
+
+/// Cancels the timers of a member that is gone, or whose group is no longer a consumer group.
+pub(crate) fn forget_timers(timers: &mut Timers<Timer>, group_id: &str, member_id: &Arc<str>) {
+    let group_id: Arc<str> = Arc::from(group_id);
+    timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));
+    timers.cancel(&Timer::ConsumerRevocation(group_id.clone(), member_id.clone()));
+    timers.cancel(&Timer::ConsumerSession(group_id.clone(), member_id.clone()));
+    timers.cancel(&Timer::ConsumerSync(group_id, member_id.clone()));
+}
+
+impl Draft<'_> {
+    pub(super) fn forget_unused_patterns(&mut self) {
+        let used = self.used_patterns();
+        let unused = self.patterns.keys().filter(|pattern| !used.contains(&***pattern));
+        for pattern in unused.map(|pattern| pattern.to_string()).collect::<Vec<_>>() {
+            self.write(ConsumerChange::Pattern { pattern, value: None });
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! JoinGroup to a consumer group, by a member of the classic protocol. The answer comes at once, with an epoch as the
+//! generation, no leader and no other members. The member learns its partitions by SyncGroup.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use machine::{Now, Step};
+use protocol::ErrorCode;
+use protocol::consumer_group_member_metadata_value::{
+    ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,
+};
+use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use protocol::join_group_response::JoinGroupResponse;
+
+use super::MigrationPolicy;
+use super::consumer_protocol::Subscription;
+use super::upgrade::sorted;
+use crate::group::classic::{CONSUMER, MEMBER_ID_REQUIRED_VERSION, MemberError, millis};
+use crate::group::consumer::ConsumerGroup;
+use crate::group::consumer::heartbeat::unsaid;
+use crate::group::consumer::heartbeat_validation::random_member_id;
+use crate::group::consumer::member_removal::forget_timers;
+use crate::group::consumer::record_helpers::Draft;
+use crate::group::modern::MemberState;
+use crate::group::{Caller, GroupAnswer, Groups, Timer};
+
+const STALE_ASSIGNMENT: &str = "the group has become a classic one before it had an assignment for all of its members";
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+enum JoinError {
+    GroupFull,
+    /// The protocols do not fit, or the policy keeps members of the classic protocol away.
+    InconsistentProtocol,
+    Member(MemberError),
+    /// The client is to join again with this id (KIP-394).
+    MemberIdRequired(Arc<str>),
+}
+
+impl JoinError {
+    fn answer(&self) -> JoinGroupResponse {
+        let (error, member_id) = match self {
+            JoinError::GroupFull => (ErrorCode::GroupMaxSizeReached, ""),
+            JoinError::InconsistentProtocol => (ErrorCode::InconsistentGroupProtocol, ""),
+            JoinError::Member(error) => (error.error_code(), ""),
+            JoinError::MemberIdRequired(member_id) => (ErrorCode::MemberIdRequired, &**member_id),
+        };
+        JoinGroupResponse { error_code: error.code(), member_id: member_id.to_owned(), ..Default::default() }
+    }
+}
+
+struct Joining {
+    member_id: Arc<str>,
+    /// The member that has the same instance id.
+    known: Option<Arc<str>>,
+    /// The request names no member id: `known`, if there is one, is of a process that is gone.
+    is_restarted: bool,
+}
+
+impl<T> Groups<T> {
+    /// Answers a join to a group that has members.
+    pub fn join_consumer_group(
+        &mut self,
+        caller: &Caller,
+        request: &JoinGroupRequest,
+        ticket: T,
+        now: Now,
+        step: &mut Step<Self>,
+    ) {
+        let answer = self.join_as_classic(caller, request, now, step).unwrap_or_else(|error| error.answer());
+        step.answer(ticket, GroupAnswer::JoinGroup(answer));
+    }
+
+    fn join_as_classic(
+        &mut self,
+        caller: &Caller,
+        request: &JoinGroupRequest,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Result<JoinGroupResponse, JoinError> {
+        let group_id: Arc<str> = Arc::from(request.group_id.as_str());
+        let config = self.config.of_consumer_group(&self.image, &group_id);
+        let group = &self.consumers[&group_id];
+        if config.migration == MigrationPolicy::Disabled {
+            return Err(JoinError::InconsistentProtocol);
+        }
+        let new_id = || random_member_id(&*self.rng);
+        let Joining { member_id, known, is_restarted } =
+            group.joining(request, caller.version, new_id, config.members_max)?;
+        let protocol = request.protocols.first().ok_or(JoinError::InconsistentProtocol)?;
+        let subscription = Subscription::read(&protocol.metadata, &self.image);
+        let subscription = subscription.ok_or(JoinError::InconsistentProtocol)?;
+
+        let is_stale = self.stale.contains(&group_id);
+        let ends = known.as_ref().is_some_and(|known| group.ends_with_replaced(known, &self.config));
+        let replaced = known.filter(|_| is_restarted);
+        let mut draft = Draft::of(&group_id, Some(group));
+        if let Some(replaced) = &replaced {
+            draft.replace_static_member(replaced, &member_id);
+        }
+        let before = draft.members.get(&member_id).map(|member| &member.metadata);
+        let changed = draft.write_member(&member_id, metadata(before, caller, request, &subscription));
+        draft.renew_epoch(changed.group, is_stale, &self.image);
+        if !ends {
+            draft.renew_target(&config, &self.image, now);
+        }
+        // A classic group that begins without a target for everybody has to rebalance at once.
+        let is_behind = ends && draft.assignment_epoch < draft.epoch;
+        if !is_behind {
+            draft.reconcile(&member_id, Some(&subscription.owned), changed.member, &self.image);
+        }
+        let (generation_id, state) =
+            (draft.members[&member_id].progress.epoch, draft.members[&member_id].progress.state);
+        let ended = if ends {
+            Some(draft.downgrade(&BTreeSet::new(), group.epoch, &self.image, now, step))
+        } else {
+            draft.commit(step);
+            None
+        };
+        self.stale.remove(&group_id);
+        if let Some(replaced) = &replaced {
+            forget_timers(&mut self.timers, &group_id, replaced);
+        }
+        match ended {
+            Some(classic) => self.go_on_as_classic(classic, is_behind.then_some(STALE_ASSIGNMENT), now, step),
+            None => {
+                self.timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));
+                if state != MemberState::Unrevoked {
+                    self.timers.cancel(&Timer::ConsumerRevocation(group_id.clone(), member_id.clone()));
+                }
+                let (session, sync) = (millis(request.session_timeout_ms), millis(request.rebalance_timeout_ms));
+                self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + session);
+                self.timers.set(Timer::ConsumerSync(group_id, member_id.clone()), now.at + sync);
+            }
+        }
+        Ok(JoinGroupResponse {
+            generation_id,
+            protocol_type: Some(CONSUMER.to_owned()),
+            protocol_name: Some(protocol.name.clone()),
+            member_id: member_id.to_string(),
+            ..Default::default()
+        })
+    }
+}
+
+impl ConsumerGroup {
+    /// Checks a join, in Kafka's order.
+    fn joining(
+        &self,
+        request: &JoinGroupRequest,
+        version: i16,
+        new_id: impl FnOnce() -> String,
+        members_max: usize,
+    ) -> Result<Joining, JoinError> {
+        let is_nameless = request.member_id.is_empty();
+        let member_id: Arc<str> = if is_nameless { new_id().into() } else { request.member_id.as_str().into() };
+        let instance_id = request.group_instance_id.as_deref();
+        let known = instance_id.and_then(|instance_id| self.members.static_member(instance_id)).cloned();
+        if self.members.len() >= members_max && known.is_none() && !self.members.contains_key(&member_id) {
+            return Err(JoinError::GroupFull);
+        }
+        if !self.supports_classic(&request.protocol_type, &request.protocols) {
+            return Err(JoinError::InconsistentProtocol);
+        }
+        match (instance_id, &known) {
+            (None, _) if is_nameless && version >= MEMBER_ID_REQUIRED_VERSION => {
+                Err(JoinError::MemberIdRequired(member_id))
+            }
+            (Some(_), None) if !is_nameless => Err(JoinError::Member(MemberError::UnknownMemberId)),
+            (_, Some(known)) if !is_nameless && *known != member_id => {
+                Err(JoinError::Member(MemberError::FencedInstanceId))
+            }
+            _ => Ok(Joining { member_id, known, is_restarted: is_nameless }),
+        }
+    }
+
+    /// Whether one of `protocols` is known to all members of the classic protocol. The sender may be one of them.
+    fn supports_classic(&self, protocol_type: &str, protocols: &[JoinGroupRequestProtocol]) -> bool {
+        let known_to_all = |name: &str| {
+            let mut classic = self.members.values().filter_map(|member| member.classic());
+            classic.all(|member| member.supported_protocols.iter().any(|protocol| protocol.name == name))
+        };
+        protocol_type == CONSUMER && protocols.iter().any(|protocol| known_to_all(&protocol.name))
+    }
+}
+
+/// The metadata of a classic member, which can neither name an assignor nor subscribe by pattern.
+fn metadata(
+    before: Option<&ConsumerGroupMemberMetadataValue>,
+    caller: &Caller,
+    request: &JoinGroupRequest,
+    subscription: &Subscription,
+) -> ConsumerGroupMemberMetadataValue {
+    let before = before.cloned().unwrap_or_else(unsaid);
+    let protocols = request.protocols.iter().map(|protocol| ClassicProtocol {
+        name: protocol.name.clone(),
+        metadata: protocol.metadata.clone(),
+        ..Default::default()
+    });
+    ConsumerGroupMemberMetadataValue {
+        instance_id: request.group_instance_id.clone().or(before.instance_id),
+        rack_id: subscription.rack_id.clone().or(before.rack_id),
+        client_id: caller.client_id.clone(),
+        client_host: caller.host.clone(),
+        subscribed_topic_names: sorted(subscription.topics.clone()),
+        subscribed_topic_regex: Some(String::new()),
+        rebalance_timeout_ms: match request.rebalance_timeout_ms {
+            -1 => before.rebalance_timeout_ms,
+            timeout => timeout,
+        },
+        classic_member_metadata: Some(ClassicMemberMetadata {
+            session_timeout_ms: request.session_timeout_ms,
+            supported_protocols: protocols.collect(),
+            ..Default::default()
+        }),
+        ..before
+    }
+}

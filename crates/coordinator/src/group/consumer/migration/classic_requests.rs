@@ -1,0 +1,152 @@
+//! Heartbeat, SyncGroup and LeaveGroup to a consumer group, by members of the classic protocol. A new target is a
+//! rebalance for them: each joins again, for itself, and learns by SyncGroup what it has.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use machine::{Now, Step};
+use protocol::heartbeat_request::HeartbeatRequest;
+use protocol::leave_group_request::MemberIdentity;
+use protocol::leave_group_response::MemberResponse;
+use protocol::sync_group_request::SyncGroupRequest;
+use protocol::sync_group_response::SyncGroupResponse;
+
+use super::consumer_protocol::write_assignment;
+use crate::group::classic::{CONSUMER, HeartbeatError, MemberError, SyncError, contradicts, left};
+use crate::group::consumer::ConsumerGroup;
+use crate::group::consumer::member::Member;
+use crate::group::modern::{self, MemberState};
+use crate::group::{GroupAnswer, Groups, Timer};
+use crate::planted_bugs::{Mutant, has};
+
+impl<T> Groups<T> {
+    /// None if there is no consumer group of this name.
+    pub fn heartbeat_of_classic(&mut self, request: &HeartbeatRequest, now: Now) -> Option<Result<(), HeartbeatError>> {
+        let group = self.consumers.get(request.group_id.as_str())?;
+        let found = group.classic_member(&request.member_id, request.group_instance_id.as_deref());
+        let (member_id, member) = match found {
+            Ok(found) => found,
+            Err(error) => return Some(Err(HeartbeatError::Member(error))),
+        };
+        if member.progress.epoch != request.generation_id {
+            return Some(Err(HeartbeatError::IllegalGeneration));
+        }
+        let group_id: Arc<str> = Arc::from(request.group_id.as_str());
+        let session_timeout = member.session_timeout(self.config.consumer.session_timeout);
+        self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
+        if !group.calls_to_join(member_id, member) {
+            return Some(Ok(()));
+        }
+        let timer = Timer::ConsumerJoin(group_id, member_id.clone());
+        self.timers.set_if_absent(timer, now.at + member.rebalance_timeout());
+        Some(Err(HeartbeatError::RebalanceInProgress))
+    }
+
+    /// Answers a sync to a consumer group that exists.
+    pub fn sync_consumer_group(&mut self, request: &SyncGroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+        let answer = self
+            .sync_of_classic(request, now)
+            .unwrap_or_else(|error| SyncGroupResponse { error_code: error.error_code().code(), ..Default::default() });
+        step.answer(ticket, GroupAnswer::SyncGroup(answer));
+    }
+
+    fn sync_of_classic(&mut self, request: &SyncGroupRequest, now: Now) -> Result<SyncGroupResponse, SyncError> {
+        let group = &self.consumers[request.group_id.as_str()];
+        let found = group.classic_member(&request.member_id, request.group_instance_id.as_deref());
+        let (member_id, member) = found.map_err(SyncError::Member)?;
+        if member.progress.epoch != request.generation_id {
+            return Err(SyncError::IllegalGeneration);
+        }
+        let protocol = member.classic().and_then(|classic| classic.supported_protocols.first());
+        if contradicts(request.protocol_type.as_deref(), Some(CONSUMER))
+            || contradicts(request.protocol_name.as_deref(), protocol.map(|protocol| protocol.name.as_str()))
+        {
+            return Err(SyncError::InconsistentProtocol);
+        }
+        let group_id: Arc<str> = Arc::from(request.group_id.as_str());
+        // A member that has to give up partitions has joined already. It is called again once it has done so.
+        if group.assignment_epoch > member.progress.epoch && member.progress.state != MemberState::Unrevoked {
+            let timer = Timer::ConsumerJoin(group_id, member_id.clone());
+            self.timers.set_if_absent(timer, now.at + member.rebalance_timeout());
+            return Err(SyncError::RebalanceInProgress);
+        }
+        let subscription = protocol.map(|protocol| protocol.metadata.clone()).unwrap_or_default();
+        let assignment = match has(Mutant::ClassicGetsTarget) {
+            true => write_assignment(&*group.target(member_id), &subscription, &self.image),
+            false => write_assignment(member.progress.assigned.keys(), &subscription, &self.image),
+        };
+        let session_timeout = member.session_timeout(self.config.consumer.session_timeout);
+        self.timers.cancel(&Timer::ConsumerSync(group_id.clone(), member_id.clone()));
+        self.timers.set(Timer::ConsumerSession(group_id, member_id.clone()), now.at + session_timeout);
+        Ok(SyncGroupResponse {
+            protocol_type: request.protocol_type.clone(),
+            protocol_name: request.protocol_name.clone(),
+            assignment,
+            ..Default::default()
+        })
+    }
+
+    /// Removes members, whatever protocol they speak: an administrator may send anybody away. None if there is no such
+    /// group.
+    pub fn send_away(
+        &mut self,
+        group_id: &str,
+        members: &[MemberIdentity],
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Option<Vec<MemberResponse>> {
+        let group = self.consumers.get(group_id)?;
+        let found: Vec<_> = members.iter().map(|member| group.named(member)).collect();
+        let leaving: BTreeSet<Arc<str>> = found.iter().flatten().cloned().collect();
+        self.remove_consumers(group_id, &leaving, now, step);
+        Some(members.iter().zip(found).map(|(member, found)| left(member, found.map(|_| ()))).collect())
+    }
+
+    /// A member did not join, or did not sync, for as long as a rebalance may take.
+    pub fn consumer_rebalance_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
+        tracing::info!(group_id, %member_id, "a member of the classic protocol did not follow a rebalance, and is removed");
+        self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
+    }
+}
+
+impl ConsumerGroup {
+    fn member_of(&self, member_id: &str, instance_id: Option<&str>) -> Result<(&Arc<str>, &Member), MemberError> {
+        let found = self.members.leaving(member_id, instance_id).map_err(|error| match error {
+            modern::HeartbeatError::FencedInstance(_) => MemberError::FencedInstanceId,
+            _ => MemberError::UnknownMemberId,
+        });
+        found.map(|(id, member)| (id, &**member))
+    }
+
+    /// Finds a member that speaks the classic protocol, which does not know the others.
+    fn classic_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(&Arc<str>, &Member), MemberError> {
+        let found = self.member_of(member_id, instance_id)?;
+        if found.1.classic().is_some() { Ok(found) } else { Err(MemberError::UnknownMemberId) }
+    }
+
+    /// A static member may be named by its instance id alone.
+    fn named(&self, member: &MemberIdentity) -> Result<Arc<str>, MemberError> {
+        match member.group_instance_id.as_deref() {
+            Some(instance_id) if member.member_id.is_empty() => {
+                self.members.static_member(instance_id).cloned().ok_or(MemberError::UnknownMemberId)
+            }
+            instance_id => self.member_of(&member.member_id, instance_id).map(|(id, _)| id.clone()),
+        }
+    }
+
+    /// Whether the member must join again: for a new target, for partitions to give up, or for some that are free now.
+    fn calls_to_join(&self, member_id: &str, member: &Member) -> bool {
+        let progress = &member.progress;
+        let waits = || {
+            let target = self.target(member_id);
+            let mut missing = target.iter().filter(|partition| !progress.assigned.contains_key(partition));
+            missing.any(|partition| self.is_taken(partition, member_id))
+        };
+        progress.epoch < self.assignment_epoch
+            || match progress.state {
+                MemberState::Stable | MemberState::Unknown => false,
+                MemberState::Unreleased => !waits(),
+                MemberState::Unrevoked => true,
+            }
+    }
+}

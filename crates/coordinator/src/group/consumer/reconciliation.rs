@@ -1,0 +1,87 @@
+//! One step of a member towards its target: first it gives up what it shall not have, then it gets what is free. Kafka's
+//! `CurrentAssignmentBuilder`.
+
+use std::collections::BTreeSet;
+
+use protocol::Uuid;
+
+use super::ConsumerGroup;
+use super::member::{Assigned, Partition, Partitions, Progress};
+use crate::group::modern::MemberState;
+use crate::planted_bugs::{Mutant, has};
+
+impl ConsumerGroup {
+    /// `owned` is what the member says it has, if it says so: the only proof that it gave something up. `wanted` is its
+    /// target without topics that are not `subscribed`. None if nothing changes.
+    pub fn next_progress(
+        &self,
+        member_id: &str,
+        wanted: &Partitions,
+        subscribed: &BTreeSet<Uuid>,
+        owned: Option<&Partitions>,
+        subscription_changed: bool,
+    ) -> Option<Progress> {
+        let progress = &self.members.get(member_id)?.progress;
+        let gave_up = |given_up: &Assigned| match owned {
+            Some(owned) => !given_up.keys().any(|partition| owned.contains(partition)),
+            None => has(Mutant::SilenceProvesRevocation),
+        };
+        let stays = match progress.state {
+            MemberState::Stable => progress.epoch == self.assignment_epoch,
+            MemberState::Unrevoked => !gave_up(&progress.revoking),
+            MemberState::Unreleased | MemberState::Unknown => false,
+        };
+        let next = if stays {
+            progress.without_topics(subscribed, gave_up).filter(|_| subscription_changed)?
+        } else {
+            let is_wanted = |(partition, _): &(Partition, i32)| wanted.contains(partition);
+            let (assigned, revoking): (Assigned, Assigned) = progress.pairs().partition(is_wanted);
+            match revoking.is_empty() || gave_up(&revoking) {
+                true => self.advance(member_id, progress, assigned, wanted),
+                false => {
+                    let goes_on = has(Mutant::EpochPrecedesRevocation);
+                    let epoch = if goes_on { self.assignment_epoch } else { progress.epoch };
+                    let previous_epoch = progress.epoch;
+                    Progress { epoch, previous_epoch, state: MemberState::Unrevoked, assigned, revoking }
+                }
+            }
+        };
+        (next != *progress).then_some(next)
+    }
+
+    /// With nothing left to give up, the member reaches the epoch of its target, and gets what nobody else has.
+    fn advance(&self, member_id: &str, progress: &Progress, mut assigned: Assigned, wanted: &Partitions) -> Progress {
+        let mut state = MemberState::Stable;
+        for partition in wanted {
+            if assigned.contains_key(partition) {
+                continue;
+            }
+            if self.is_taken(partition, member_id) && !has(Mutant::TargetFreesPartitions) {
+                state = MemberState::Unreleased;
+            } else {
+                assigned.insert(*partition, self.assignment_epoch);
+            }
+        }
+        let (epoch, previous_epoch) = (self.assignment_epoch, progress.epoch);
+        Progress { epoch, previous_epoch, state, assigned, revoking: Assigned::new() }
+    }
+}
+
+impl Progress {
+    fn pairs(&self) -> impl Iterator<Item = (Partition, i32)> {
+        self.assigned.iter().map(|(partition, epoch)| (*partition, *epoch))
+    }
+
+    /// Takes away topics that the member no longer subscribes to, even before there is a target without them. None if
+    /// it has no such partition.
+    fn without_topics(&self, subscribed: &BTreeSet<Uuid>, gave_up: impl Fn(&Assigned) -> bool) -> Option<Progress> {
+        let is_subscribed = |((topic_id, _), _): &(Partition, i32)| subscribed.contains(topic_id);
+        let (assigned, unwanted): (Assigned, Assigned) = self.pairs().partition(is_subscribed);
+        if unwanted.is_empty() {
+            return None;
+        }
+        let next = Progress { previous_epoch: self.epoch, assigned, ..self.clone() };
+        let revoking = self.revoking.iter().map(|(partition, epoch)| (*partition, *epoch)).chain(unwanted).collect();
+        if gave_up(&revoking) { Some(next) } else { Some(Progress { state: MemberState::Unrevoked, revoking, ..next }) }
+    }
+}

@@ -1,0 +1,96 @@
+//! Subscriptions by pattern. Matching all topics of a cluster takes too long for a step of the machine. The machine
+//! hands out the patterns, takes back the topics that match, and writes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::{Now, Step};
+use metadata::Image;
+use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
+
+use super::ConsumerGroup;
+use super::record::ConsumerChange;
+use super::record_helpers::Draft;
+use crate::group::modern::hash_topics;
+use crate::group::{Groups, Sight};
+
+/// How long a group that has matched patterns waits before its next look at all topics.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Patterns of a group that are to be matched with the topics of `image`.
+#[derive(Clone, Debug)]
+pub struct Unmatched {
+    pub group_id: Arc<str>,
+    pub patterns: Vec<String>,
+    /// What the client may see whose heartbeat has asked for the match.
+    pub sight: Sight,
+    pub image: Arc<Image>,
+}
+
+/// The names that each pattern matches.
+pub type Matched = BTreeMap<String, BTreeSet<String>>;
+
+impl ConsumerGroup {
+    pub(super) fn used_patterns(&self) -> BTreeSet<&str> {
+        self.members.values().filter_map(|member| member.pattern()).collect()
+    }
+}
+
+impl<T> Groups<T> {
+    /// After a heartbeat: asks for a match if a pattern has never been matched, or not since topics came or went.
+    pub(super) fn note_patterns(
+        &mut self,
+        group_id: &Arc<str>,
+        is_unmatched: bool,
+        has_matched: bool,
+        sight: &Sight,
+        now: Now,
+    ) {
+        let is_outdated = has_matched && self.outdated.contains(group_id);
+        if !is_unmatched && !is_outdated {
+            return;
+        }
+        let rests = self.matched_at.get(group_id).is_some_and(|at| now.at < *at + PAUSE);
+        if !(rests && has_matched) {
+            self.matched_at.insert(group_id.clone(), now.at);
+            self.outdated.remove(group_id);
+            self.unmatched.insert(group_id.clone(), sight.clone());
+        }
+    }
+
+    pub fn take_unmatched(&mut self) -> Vec<Unmatched> {
+        let groups = std::mem::take(&mut self.unmatched).into_iter().filter_map(|(group_id, sight)| {
+            let patterns = self.consumers.get(&group_id)?.used_patterns();
+            let patterns = patterns.into_iter().map(str::to_owned).collect();
+            Some(Unmatched { group_id, patterns, sight, image: self.image.clone() })
+        });
+        groups.collect()
+    }
+
+    /// Writes the topics that patterns match. The group may be gone by now, or have other patterns.
+    pub fn patterns_matched(&mut self, group_id: &str, matched: &Matched, now: Now, step: &mut Step<Self>) {
+        let Some(group) = self.consumers.get(group_id) else { return };
+        let mut draft = Draft::of(group_id, Some(group));
+        let (used, mut has_news) = (group.used_patterns(), false);
+        for (pattern, topics) in matched.iter().filter(|(pattern, _)| used.contains(pattern.as_str())) {
+            let known = group.patterns.get(pattern.as_str()).map(|resolved| &resolved.topics);
+            let is_same = known.is_some_and(|known| known.iter().map(|topic| &**topic).eq(topics.iter()));
+            if is_same {
+                continue;
+            }
+            has_news |= known.is_some() || !topics.is_empty();
+            let value = ConsumerGroupRegularExpressionValue {
+                topics: topics.iter().cloned().collect(),
+                version: self.image.position.offset.0,
+                timestamp: now.wall_ms,
+                ..Default::default()
+            };
+            draft.write(ConsumerChange::Pattern { pattern: pattern.clone(), value: Some(value) });
+        }
+        if has_news {
+            draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
+        }
+        draft.commit(step);
+    }
+}

@@ -1,0 +1,37 @@
+//! Computes the target: who is to consume what once all members have given up what is not theirs. Kafka's
+//! `TargetAssignmentBuilder`.
+
+use machine::Now;
+use metadata::Image;
+
+use super::assignor::Assignor;
+use super::config::ConsumerGroupConfig;
+use super::record_helpers::Draft;
+use crate::group::modern::is_time_for_target;
+use crate::planted_bugs::{Mutant, has};
+
+impl Draft<'_> {
+    /// Computes the target if the group needs another, and the last one is old enough.
+    pub fn renew_target(&mut self, config: &ConsumerGroupConfig, image: &Image, now: Now) {
+        let interval_ms = config.assignment_interval.as_millis() as i64;
+        if self.assignment_epoch < self.epoch && is_time_for_target(self.assignment_ms, interval_ms, now.wall_ms) {
+            self.compute_target(image, config.default_assignor(), now.wall_ms);
+        }
+    }
+
+    /// Writes the target of each member whose target changes, and the epoch that it is for.
+    fn compute_target(&mut self, image: &Image, default: Assignor, now_ms: i64) {
+        let subscriptions = self.subscriptions(image);
+        let targets = self.assignor(default).assign(&subscriptions);
+        let mut is_same = true;
+        for (member_id, target) in targets {
+            if target != *subscriptions.members[&member_id].target {
+                is_same = false;
+                self.write_target(&member_id, &target);
+            }
+        }
+        if !(is_same && has(Mutant::EpochOfSameTargetUnwritten)) {
+            self.write_target_epoch(now_ms);
+        }
+    }
+}

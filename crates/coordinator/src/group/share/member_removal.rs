@@ -1,0 +1,59 @@
+//! Removes members: because they leave, or because they were silent for too long. The leaders of the partitions release
+//! the records that these members had acquired.
+
+use std::sync::Arc;
+
+use machine::{Now, Step};
+use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+
+use super::record_helpers::Draft;
+use crate::group::modern::{HeartbeatError, hash_topics};
+use crate::group::{Groups, Timer};
+
+impl<T> Groups<T> {
+    pub(super) fn leave_share_group(
+        &mut self,
+        request: &ShareGroupHeartbeatRequest,
+        step: &mut Step<Self>,
+    ) -> Result<ShareGroupHeartbeatResponse, HeartbeatError> {
+        let group = self.shares.get(&request.group_id).ok_or(HeartbeatError::GroupNotFound)?;
+        let member = group.members.get_key_value(request.member_id.as_str()).ok_or(HeartbeatError::UnknownMember)?;
+        let member_id = member.0.clone();
+        self.remove_sharer(&request.group_id, &member_id, step);
+        Ok(ShareGroupHeartbeatResponse {
+            member_id: Some(request.member_id.clone()),
+            member_epoch: request.member_epoch,
+            ..Default::default()
+        })
+    }
+
+    pub fn share_session_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
+        tracing::info!(group_id, %member_id, "a member was silent for too long, and is removed from its share group");
+        self.remove_sharer(group_id, member_id, step);
+    }
+
+    /// Removes a member, if it is in the group.
+    fn remove_sharer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
+        let Some(group) = self.shares.get(group_id).filter(|group| group.members.contains_key(member_id)) else {
+            return;
+        };
+        self.timers.cancel(&Timer::ShareSession(group_id.into(), member_id.clone()));
+        let mut draft = Draft::of(group_id, Some(group));
+        draft.remove_member(member_id);
+        draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
+        if draft.members.is_empty() {
+            draft.write_target_epoch(0); // The next member need not wait for its assignment.
+        }
+        draft.commit(step);
+    }
+
+    /// Gives each member its full time, after a load and after the log has refused records of the group.
+    pub fn restart_share_timers(&mut self, group_id: &Arc<str>, now: Now) {
+        let Some(group) = self.shares.get(group_id) else { return };
+        let session_timeout = self.config.of_share_group(&self.image, group_id).session_timeout;
+        for member_id in group.members.keys() {
+            self.timers.set(Timer::ShareSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The records that a step writes of a share group.
+
+use protocol::Uuid;
+use protocol::share_group_current_member_assignment_value::{
+    ShareGroupCurrentMemberAssignmentValue, TopicPartitions as CurrentTopic,
+};
+use protocol::share_group_metadata_value::ShareGroupMetadataValue;
+use protocol::share_group_target_assignment_member_value::{ShareGroupTargetAssignmentMemberValue, TopicPartition};
+use protocol::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+
+use super::ShareGroup;
+use super::group::{Member, Partitions};
+use super::record::ShareChange;
+use super::state_partition_metadata::ShareTopics;
+use crate::group::modern;
+
+pub(super) type Draft<'a> = modern::Draft<'a, ShareGroup>;
+
+impl Draft<'_> {
+    pub fn write_group(&mut self, epoch: i32, metadata_hash: u64) {
+        let metadata_hash = metadata_hash.cast_signed();
+        self.write(ShareChange::Group(Some(ShareGroupMetadataValue { epoch, metadata_hash, ..Default::default() })));
+    }
+
+    pub fn write_progress(&mut self, member_id: &str, member: &Member) {
+        let topics = by_topic(&member.assigned).into_iter();
+        let topics = topics.map(|(topic_id, partitions)| CurrentTopic { topic_id, partitions, ..Default::default() });
+        let value = ShareGroupCurrentMemberAssignmentValue {
+            member_epoch: member.epoch,
+            previous_member_epoch: member.previous_epoch,
+            assigned_partitions: topics.collect(),
+            ..Default::default() // The state is that of a member that waits for nothing.
+        };
+        self.write(ShareChange::Progress { member_id: member_id.to_owned(), value: Some(value) });
+    }
+
+    pub fn write_target(&mut self, member_id: &str, target: &Partitions) {
+        let topics = by_topic(target).into_iter();
+        let topics = topics.map(|(topic_id, partitions)| TopicPartition { topic_id, partitions, ..Default::default() });
+        let value = ShareGroupTargetAssignmentMemberValue { topic_partitions: topics.collect(), ..Default::default() };
+        self.write(ShareChange::Target { member_id: member_id.to_owned(), value: Some(value) });
+    }
+
+    /// Writes that the target is the one of the present epoch.
+    pub fn write_target_epoch(&mut self, assignment_timestamp: i64) {
+        let assignment_epoch = self.epoch;
+        let value =
+            ShareGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp, ..Default::default() };
+        self.write(ShareChange::TargetEpoch(Some(value)));
+    }
+
+    pub fn write_topics(&mut self, topics: &ShareTopics) {
+        self.write(ShareChange::Topics(Some(topics.to_record())));
+    }
+
+    /// Removes a member's records in the only order that Kafka loads.
+    pub fn remove_member(&mut self, member_id: &str) {
+        let member_id = member_id.to_owned();
+        self.write(ShareChange::Progress { member_id: member_id.clone(), value: None });
+        self.write(ShareChange::Target { member_id: member_id.clone(), value: None });
+        self.write(ShareChange::Member { member_id, value: None });
+    }
+}
+
+/// Groups partitions by topic, in order, as all lists on the wire and in the log do.
+pub(super) fn by_topic(partitions: &Partitions) -> Vec<(Uuid, Vec<i32>)> {
+    let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
+    for &(topic_id, index) in partitions {
+        match topics.last_mut() {
+            Some((last, indexes)) if *last == topic_id => indexes.push(index),
+            _ => topics.push((topic_id, vec![index])),
+        }
+    }
+    topics
+}

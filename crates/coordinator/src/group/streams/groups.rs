@@ -1,0 +1,137 @@
+//! The streams groups of a partition, and what is known of each only as long as this broker coordinates it.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use protocol::streams_group_heartbeat_request::TaskOffset;
+
+use super::StreamsGroup;
+use super::configured_topology::Configured;
+use super::record::StreamsChange;
+use super::tasks::Task;
+use crate::group::modern::HeartbeatError;
+
+#[derive(Debug, Default)]
+pub(crate) struct Streams {
+    groups: BTreeMap<Arc<str>, StreamsGroup>,
+    /// The soft state of groups. Each of these groups exists.
+    live: BTreeMap<Arc<str>, Live>,
+}
+
+/// The state of a group that is in no record.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Live {
+    pub configured: Option<Arc<Configured>>,
+    /// How far members have restored state. Each of these members exists.
+    pub offsets: BTreeMap<Arc<str>, Offsets>,
+    /// The member that wants the whole application to end. It is forgotten once nobody is left.
+    pub shutdown_asked_by: Option<Arc<str>>,
+    /// Grows whenever a member's endpoint, or the state that can be found there, changes.
+    pub endpoints_epoch: i32,
+}
+
+/// How far a member has restored the state of tasks, and how far that state reaches.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Offsets {
+    pub reached: BTreeMap<Task, i64>,
+    pub ends: BTreeMap<Task, i64>,
+}
+
+impl Offsets {
+    /// Takes over the offsets of a heartbeat. Lists that are null change nothing.
+    pub fn update(
+        &mut self,
+        reached: Option<&[TaskOffset]>,
+        ends: Option<&[TaskOffset]>,
+    ) -> Result<(), HeartbeatError> {
+        if let Some(reached) = reached {
+            self.reached = by_task(reached)?;
+        }
+        if let Some(ends) = ends {
+            self.ends = by_task(ends)?;
+        }
+        Ok(())
+    }
+}
+
+fn by_task(offsets: &[TaskOffset]) -> Result<BTreeMap<Task, i64>, HeartbeatError> {
+    let mut tasks = BTreeMap::new();
+    for TaskOffset { subtopology_id, partition, offset, .. } in offsets {
+        if tasks.insert((Arc::from(subtopology_id.as_str()), *partition), *offset).is_some() {
+            return Err(HeartbeatError::Invalid(format!(
+                "Task offsets contain a duplicate entry for subtopology {subtopology_id} and partition {partition}."
+            )));
+        }
+    }
+    Ok(tasks)
+}
+
+impl Streams {
+    pub fn get(&self, group_id: &str) -> Option<&StreamsGroup> {
+        self.groups.get(group_id)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &StreamsGroup)> {
+        self.groups.iter()
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.groups.keys()
+    }
+
+    pub fn contains(&self, group_id: &str) -> bool {
+        self.groups.contains_key(group_id)
+    }
+
+    pub fn first_after(&self, from: Bound<Arc<str>>) -> Option<&Arc<str>> {
+        self.groups.range::<Arc<str>, _>((from, Bound::Unbounded)).next().map(|(group_id, _)| group_id)
+    }
+
+    pub(super) fn live(&self, group_id: &str) -> Option<&Live> {
+        self.live.get(group_id)
+    }
+
+    pub(super) fn group_and_live(&mut self, group_id: &str) -> Option<(&StreamsGroup, &mut Live)> {
+        let (group_id, group) = self.groups.get_key_value(group_id)?;
+        Some((group, self.live.entry(group_id.clone()).or_default()))
+    }
+
+    /// Applies a record. Returns whether the group is new.
+    pub fn apply(&mut self, group_id: &str, change: &StreamsChange) -> bool {
+        if let StreamsChange::Group(None) = change {
+            self.groups.remove(group_id);
+            self.live.remove(group_id);
+            return false;
+        }
+        let Some(group) = self.groups.get_mut(group_id) else {
+            if change.is_tombstone() {
+                return false; // The record that it deletes has been compacted away.
+            }
+            let mut group = StreamsGroup::default();
+            group.apply(change);
+            self.groups.insert(Arc::from(group_id), group);
+            return true;
+        };
+        group.apply(change);
+        if let StreamsChange::Member { member_id, value: None } = change
+            && let Some(live) = self.live.get_mut(group_id)
+        {
+            live.offsets.remove(member_id.as_str());
+            live.shutdown_asked_by.take_if(|_| group.members.is_empty());
+        }
+        false
+    }
+
+    /// The log has refused records of the group: forgets the offsets of members that have never joined.
+    pub fn forget_strangers(&mut self, group_id: &str) {
+        if let Some((group, live)) = self.group_and_live(group_id) {
+            live.offsets.retain(|member_id, _| group.members.contains_key(member_id));
+        }
+    }
+
+    pub fn remove(&mut self, group_id: &str) {
+        self.groups.remove(group_id);
+        self.live.remove(group_id);
+    }
+}

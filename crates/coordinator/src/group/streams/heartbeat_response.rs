@@ -1,0 +1,77 @@
+//! The answer to a heartbeat, once the member's next state is settled.
+
+use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
+use protocol::streams_group_heartbeat_response::{EndpointToPartitions, StreamsGroupHeartbeatResponse, TaskIds};
+
+use super::StreamsGroupConfig;
+use super::groups::Live;
+use super::member::Member;
+use super::status::Status;
+use super::tasks::{Task, TaskSet, by_subtopology};
+use crate::group::modern::JOINS;
+
+/// From this version on clients know the status of missing tags.
+const MISSING_TAGS_VERSION: i16 = 1;
+
+pub(super) struct News<'a> {
+    pub request: &'a StreamsGroupHeartbeatRequest,
+    pub version: i16,
+    pub config: &'a StreamsGroupConfig,
+    /// The tasks that the member claims to have, if it names them.
+    pub owned: Option<&'a TaskSet>,
+    pub before: &'a Member,
+    pub member: &'a Member,
+    /// The group was there before this heartbeat.
+    pub group_is_known: bool,
+}
+
+impl News<'_> {
+    /// `statuses` are the statuses that are known already.
+    pub fn tell(
+        &self,
+        live: &mut Live,
+        mut statuses: Vec<Status>,
+        endpoints: impl FnOnce() -> Vec<EndpointToPartitions>,
+    ) -> StreamsGroupHeartbeatResponse {
+        let News { request, config, before, member, .. } = self;
+        let (assigned, endpoint) = (&member.progress.assigned, &member.metadata.user_endpoint);
+        let has_new_tasks = *assigned != before.progress.assigned;
+        if *endpoint != before.metadata.user_endpoint || has_new_tasks && endpoint.is_some() {
+            live.endpoints_epoch += 1;
+        }
+        // Kafka tells only of a change. If that answer is lost, the member never hears of the change. Here it also
+        // hears when it claims to have other tasks, as clients do after any error.
+        let has_other_tasks = self.owned.is_some_and(|owned| !assigned.is_same(owned));
+        let is_told_tasks = request.member_epoch == JOINS || has_new_tasks || has_other_tasks;
+        let has_new_endpoints = live.endpoints_epoch != request.endpoint_information_epoch;
+        statuses.extend(live.shutdown_asked_by.as_ref().map(|id| Status::ShutdownApplication(id.to_string())));
+        statuses.extend(self.missing_tags());
+        StreamsGroupHeartbeatResponse {
+            member_id: request.member_id.clone(),
+            member_epoch: member.progress.epoch,
+            heartbeat_interval_ms: config.heartbeat_interval.as_millis() as i32,
+            task_offset_interval_ms: config.task_offset_interval.as_millis() as i32,
+            acceptable_recovery_lag: config.acceptable_recovery_lag,
+            status: Some(statuses.iter().map(Status::told).collect()),
+            active_tasks: is_told_tasks.then(|| task_ids(assigned.active.keys())),
+            standby_tasks: is_told_tasks.then(|| task_ids(&assigned.standby)),
+            warmup_tasks: is_told_tasks.then(|| task_ids(&assigned.warmup)),
+            // Kafka forgets the epoch of a new group.
+            endpoint_information_epoch: if self.group_is_known { live.endpoints_epoch } else { 0 },
+            partitions_by_user_endpoint: has_new_endpoints.then(endpoints),
+            ..Default::default()
+        }
+    }
+
+    fn missing_tags(&self) -> Option<Status> {
+        let tags = &self.member.metadata.client_tags;
+        let is_missing = |tag: &&String| !tags.iter().any(|known| known.key == **tag);
+        let missing: Vec<String> = self.config.rack_aware_tags.iter().filter(is_missing).cloned().collect();
+        (self.version >= MISSING_TAGS_VERSION && !missing.is_empty()).then_some(Status::MissingClientTags(missing))
+    }
+}
+
+fn task_ids<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> Vec<TaskIds> {
+    let lists = by_subtopology(tasks).into_iter();
+    lists.map(|(subtopology_id, partitions)| TaskIds { subtopology_id, partitions, ..Default::default() }).collect()
+}

@@ -1,0 +1,223 @@
+//! Takes acknowledgements from members, and ends locks that have run out. An acknowledgement counts once it is written;
+//! a lock that has run out ends at once.
+use std::ops::Range;
+
+use env::Instant;
+use record::Offset;
+
+use super::in_flight_batch::{Change, RecordState, Run};
+use super::{Cause, Rules, SharePartition, Write};
+use crate::planted_bugs::{Mutant, has};
+
+/// What a member says of a record (`AcknowledgeType`), with the numbers of the wire.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum AcknowledgeType {
+    /// There is no record at this offset.
+    Gap = 0,
+    Accept = 1,
+    /// Another member is to try the record.
+    Release = 2,
+    /// The record is of no use to anybody.
+    Reject = 3,
+    /// The member needs more time.
+    Renew = 4,
+}
+
+impl AcknowledgeType {
+    pub fn of_code(code: i8) -> Option<AcknowledgeType> {
+        [
+            AcknowledgeType::Gap,
+            AcknowledgeType::Accept,
+            AcknowledgeType::Release,
+            AcknowledgeType::Reject,
+            AcknowledgeType::Renew,
+        ]
+        .into_iter()
+        .find(|kind| *kind as i8 == code)
+    }
+}
+
+pub struct Acknowledgement {
+    pub offsets: Range<Offset>,
+    /// One kind for all offsets, or one for each.
+    pub kinds: Vec<AcknowledgeType>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum AcknowledgeError {
+    /// The offsets end behind the last record that was given out.
+    BeyondAcquired,
+    /// The record is not acquired, or an acknowledgement is being written already.
+    NotAcquired,
+    /// Another member has acquired the record.
+    NotOwner,
+    /// The group does not let locks be renewed.
+    RenewalDisabled,
+}
+
+impl SharePartition {
+    /// Applies all acknowledgements or, after an error, only renewed locks. The caller writes the result, and tells
+    /// [`SharePartition::written`] the outcome.
+    pub fn acknowledge(
+        &mut self,
+        member: &str,
+        acknowledgements: &[Acknowledgement],
+        rules: &Rules,
+        now: Instant,
+    ) -> Result<Option<Write>, AcknowledgeError> {
+        let mut write = self.begin_write();
+        for acknowledgement in acknowledgements {
+            if let Err(error) = self.acknowledge_range(member, acknowledgement, &mut write, rules, now) {
+                self.written(&write, false, rules, now);
+                return Err(error);
+            }
+        }
+        if has(Mutant::AcknowledgedUnwritten) {
+            self.written(&write, true, rules, now);
+            return Ok(None);
+        }
+        Ok(self.finish_write(write))
+    }
+
+    fn acknowledge_range(
+        &mut self,
+        member: &str,
+        acknowledgement: &Acknowledgement,
+        write: &mut Write,
+        rules: &Rules,
+        now: Instant,
+    ) -> Result<(), AcknowledgeError> {
+        let Acknowledgement { offsets, kinds } = acknowledgement;
+        if offsets.end <= self.start {
+            return Ok(()); // The records have gone from the log, or were done: that is no error.
+        }
+        if self.batches.range(..=offsets.start.max(self.start)).next_back().is_none() {
+            return Err(AcknowledgeError::NotAcquired);
+        }
+        let last = self.batches.range(..offsets.end).next_back();
+        if last.is_none_or(|(_, batch)| batch.offsets().end < offsets.end) {
+            return Err(AcknowledgeError::BeyondAcquired);
+        }
+        let (is_one_by_one, mut start) = (kinds.len() > 1, offsets.start);
+        for alike in kinds.chunk_by(|one, other| one == other) {
+            let end = if is_one_by_one { Offset(start.0 + alike.len() as i64) } else { offsets.end };
+            let part = Part { offsets: start.max(self.start)..end, kind: alike[0], is_one_by_one };
+            self.acknowledge_part(member, &part, write, rules, now)?;
+            start = end;
+        }
+        Ok(())
+    }
+
+    fn acknowledge_part(
+        &mut self,
+        member: &str,
+        part: &Part,
+        write: &mut Write,
+        rules: &Rules,
+        now: Instant,
+    ) -> Result<(), AcknowledgeError> {
+        let Part { offsets, kind, is_one_by_one } = part;
+        if *kind == AcknowledgeType::Renew && !rules.allows_renewal {
+            return Err(AcknowledgeError::RenewalDisabled);
+        }
+        let locked_until = self.lock(rules, now);
+        for key in self.within(offsets) {
+            let batch = self.batches.get_mut(&key).expect("found right before");
+            let is_meant = |run: &&Run| run.offsets.start < offsets.end && offsets.start < run.offsets.end;
+            batch.runs().iter().filter(is_meant).try_for_each(|run| run.check_owner(member))?;
+            let own = batch.offsets();
+            if *is_one_by_one || own.start < offsets.start || offsets.end < own.end {
+                batch.split();
+            }
+            batch.change(offsets, |run| match kind {
+                AcknowledgeType::Renew => run.locked_until = Some(locked_until),
+                AcknowledgeType::Accept => run.begin(RecordState::Acknowledged, None, write),
+                AcknowledgeType::Gap => run.begin(RecordState::Archived, None, write),
+                AcknowledgeType::Reject => run.begin(rules.given_up(), Some(Cause::Rejected), write),
+                AcknowledgeType::Release => run.release(rules, write),
+            });
+        }
+        Ok(())
+    }
+
+    /// Releases the records of a member whose session has ended. The result is as in [`SharePartition::acknowledge`].
+    pub fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
+        let mut write = self.begin_write();
+        for offsets in self.acquired(|run| run.is_owned_by(member)) {
+            self.change(&offsets, |run| run.release(rules, &mut write));
+        }
+        self.finish_write(write)
+    }
+
+    /// Releases records that were locked for too long. Their new state holds whether it can be written or not.
+    pub fn expire(&mut self, rules: &Rules, now: Instant) -> Option<Write> {
+        if now < self.looks_at {
+            return None;
+        }
+        let mut write = self.begin_write().that_stands();
+        for offsets in self.acquired(|run| run.locked_until.is_some_and(|until| until <= now)) {
+            self.change(&offsets, |run| {
+                let (state, cause) = rules.after_release(run.deliveries);
+                run.settle(state);
+                write.add(run, cause);
+            });
+        }
+        // Locks of records that are being written count as well: the write may fail.
+        let locks = self.runs().filter_map(|run| run.locked_until).filter(|until| *until > now);
+        self.looks_at = locks.min().unwrap_or(Instant::NEVER);
+        self.finish_write(write)
+    }
+
+    fn acquired(&self, is_meant: impl Fn(&Run) -> bool) -> Vec<Range<Offset>> {
+        let acquired = self.runs().filter(|run| run.state == RecordState::Acquired && is_meant(run));
+        acquired.map(|run| run.offsets.clone()).collect()
+    }
+}
+
+/// Neighbouring records that were acknowledged alike.
+struct Part {
+    offsets: Range<Offset>,
+    kind: AcknowledgeType,
+    /// The member has named a kind for each record.
+    is_one_by_one: bool,
+}
+
+impl Rules {
+    /// The state of a record that is given up.
+    fn given_up(&self) -> RecordState {
+        if self.has_dead_letters { RecordState::Archiving } else { RecordState::Archived }
+    }
+
+    /// The state of a record that is released after this many deliveries.
+    fn after_release(&self, deliveries: i16) -> (RecordState, Option<Cause>) {
+        match deliveries >= self.deliveries_max {
+            true => (self.given_up(), Some(Cause::DeliveriesExceeded)),
+            false => (RecordState::Available, None),
+        }
+    }
+}
+
+impl Run {
+    fn check_owner(&self, member: &str) -> Result<(), AcknowledgeError> {
+        match self.state {
+            RecordState::Acquired if self.is_owned_by(member) => Ok(()),
+            RecordState::Acquired => Err(AcknowledgeError::NotOwner),
+            _ => Err(AcknowledgeError::NotAcquired),
+        }
+    }
+
+    fn release(&mut self, rules: &Rules, write: &mut Write) {
+        self.deliveries -= i16::from(has(Mutant::ReleaseForgetsDelivery));
+        let (state, cause) = rules.after_release(self.deliveries);
+        self.begin(state, cause, write);
+    }
+
+    /// Begins a change that counts once it is written. If that fails, the lock says whether the member may have the
+    /// record back.
+    fn begin(&mut self, state: RecordState, cause: Option<Cause>, write: &mut Write) {
+        let owner = self.owner.take().expect("only what is acquired changes by a write");
+        self.change = Some(Change { write: write.number, owner });
+        self.state = state;
+        write.add(self, cause);
+    }
+}

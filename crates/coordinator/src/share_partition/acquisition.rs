@@ -1,0 +1,250 @@
+//! Gives records to a member, as far as the limits go: first those that were released, then new ones.
+use std::ops::Range;
+
+use env::Instant;
+use record::Offset;
+
+use super::in_flight_batch::{InFlightBatch, RecordState, Run, common, len};
+use super::{MemberId, Rules, SharePartition};
+
+/// Kafka's `ShareAcquireMode`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum AcquireMode {
+    /// Whole batches of the log, which may be more than was asked for.
+    BatchOptimized,
+    /// Never more than was asked for.
+    RecordLimit,
+}
+
+/// The records that a member asks for.
+pub struct Wanted<'a> {
+    pub member: &'a MemberId,
+    pub mode: AcquireMode,
+    /// New records are given out in ranges of about this many.
+    pub batch_records: i32,
+    pub records_max: i64,
+}
+
+/// Batches of the log, from the offset that [`SharePartition::next_fetch_offset`] returned.
+pub struct Fetched<'a> {
+    pub from: Offset,
+    pub batches: &'a [LogBatch],
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LogBatch {
+    pub offsets: Range<Offset>,
+    /// The batch is of an aborted transaction, and the group reads only what was committed.
+    pub is_aborted: bool,
+}
+
+/// A range that a member has now. Each of its records was delivered this many times, including this one.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Acquired {
+    pub offsets: Range<Offset>,
+    pub deliveries: i16,
+}
+
+/// The member that acquires records, and until when.
+pub(super) struct Taking<'a> {
+    pub wanted: &'a Wanted<'a>,
+    pub rules: &'a Rules,
+    pub locked_until: Instant,
+}
+
+impl SharePartition {
+    pub fn acquire(
+        &mut self,
+        wanted: &Wanted<'_>,
+        fetched: &Fetched<'_>,
+        rules: &Rules,
+        now: Instant,
+    ) -> Vec<Acquired> {
+        let (Some(first), Some(last)) = (fetched.batches.first(), fetched.batches.last()) else { return Vec::new() };
+        let (log_from, log_end) = (first.offsets.start, last.offsets.end);
+        let Some((end, records_max)) = self.room(wanted, fetched.from, log_end, rules) else { return Vec::new() };
+        if log_end <= self.start {
+            return Vec::new();
+        }
+        let locked_until = self.lock(rules, now);
+        let taking = Taking { wanted, rules, locked_until };
+        let mut has_archived = self.pass_over(&(fetched.from..log_from));
+
+        let mut acquired = Vec::new();
+        let mut left = records_max;
+        let mut new_from = log_from.max(self.start);
+        for key in self.within(&(log_from..end)) {
+            if left <= 0 {
+                break;
+            }
+            let mut batch = self.batches.remove(&key).expect("found right before");
+            new_from = new_from.max(batch.offsets().end);
+            let portioned = batch.is_portioned(&(log_from..end), rules);
+            if portioned && !acquired.is_empty() {
+                self.batches.insert(key, batch);
+                left = 0; // This batch comes alone next time.
+                break;
+            }
+            let before = acquired.len();
+            if batch.is_unseen() {
+                self.acquire_unseen(&batch.offsets(), fetched, end, left, &taking, &mut acquired);
+            } else {
+                batch.acquire(&(log_from..end), left, portioned, &taking, &mut acquired);
+                self.batches.insert(key, batch);
+            }
+            left -= records_of(&acquired[before..]);
+            if portioned && acquired.len() > before {
+                left = 0;
+            }
+        }
+        if left > 0 && new_from < end {
+            self.acquire_new(new_from..end, fetched.batches, left, &taking, &mut acquired);
+        }
+        for aborted in fetched.batches.iter().filter(|batch| batch.is_aborted) {
+            has_archived |= self.archive(&aborted.offsets, RecordState::Acquired);
+            acquired = without(acquired, &aborted.offsets);
+        }
+        if has_archived {
+            self.advance_start(); // A window full of archived records would stand still for ever.
+        }
+        acquired
+    }
+
+    /// Up to where records may be given out, and how many.
+    fn room(&self, wanted: &Wanted<'_>, from: Offset, log_end: Offset, rules: &Rules) -> Option<(Offset, i64)> {
+        let free = rules.locks_max - self.in_flight();
+        let (end, records_max) = if free > 0 {
+            (log_end, free)
+        } else {
+            (log_end.min(self.end), self.end.0 - from.0) // Only released records within the full window.
+        };
+        let records_max = records_max.min(wanted.records_max);
+        (records_max > 0).then_some((end, records_max))
+    }
+
+    /// Gives up offsets whose records compaction has removed.
+    fn pass_over(&mut self, offsets: &Range<Offset>) -> bool {
+        let mut has_passed = false;
+        for key in self.within(offsets) {
+            if self.batches[&key].is_unseen() {
+                let hole = self.batches.remove(&key).expect("found right before").offsets();
+                self.leave_unseen([hole.start..offsets.start, offsets.end..hole.end]);
+                has_passed = true;
+            }
+        }
+        self.archive(offsets, RecordState::Available) || has_passed
+    }
+
+    fn leave_unseen(&mut self, holes: [Range<Offset>; 2]) {
+        for hole in holes.into_iter().filter(|hole| !hole.is_empty()) {
+            self.batches.insert(hole.start, InFlightBatch::of(Run::available(hole, 0)));
+        }
+    }
+
+    /// Archives all records of this state in these offsets. That is not written: whoever reads the log again finds the
+    /// same.
+    fn archive(&mut self, offsets: &Range<Offset>, state: RecordState) -> bool {
+        let mut has_archived = false;
+        let is_in_state = |run: &Run| run.state == state && !common(&run.offsets, offsets).is_empty();
+        if self.runs().any(is_in_state) {
+            self.change(offsets, |run| {
+                if run.state == state {
+                    run.settle(RecordState::Archived);
+                    has_archived = true;
+                }
+            });
+        }
+        has_archived
+    }
+
+    /// Acquires records in a hole that the previous leader has left, as if they were new. The rest stays a hole.
+    fn acquire_unseen(
+        &mut self,
+        hole: &Range<Offset>,
+        fetched: &Fetched<'_>,
+        end: Offset,
+        records_max: i64,
+        taking: &Taking<'_>,
+        acquired: &mut Vec<Acquired>,
+    ) {
+        let log_from = fetched.batches.first().map_or(end, |batch| batch.offsets.start);
+        let taken = common(hole, &(log_from..end));
+        let taken_end = self.acquire_new(taken.clone(), fetched.batches, records_max, taking, acquired);
+        self.leave_unseen([hole.start..taken.start, taken_end..hole.end]);
+    }
+
+    /// Acquires new records. Returns the end of the offsets in flight.
+    fn acquire_new(
+        &mut self,
+        mut offsets: Range<Offset>,
+        batches: &[LogBatch],
+        records_max: i64,
+        taking: &Taking<'_>,
+        acquired: &mut Vec<Acquired>,
+    ) -> Offset {
+        let Range { start, end } = offsets.clone();
+        if records_max < len(&offsets) {
+            // The range goes on to the end of the log's batch that has the last record.
+            let last = Offset(start.0 + records_max - 1);
+            let whole = batches.iter().find(|batch| batch.offsets.contains(&last));
+            offsets.end = whole.map_or(Offset(last.0 + 1), |batch| batch.offsets.end).min(end);
+        }
+        let acquire =
+            |offsets: Range<Offset>| Run::acquired(offsets, taking.wanted.member.clone(), taking.locked_until);
+        let mut give = |offsets: &Range<Offset>| acquired.push(Acquired { offsets: offsets.clone(), deliveries: 1 });
+        match taking.wanted.mode {
+            AcquireMode::RecordLimit if records_max < len(&offsets) => {
+                let cut = Offset(start.0 + records_max);
+                let (taken, waiting) = (acquire(start..cut), Run::available(cut..offsets.end, 0));
+                give(&taken.offsets);
+                self.batches.insert(start, InFlightBatch::split_from_the_start(taken, waiting));
+            }
+            AcquireMode::RecordLimit => {
+                give(&offsets);
+                self.batches.insert(start, InFlightBatch::of(acquire(offsets.clone())));
+            }
+            AcquireMode::BatchOptimized => {
+                for offsets in in_ranges(&offsets, batches, taking.wanted.batch_records) {
+                    give(&offsets);
+                    self.batches.insert(offsets.start, InFlightBatch::of(acquire(offsets)));
+                }
+            }
+        }
+        if self.batches.first_key_value().is_some_and(|(first, _)| *first == start) {
+            self.start = start;
+        }
+        self.end = self.end.max(offsets.end);
+        offsets.end
+    }
+}
+
+/// Cuts offsets into ranges of at least `batch_records`, where batches of the log begin.
+fn in_ranges(offsets: &Range<Offset>, batches: &[LogBatch], batch_records: i32) -> Vec<Range<Offset>> {
+    let records = i64::from(batch_records.max(1));
+    let (mut ranges, mut start) = (Vec::new(), offsets.start);
+    if len(offsets) > records {
+        for batch in batches.iter().take_while(|batch| batch.offsets.start < offsets.end) {
+            if batch.offsets.start.0 - start.0 >= records {
+                ranges.push(start..batch.offsets.start);
+                start = batch.offsets.start;
+            }
+        }
+    }
+    ranges.push(start..offsets.end);
+    ranges
+}
+
+fn records_of(acquired: &[Acquired]) -> i64 {
+    acquired.iter().map(|acquired| len(&acquired.offsets)).sum()
+}
+
+fn without(acquired: Vec<Acquired>, aborted: &Range<Offset>) -> Vec<Acquired> {
+    let mut left = Vec::with_capacity(acquired.len());
+    for Acquired { offsets, deliveries } in acquired {
+        let (before, behind) =
+            (offsets.start..offsets.end.min(aborted.start), offsets.start.max(aborted.end)..offsets.end);
+        let rest = [before, behind].into_iter().filter(|range| !range.is_empty());
+        left.extend(rest.map(|offsets| Acquired { offsets, deliveries }));
+    }
+    left
+}

@@ -1,0 +1,190 @@
+//! Records on their way to members: runs of offsets that share one state, in batches as they were first given out. Cuts
+//! a run where a part of it changes, and joins runs that are alike again. Knows no rule of who may change what.
+use std::ops::Range;
+use std::sync::Arc;
+
+use env::Instant;
+use record::Offset;
+
+use crate::planted_bugs::{Mutant, has};
+
+/// The state of a record (`RecordState`), with the numbers of the wire.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum RecordState {
+    Available = 0,
+    /// Locked for the member that has it.
+    Acquired = 1,
+    Acknowledged = 2,
+    /// Given up, and on its way to the group's dead letters.
+    Archiving = 3,
+    Archived = 4,
+}
+
+impl RecordState {
+    pub fn of_code(code: i8) -> Option<RecordState> {
+        let all = [Self::Available, Self::Acquired, Self::Acknowledged, Self::Archiving, Self::Archived];
+        all.into_iter().find(|state| state.code() == code)
+    }
+
+    pub fn code(self) -> i8 {
+        self as i8
+    }
+
+    /// Whether the record's state does not change any more.
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Acknowledged | Self::Archived)
+    }
+}
+
+/// Neighbouring records with the same state and history.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Run {
+    pub offsets: Range<Offset>,
+    pub state: RecordState,
+    pub deliveries: i16,
+    /// The member that has acquired the run. None as soon as an acknowledgement has come, even before that is written.
+    pub owner: Option<Arc<str>>,
+    /// The lock stays while an acknowledgement is written: it decides what becomes of the run if that fails.
+    pub locked_until: Option<Instant>,
+    pub change: Option<Change>,
+}
+
+/// A change of state that counts only once it is written. Only acquired records change like this.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Change {
+    pub write: u64,
+    /// The member that gets the run back if the write fails.
+    pub owner: Arc<str>,
+}
+
+impl Run {
+    pub fn available(offsets: Range<Offset>, deliveries: i16) -> Run {
+        let state = RecordState::Available;
+        Run { offsets, state, deliveries, owner: None, locked_until: None, change: None }
+    }
+
+    pub fn acquired(offsets: Range<Offset>, owner: Arc<str>, locked_until: Instant) -> Run {
+        let (state, owner, locked_until) = (RecordState::Acquired, Some(owner), Some(locked_until));
+        Run { offsets, state, deliveries: 1, owner, locked_until, change: None }
+    }
+
+    pub fn is_available(&self) -> bool {
+        let is_free = self.state == RecordState::Available;
+        let is_taken = self.state == RecordState::Acquired;
+        (is_free || is_taken && has(Mutant::AcquiredIsFree)) && self.change.is_none()
+    }
+
+    pub fn is_owned_by(&self, member: &str) -> bool {
+        self.state == RecordState::Acquired && self.owner.as_deref() == Some(member)
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.state.is_final() && self.change.is_none()
+    }
+
+    /// Sets a state that takes effect at once, and ends whatever was under way.
+    pub fn settle(&mut self, state: RecordState) {
+        self.state = state;
+        (self.owner, self.locked_until, self.change) = (None, None, None);
+    }
+
+    fn is_like(&self, other: &Run) -> bool {
+        let Run { offsets: _, state, deliveries, owner, locked_until, change } = self;
+        (state, deliveries, owner, locked_until, change)
+            == (&other.state, &other.deliveries, &other.owner, &other.locked_until, &other.change)
+    }
+}
+
+/// Records that were given out, or read back, together.
+#[derive(Clone, Debug)]
+pub(super) struct InFlightBatch {
+    /// The runs follow one another without holes. Never empty.
+    runs: Vec<Run>,
+    /// The batch's records have states of their own. Kafka then keeps a state for each offset, and never joins them
+    /// again: such a batch is given out by records, and no longer as a whole.
+    is_split: bool,
+    /// The number of records when the batch was made.
+    records: i64,
+}
+
+impl InFlightBatch {
+    pub fn of(run: Run) -> InFlightBatch {
+        let records = len(&run.offsets);
+        InFlightBatch { runs: vec![run], is_split: false, records }
+    }
+
+    /// A batch of which only the first records are given out, and the others wait.
+    pub fn split_from_the_start(acquired: Run, waiting: Run) -> InFlightBatch {
+        let records = len(&acquired.offsets) + len(&waiting.offsets);
+        InFlightBatch { runs: vec![acquired, waiting], is_split: true, records }
+    }
+
+    pub fn offsets(&self) -> Range<Offset> {
+        self.runs[0].offsets.start..self.runs[self.runs.len() - 1].offsets.end
+    }
+
+    pub fn records(&self) -> i64 {
+        self.records
+    }
+
+    pub fn runs(&self) -> &[Run] {
+        &self.runs
+    }
+
+    /// The run of the whole batch, unless the batch is split.
+    pub fn whole(&mut self) -> Option<&mut Run> {
+        if self.is_split { None } else { self.runs.first_mut() }
+    }
+
+    /// Whether nobody has had any of it: the batch is a hole that a previous leader has left.
+    pub fn is_unseen(&self) -> bool {
+        !self.is_split && self.runs[0].is_available() && self.runs[0].deliveries == 0
+    }
+
+    pub fn split(&mut self) {
+        self.is_split = true;
+    }
+
+    /// Lets `change` see each run within `offsets`, cut so that none reaches beyond them.
+    pub fn change(&mut self, offsets: &Range<Offset>, change: impl FnMut(&mut Run)) {
+        self.cut(offsets.start);
+        self.cut(offsets.end);
+        let is_within = |run: &&mut Run| offsets.start <= run.offsets.start && run.offsets.end <= offsets.end;
+        self.runs.iter_mut().filter(is_within).for_each(change);
+        self.runs.dedup_by(|next, run| {
+            let is_like = run.is_like(next);
+            if is_like {
+                run.offsets.end = next.offsets.end;
+            }
+            is_like
+        });
+    }
+
+    /// Forgets what lies below `start`; `None` if that is all.
+    pub fn starting_at(mut self, start: Offset) -> Option<InFlightBatch> {
+        if self.offsets().start >= start {
+            return Some(self);
+        }
+        self.cut(start);
+        self.runs.retain(|run| run.offsets.start >= start);
+        (!self.runs.is_empty()).then_some(self)
+    }
+
+    fn cut(&mut self, at: Offset) {
+        let is_inside = |run: &Run| run.offsets.start < at && at < run.offsets.end;
+        if let Some(index) = self.runs.iter().position(is_inside) {
+            let mut second = self.runs[index].clone();
+            second.offsets.start = at;
+            self.runs[index].offsets.end = at;
+            self.runs.insert(index + 1, second);
+        }
+    }
+}
+
+pub(super) fn len(offsets: &Range<Offset>) -> i64 {
+    (offsets.end.0 - offsets.start.0).max(0)
+}
+
+pub(super) fn common(one: &Range<Offset>, other: &Range<Offset>) -> Range<Offset> {
+    one.start.max(other.start)..one.end.min(other.end)
+}

@@ -1,0 +1,56 @@
+//! Timers: states that nobody writes are written whole, and then the part of the log is found that is not needed any
+//! more. Kafka's topic is not compacted, so one old snapshot holds back everything behind it.
+use std::ops::Bound;
+use std::time::Duration;
+
+use machine::{Now, Step};
+
+use super::state_machine::States;
+use super::{ShareStateRecord, Snapshot, StateChange};
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Timer {
+    Pruning,
+    Snapshots,
+}
+
+/// A sweep pauses after this many records, so that requests are served in between.
+const RECORDS_MAX: usize = 1000;
+const PAUSE: Duration = Duration::from_millis(1);
+
+impl<T> States<T> {
+    pub fn timer(&mut self, timer: Timer, now: Now, step: &mut Step<Self>) {
+        match timer {
+            Timer::Pruning => {
+                let oldest = self.entries.values().map(|entry| entry.snapshot_at).min();
+                self.needed_from = Some(oldest.unwrap_or(self.next_offset));
+                self.timers.set(Timer::Pruning, now.at + self.config.prune_interval);
+            }
+            Timer::Snapshots => self.snapshot_resting(now, step),
+        }
+    }
+
+    fn snapshot_resting(&mut self, now: Now, step: &mut Step<Self>) {
+        step.may_be_split();
+        let from = self.snapshotted_up_to.take();
+        // If all states rest, new snapshots would free nothing that is worth a write.
+        let rests = |state: &Snapshot| state.created_ms != state.written_ms;
+        let is_quiet = from.is_none() && self.entries.values().all(|entry| rests(&entry.state));
+        let interval_ms = self.config.cold_snapshot_interval.as_millis() as i64;
+        let from = from.map_or(Bound::Unbounded, Bound::Excluded);
+        for (share, entry) in self.entries.range((from, Bound::Unbounded)).filter(|_| !is_quiet) {
+            if now.wall_ms.saturating_sub(entry.state.written_ms) < interval_ms {
+                continue;
+            }
+            let snapshot_epoch = entry.state.snapshot_epoch.wrapping_add(1);
+            let snapshot = Snapshot { snapshot_epoch, written_ms: now.wall_ms, ..entry.state.clone() };
+            step.record(ShareStateRecord { share: share.clone(), change: StateChange::Snapshot(snapshot) });
+            if step.records().len() >= RECORDS_MAX {
+                self.snapshotted_up_to = Some(share.clone());
+                break;
+            }
+        }
+        let pause = if self.snapshotted_up_to.is_some() { PAUSE } else { self.config.cold_snapshot_interval };
+        self.timers.set(Timer::Snapshots, now.at + pause);
+    }
+}

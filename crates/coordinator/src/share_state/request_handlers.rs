@@ -1,0 +1,190 @@
+//! Decides who may read and write a state, and what is written then. The checks and their order are those of Kafka's
+//! `ShareCoordinatorShard`.
+use machine::{Now, Step};
+use record::Offset;
+
+use super::batch_combiner::merge;
+use super::state_machine::{Entry, States};
+use super::{
+    Operation, ReadState, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRecord, ShareStateRequest, Snapshot,
+    StateChange, Summary, Update, WriteState,
+};
+
+/// The number of records that are done, while the start of the state is unknown.
+const COUNT_UNKNOWN: i32 = -1;
+
+impl<T> States<T> {
+    pub fn decide(&mut self, request: &ShareStateRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+        let share = &request.share;
+        if share.partition < 0 {
+            return step.answer(ticket, request.refused(ShareStateError::NegativePartition));
+        }
+        let is_known = request.is_known;
+        let answer = match &request.operation {
+            Operation::Delete => ShareStateAnswer::Done(known(is_known).map(|()| {
+                if self.entries.contains_key(share) {
+                    step.record(ShareStateRecord { share: share.clone(), change: StateChange::Forget });
+                }
+            })),
+            Operation::Initialize { state_epoch, start_offset } => {
+                let start_offset = start_offset.unwrap_or(Offset::NONE);
+                ShareStateAnswer::Done(self.initialize(share, is_known, *state_epoch, start_offset, now, step))
+            }
+            Operation::Read { leader_epoch } => {
+                ShareStateAnswer::Read(self.read(share, is_known, *leader_epoch, now, step))
+            }
+            Operation::ReadSummary => ShareStateAnswer::Summary(known(is_known).map(|()| self.summary(share))),
+            Operation::Write(write) => ShareStateAnswer::Done(self.write(share, is_known, write, now, step)),
+        };
+        step.answer(ticket, answer);
+    }
+
+    fn initialize(
+        &self,
+        share: &ShareKey,
+        is_known: bool,
+        state_epoch: i32,
+        start_offset: Offset,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Result<(), ShareStateError> {
+        let entry = self.entries.get(share);
+        if state_epoch < 0 {
+            return Err(ShareStateError::NegativeStateEpoch);
+        }
+        if entry.is_some_and(|entry| entry.state_epoch_max > state_epoch) {
+            return Err(ShareStateError::FencedStateEpoch);
+        }
+        known(is_known)?;
+        let snapshot = Snapshot {
+            snapshot_epoch: entry.map_or(0, |entry| entry.state.snapshot_epoch.wrapping_add(1)),
+            state_epoch,
+            leader_epoch: 0,
+            start_offset,
+            delivery_complete_count: if start_offset == Offset::NONE { COUNT_UNKNOWN } else { 0 },
+            created_ms: now.wall_ms,
+            written_ms: now.wall_ms,
+            batches: Vec::new(),
+        };
+        step.record(ShareStateRecord { share: share.clone(), change: StateChange::Snapshot(snapshot) });
+        Ok(())
+    }
+
+    fn read(
+        &self,
+        share: &ShareKey,
+        is_known: bool,
+        leader_epoch: i32,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Result<ReadState, ShareStateError> {
+        if leader_epoch < 0 {
+            return Err(ShareStateError::NegativeLeaderEpoch);
+        }
+        let entry = self.entry_for(share, leader_epoch)?;
+        known(is_known)?;
+        let state = &entry.state;
+        if entry.leader_epoch_max != leader_epoch {
+            let nothing = WriteState {
+                state_epoch: state.state_epoch,
+                leader_epoch,
+                start_offset: state.start_offset,
+                delivery_complete_count: state.delivery_complete_count,
+                batches: Vec::new(),
+            };
+            let change = self.written(entry, &nothing, leader_epoch, now);
+            step.record(ShareStateRecord { share: share.clone(), change });
+        }
+        Ok(ReadState {
+            state_epoch: state.state_epoch,
+            start_offset: known_offset(state.start_offset),
+            batches: state.batches.clone(),
+        })
+    }
+
+    /// The summary of a state. It is no error if there is no state.
+    fn summary(&self, share: &ShareKey) -> Summary {
+        let Some(entry) = self.entries.get(share) else {
+            return Summary { delivery_complete_count: COUNT_UNKNOWN, ..Summary::default() };
+        };
+        Summary {
+            state_epoch: entry.state.state_epoch,
+            leader_epoch: entry.state.leader_epoch,
+            start_offset: known_offset(entry.state.start_offset),
+            delivery_complete_count: entry.state.delivery_complete_count,
+        }
+    }
+
+    fn write(
+        &self,
+        share: &ShareKey,
+        is_known: bool,
+        write: &WriteState,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Result<(), ShareStateError> {
+        if write.leader_epoch < 0 {
+            return Err(ShareStateError::NegativeLeaderEpoch);
+        }
+        if write.state_epoch < 0 {
+            return Err(ShareStateError::NegativeStateEpoch);
+        }
+        let entry = self.entry_for(share, write.leader_epoch)?;
+        if entry.state_epoch_max > write.state_epoch {
+            return Err(ShareStateError::FencedStateEpoch);
+        }
+        known(is_known)?;
+        // A later leader epoch is accepted and not recorded (KAFKA-19456): only a read fences other leaders.
+        let change = self.written(entry, write, entry.state.leader_epoch, now);
+        step.record(ShareStateRecord { share: share.clone(), change });
+        Ok(())
+    }
+
+    /// The state, for a leader that no later one has replaced.
+    fn entry_for(&self, share: &ShareKey, leader_epoch: i32) -> Result<&Entry, ShareStateError> {
+        let entry = self.entries.get(share).ok_or(ShareStateError::NotInitialized)?;
+        match entry.leader_epoch_max > leader_epoch {
+            true => Err(ShareStateError::FencedLeaderEpoch),
+            false => Ok(entry),
+        }
+    }
+
+    /// The record for a write: an update, or after many updates the whole state.
+    fn written(&self, entry: &Entry, write: &WriteState, leader_epoch: i32, now: Now) -> StateChange {
+        let state = &entry.state;
+        let start_offset = write.start_offset.max(state.start_offset);
+        // The count begins at the start offset: a count from an earlier start says nothing of this one.
+        let delivery_complete_count = match write.start_offset.cmp(&state.start_offset) {
+            std::cmp::Ordering::Equal => write.delivery_complete_count.max(state.delivery_complete_count),
+            std::cmp::Ordering::Greater => write.delivery_complete_count,
+            std::cmp::Ordering::Less => state.delivery_complete_count,
+        };
+        if entry.updates < self.config.updates_per_snapshot {
+            return StateChange::Update(Update {
+                snapshot_epoch: state.snapshot_epoch,
+                leader_epoch,
+                start_offset,
+                delivery_complete_count,
+                batches: merge(&[], &write.batches, start_offset),
+            });
+        }
+        StateChange::Snapshot(Snapshot {
+            snapshot_epoch: state.snapshot_epoch.wrapping_add(1),
+            state_epoch: state.state_epoch,
+            leader_epoch,
+            start_offset,
+            delivery_complete_count,
+            created_ms: now.wall_ms,
+            written_ms: now.wall_ms,
+            batches: merge(&state.batches, &write.batches, start_offset),
+        })
+    }
+}
+
+fn known(is_known: bool) -> Result<(), ShareStateError> {
+    if is_known { Ok(()) } else { Err(ShareStateError::UnknownPartition) }
+}
+
+fn known_offset(offset: Offset) -> Option<Offset> {
+    (!offset.is_none()).then_some(offset)
+}

@@ -1,0 +1,153 @@
+//! All states of one partition as one machine. What a request does stands in `decide`, what time does in `sweeps`.
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use machine::{Failure, Machine, Now, Step, Timers};
+use protocol::Uuid;
+use record::Offset;
+
+use super::batch_combiner::merge;
+use super::periodic_tasks::Timer;
+use super::{ShareKey, ShareStateAnswer, ShareStateConfig, ShareStateRecord, Snapshot, StateChange, Update};
+
+pub(crate) struct States<T> {
+    pub(super) config: Arc<ShareStateConfig>,
+    pub(super) entries: BTreeMap<ShareKey, Entry>,
+    pub(super) timers: Timers<Timer>,
+    /// The sweep for states that rest goes on behind this one.
+    pub(super) snapshotted_up_to: Option<ShareKey>,
+    /// The offset of the next record. Only this machine writes to the partition, so offsets have no gaps.
+    pub next_offset: Offset,
+    /// Records below this offset are not needed, as soon as everything is committed that is written by now.
+    pub(super) needed_from: Option<Offset>,
+    tickets: PhantomData<T>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    /// The last snapshot with all updates since.
+    pub state: Snapshot,
+    /// The highest leader epoch so far. A leader with a lower one is fenced.
+    pub leader_epoch_max: i32,
+    /// The highest state epoch so far. A write with a lower one is fenced.
+    pub state_epoch_max: i32,
+    pub updates: u32,
+    /// The offset of the last snapshot. No record before it is needed.
+    pub snapshot_at: Offset,
+}
+
+impl<T> Machine for States<T> {
+    type Record = ShareStateRecord;
+    type Ticket = T;
+    type Answer = ShareStateAnswer;
+
+    fn apply(&mut self, record: &ShareStateRecord) {
+        let at = self.next_offset;
+        self.next_offset = at.next();
+        let known = self.entries.get_mut(&record.share);
+        match (&record.change, known) {
+            (StateChange::Forget, _) => drop(self.entries.remove(&record.share)),
+            (StateChange::Snapshot(snapshot), Some(entry)) => {
+                entry.state.clone_from(snapshot);
+                entry.snapshot_at = at;
+                if entry.updates >= self.config.updates_per_snapshot {
+                    entry.updates = 0; // As in Kafka, snapshots for other reasons do not reset the count.
+                }
+                entry.note_epochs(snapshot.leader_epoch, snapshot.state_epoch);
+            }
+            (StateChange::Snapshot(snapshot), None) => {
+                self.entries.insert(record.share.clone(), Entry::of(snapshot.clone(), at));
+            }
+            (StateChange::Update(update), Some(entry)) => entry.update(update),
+            (StateChange::Update(update), None) => {
+                // The snapshot of this update is missing: better a part of the state than none.
+                let mut entry = Entry::of(Snapshot::before(update), at);
+                entry.update(update);
+                self.entries.insert(record.share.clone(), entry);
+            }
+        }
+    }
+
+    /// Only records change a state, and clients ask again. A sweep that writes nothing goes on later.
+    fn refused(&mut self, _records: &[ShareStateRecord], _failure: Failure, now: Now, _step: &mut Step<Self>) {
+        self.timers.set(Timer::Snapshots, now.at + self.config.cold_snapshot_interval);
+    }
+
+    fn drain(&mut self) -> Vec<(T, ShareStateAnswer)> {
+        Vec::new()
+    }
+}
+
+impl<T> States<T> {
+    /// The machine must still be loaded.
+    pub fn new(config: Arc<ShareStateConfig>) -> States<T> {
+        States {
+            config,
+            entries: BTreeMap::new(),
+            timers: Timers::default(),
+            snapshotted_up_to: None,
+            next_offset: Offset::ZERO,
+            needed_from: None,
+            tickets: PhantomData,
+        }
+    }
+
+    pub fn loaded(&mut self, now: Now) {
+        self.timers.set(Timer::Pruning, now.at + self.config.prune_interval);
+        self.timers.set(Timer::Snapshots, now.at + self.config.cold_snapshot_interval);
+    }
+
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub fn delete_topics(&self, topics: &[Uuid], step: &mut Step<Self>) {
+        step.may_be_split();
+        for share in self.entries.keys().filter(|share| topics.contains(&share.topic_id)) {
+            step.record(ShareStateRecord { share: share.clone(), change: StateChange::Forget });
+        }
+    }
+}
+
+impl Snapshot {
+    /// An empty snapshot, for an update to build on.
+    fn before(update: &Update) -> Snapshot {
+        Snapshot {
+            snapshot_epoch: update.snapshot_epoch,
+            state_epoch: 0,
+            leader_epoch: update.leader_epoch,
+            start_offset: update.start_offset,
+            delivery_complete_count: update.delivery_complete_count,
+            created_ms: 0,
+            written_ms: 0,
+            batches: Vec::new(),
+        }
+    }
+}
+
+impl Entry {
+    fn of(state: Snapshot, at: Offset) -> Entry {
+        let (leader_epoch_max, state_epoch_max) = (state.leader_epoch, state.state_epoch);
+        Entry { state, leader_epoch_max, state_epoch_max, updates: 0, snapshot_at: at }
+    }
+
+    fn update(&mut self, update: &Update) {
+        let state = &mut self.state;
+        if !update.start_offset.is_none() {
+            state.start_offset = update.start_offset;
+        }
+        if update.leader_epoch != -1 {
+            state.leader_epoch = update.leader_epoch;
+        }
+        state.delivery_complete_count = update.delivery_complete_count;
+        state.batches = merge(&state.batches, &update.batches, state.start_offset);
+        self.updates += 1;
+        self.note_epochs(update.leader_epoch, self.state_epoch_max);
+    }
+
+    fn note_epochs(&mut self, leader_epoch: i32, state_epoch: i32) {
+        self.leader_epoch_max = self.leader_epoch_max.max(leader_epoch);
+        self.state_epoch_max = self.state_epoch_max.max(state_epoch);
+    }
+}

@@ -1,0 +1,129 @@
+//! How a transaction ends: by its producer, by another producer that takes its place, or by the broker when it took too
+//! long.
+use machine::{Now, Step};
+use protocol::ErrorCode;
+
+use super::request_handlers::Decided;
+use super::state_machine::Transactions;
+use super::transaction_metadata::{EPOCH_PER_TRANSACTION, is_exhausted};
+use super::{Producer, Transaction, TransactionState};
+
+impl<T> Transactions<T> {
+    pub(super) fn end_transaction(
+        &mut self,
+        transactional_id: &str,
+        producer: Producer,
+        commits: bool,
+        version: i16,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Decided {
+        let Some(entry) = self.find(transactional_id).cloned() else {
+            return Decided::Error(ErrorCode::InvalidProducerIdMapping);
+        };
+        let begins = match version >= EPOCH_PER_TRANSACTION {
+            true => check_with_epochs(&entry, producer, commits),
+            false => check_without_epochs(&entry, producer, commits),
+        };
+        match begins {
+            Err(error) => Decided::Error(error),
+            Ok(Ending::Known) => Decided::Producer(entry.producer),
+            Ok(Ending::Begins) => {
+                let is_last = version >= EPOCH_PER_TRANSACTION && entry.is_exhausted();
+                let next = if is_last { self.take_producer_id() } else { None };
+                if is_last && next.is_none() {
+                    return Decided::NeedsProducerId;
+                }
+                let prepared = entry.prepared(commits, version, next, now.wall_ms);
+                let producer = prepared.producer_afterwards();
+                self.write(transactional_id, Some(prepared), step);
+                Decided::Producer(producer)
+            }
+        }
+    }
+
+    /// Aborts the open transaction, so that its producer can write nothing more. False if a producer id is needed for
+    /// that.
+    pub(super) fn fence(
+        &mut self,
+        transactional_id: &str,
+        entry: &Transaction,
+        now_ms: i64,
+        step: &mut Step<Self>,
+    ) -> bool {
+        let is_last = self.version >= EPOCH_PER_TRANSACTION && entry.is_exhausted();
+        let next = if is_last { self.take_producer_id() } else { None };
+        if is_last && next.is_none() {
+            return false;
+        }
+        self.write(transactional_id, Some(entry.fenced(self.version, next, now_ms)), step);
+        true
+    }
+
+    /// Completes a transaction whose partitions all have the marker, unless another one is being ended by now.
+    pub fn complete(&self, transactional_id: &str, producer: Producer, now: Now, step: &mut Step<Self>) {
+        let is_meant = |entry: &&Transaction| entry.state.is_prepared() && entry.producer == producer;
+        if let Some(entry) = self.find(transactional_id).filter(is_meant) {
+            self.write(transactional_id, Some(entry.completed(now.wall_ms)), step);
+        }
+    }
+}
+
+enum Ending {
+    Begins,
+    /// The transaction has ended like this before, and the producer did not get the answer.
+    Known,
+}
+
+/// Up to version 1 the epoch stays, and a repeated request cannot be told from a request for the next transaction.
+fn check_without_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<Ending, ErrorCode> {
+    if entry.producer.id != producer.id {
+        return Err(ErrorCode::InvalidProducerIdMapping);
+    }
+    if entry.producer.epoch != producer.epoch {
+        return Err(ErrorCode::ProducerFenced);
+    }
+    match entry.state {
+        TransactionState::Ongoing => Ok(Ending::Begins),
+        TransactionState::PrepareCommit | TransactionState::PrepareAbort => Err(ErrorCode::ConcurrentTransactions),
+        TransactionState::CompleteCommit if commits => Ok(Ending::Known),
+        TransactionState::CompleteAbort if !commits => Ok(Ending::Known),
+        _ => Err(ErrorCode::InvalidTxnState),
+    }
+}
+
+/// From version 2 on the epoch tells which transaction is meant: the last one, which raised the epoch, or the present
+/// one.
+fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<Ending, ErrorCode> {
+    if entry.state.is_prepared() {
+        return Err(ErrorCode::ConcurrentTransactions);
+    }
+    let has_rotated =
+        producer.id == entry.previous_producer_id && is_exhausted(producer.epoch) && entry.producer.epoch.0 == 0;
+    if producer.id != entry.producer.id && !has_rotated {
+        return Err(ErrorCode::InvalidProducerIdMapping);
+    }
+    let is_present = producer == entry.producer;
+    let is_before = has_rotated && !is_present || producer.epoch.0 == entry.producer.epoch.0 - 1;
+    match entry.state {
+        TransactionState::Ongoing if is_present => Ok(Ending::Begins),
+        TransactionState::CompleteCommit | TransactionState::CompleteAbort if is_before => {
+            match entry.state.is_commit() == commits {
+                true if entry.client_version >= EPOCH_PER_TRANSACTION => Ok(Ending::Known),
+                // The last transaction has not raised the epoch, so it was another producer's, which took the place of
+                // this one. Kafka gives the sender the present epoch here, and lets it write again.
+                true => Err(ErrorCode::ProducerFenced),
+                false => Err(ErrorCode::InvalidTxnState),
+            }
+        }
+        // Nothing was written: there is nothing to commit, and an abort only raises the epoch.
+        TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort if is_present => {
+            if commits {
+                Err(ErrorCode::InvalidTxnState)
+            } else {
+                Ok(Ending::Begins)
+            }
+        }
+        _ => Err(ErrorCode::ProducerFenced),
+    }
+}

@@ -1,0 +1,80 @@
+//! Timers: transactions that took too long are aborted, and ids that nobody uses are forgotten.
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::{Now, Step};
+
+use super::state_machine::Transactions;
+use super::{Transaction, TransactionState};
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Timer {
+    Expiration,
+    Timeouts,
+}
+
+/// A sweep pauses after this many records, so that requests are served in between.
+const RECORDS_MAX: usize = 1000;
+const PAUSE: Duration = Duration::from_millis(1);
+/// The timeout of a transaction that another system commits (KIP-939).
+const WITHOUT_TIMEOUT: i32 = i32::MAX;
+
+impl<T> Transactions<T> {
+    pub fn timer(&mut self, timer: Timer, now: Now, step: &mut Step<Self>) {
+        step.may_be_split();
+        match timer {
+            Timer::Expiration => self.forget_unused(now, step),
+            Timer::Timeouts => self.abort_late(now, step),
+        }
+    }
+
+    fn abort_late(&mut self, now: Now, step: &mut Step<Self>) {
+        let seen_before = std::mem::take(&mut self.first_seen);
+        let mut late: Vec<(Arc<str>, Transaction)> = Vec::new();
+        for (transactional_id, transaction) in &self.entries {
+            if transaction.state != TransactionState::Ongoing || transaction.timeout_ms == WITHOUT_TIMEOUT {
+                continue;
+            }
+            let key = (transactional_id.clone(), transaction.started_ms);
+            let first_seen = seen_before.get(&key).copied().unwrap_or(now.at);
+            self.first_seen.insert(key, first_seen);
+            let seen_ms = (now.at - first_seen).as_millis() as i64;
+            let age_ms = now.expiry_ms.saturating_sub(transaction.started_ms).max(seen_ms);
+            if age_ms > transaction.timeout_ms.into() && late.len() < RECORDS_MAX {
+                late.push((transactional_id.clone(), transaction.clone()));
+            }
+        }
+        let has_more = late.len() == RECORDS_MAX;
+        for (transactional_id, transaction) in late {
+            if self.fence(&transactional_id, &transaction, now.wall_ms, step) {
+                tracing::info!(
+                    transactional_id = &*transactional_id,
+                    timeout_ms = transaction.timeout_ms,
+                    "a transaction takes too long: it is being aborted"
+                );
+            } else {
+                self.lacks_producer_id = true; // The next sweep aborts the transaction.
+            }
+        }
+        let pause = if has_more && !self.lacks_producer_id { PAUSE } else { self.config.timeout_check_interval };
+        self.timers.set(Timer::Timeouts, now.at + pause);
+    }
+
+    fn forget_unused(&mut self, now: Now, step: &mut Step<Self>) {
+        let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let unused_since_ms = now.expiry_ms.saturating_sub(self.config.expiration.as_millis() as i64);
+        for (transactional_id, transaction) in self.entries.range::<Arc<str>, _>((from, Bound::Unbounded)) {
+            let is_idle = transaction.state != TransactionState::Ongoing && !transaction.state.is_prepared();
+            if is_idle && transaction.updated_ms <= unused_since_ms {
+                self.write(transactional_id, None, step);
+            }
+            if step.records().len() >= RECORDS_MAX {
+                self.expired_up_to = Some(transactional_id.clone());
+                break;
+            }
+        }
+        let pause = if self.expired_up_to.is_some() { PAUSE } else { self.config.expiration_check_interval };
+        self.timers.set(Timer::Expiration, now.at + pause);
+    }
+}

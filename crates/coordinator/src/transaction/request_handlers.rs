@@ -1,0 +1,169 @@
+//! Decides which producer speaks for a transactional id, and which partitions its transaction has. The checks and their
+//! order are those of Kafka's `TransactionCoordinator`.
+use machine::{Now, Step};
+use protocol::ErrorCode;
+use record::ProducerEpoch;
+
+use super::state_machine::Transactions;
+use super::transaction_metadata::is_exhausted;
+use super::{Partitions, Producer, Transaction, TransactionAnswer, TransactionRequest, TransactionState};
+
+/// The producer that speaks for a transactional id from now on, or why none can be named.
+pub(super) enum Decided {
+    Error(ErrorCode),
+    NeedsProducerId,
+    Producer(Producer),
+}
+
+impl Decided {
+    pub fn answer(self) -> TransactionAnswer {
+        match self {
+            Decided::Error(error) => TransactionAnswer::Producer(Err(error)),
+            Decided::NeedsProducerId => TransactionAnswer::NeedsProducerId,
+            Decided::Producer(producer) => TransactionAnswer::Producer(Ok(producer)),
+        }
+    }
+}
+
+impl<T> Transactions<T> {
+    pub fn decide(&mut self, request: TransactionRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+        let answer = match request {
+            TransactionRequest::AddPartitions { transactional_id, producer, partitions, version } => {
+                TransactionAnswer::Added(self.add_partitions(
+                    &transactional_id,
+                    producer,
+                    &partitions,
+                    version,
+                    now,
+                    step,
+                ))
+            }
+            TransactionRequest::EndTransaction { transactional_id, producer, commits, version } => {
+                self.end_transaction(&transactional_id, producer, commits, version, now, step).answer()
+            }
+            TransactionRequest::InitProducerId { transactional_id, timeout_ms, known } => {
+                self.init_producer_id(&transactional_id, timeout_ms, known, now, step).answer()
+            }
+            TransactionRequest::VerifyPartitions { transactional_id, producer, partitions } => {
+                TransactionAnswer::Verified(self.verify_partitions(&transactional_id, producer, partitions))
+            }
+        };
+        step.answer(ticket, answer);
+    }
+
+    fn init_producer_id(
+        &mut self,
+        transactional_id: &str,
+        timeout_ms: i32,
+        known: Option<Producer>,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Decided {
+        let now_ms = now.wall_ms;
+        let Some(entry) = self.find(transactional_id).cloned() else {
+            let Some(id) = self.take_producer_id() else { return Decided::NeedsProducerId };
+            return self.begin(transactional_id, Transaction::new(id, timeout_ms, now_ms), step);
+        };
+        // The producer may change when the transaction is complete. Nobody may hear of that before.
+        if entry.state.is_prepared() {
+            return Decided::Error(ErrorCode::ConcurrentTransactions);
+        }
+        if known.is_some_and(|known| !may_speak(known, &entry)) {
+            return Decided::Error(ErrorCode::ProducerFenced);
+        }
+        let known_epoch = known.map(|known| known.epoch);
+        match entry.state {
+            // The client asks again, and then gets the epoch behind the one that fences.
+            TransactionState::Ongoing => match self.fence(transactional_id, &entry, now_ms, step) {
+                true => Decided::Error(ErrorCode::ConcurrentTransactions),
+                false => Decided::NeedsProducerId,
+            },
+            _ if entry.is_exhausted() => {
+                if known_epoch.is_some_and(|epoch| epoch != entry.producer.epoch) {
+                    return Decided::Error(ErrorCode::UnknownServerError); // Kafka throws here.
+                }
+                let Some(id) = self.take_producer_id() else { return Decided::NeedsProducerId };
+                self.begin(transactional_id, entry.rotated(id, known_epoch, timeout_ms, now_ms), step)
+            }
+            _ => match known_epoch {
+                Some(epoch) if epoch != entry.producer.epoch && epoch == entry.last_epoch => {
+                    // The client did not get the answer, and asks again.
+                    let again = Transaction { timeout_ms, updated_ms: now_ms, ..entry };
+                    self.begin(transactional_id, again, step)
+                }
+                Some(epoch) if epoch != entry.producer.epoch => Decided::Error(ErrorCode::ProducerFenced),
+                _ => self.begin(transactional_id, entry.begun_anew(known_epoch, timeout_ms, now_ms), step),
+            },
+        }
+    }
+
+    fn begin(&mut self, transactional_id: &str, next: Transaction, step: &mut Step<Self>) -> Decided {
+        let producer = next.producer;
+        let next = Transaction { state: TransactionState::Empty, started_ms: -1, ..next };
+        self.write(transactional_id, Some(next), step);
+        Decided::Producer(producer)
+    }
+
+    fn add_partitions(
+        &mut self,
+        transactional_id: &str,
+        producer: Producer,
+        partitions: &Partitions,
+        version: i16,
+        now: Now,
+        step: &mut Step<Self>,
+    ) -> Result<(), ErrorCode> {
+        if self.find(transactional_id).is_some_and(|entry| entry.state.is_prepared()) {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
+        let entry = self.entry_of(transactional_id, producer)?;
+        let has_all = missing(partitions.clone(), entry).is_empty();
+        if entry.state != TransactionState::Ongoing || !has_all {
+            let next = entry.with_partitions(partitions, version, now.wall_ms);
+            self.write(transactional_id, Some(next), step);
+        }
+        Ok(())
+    }
+
+    fn verify_partitions(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        partitions: Partitions,
+    ) -> Result<Partitions, ErrorCode> {
+        Ok(missing(partitions, self.entry_of(transactional_id, producer)?))
+    }
+
+    /// The entry of this id, if the producer speaks for it and no transaction is being ended.
+    fn entry_of(&self, transactional_id: &str, producer: Producer) -> Result<&Transaction, ErrorCode> {
+        let entry = self.find(transactional_id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        if entry.producer.id != producer.id {
+            Err(ErrorCode::InvalidProducerIdMapping)
+        } else if entry.producer.epoch != producer.epoch {
+            Err(ErrorCode::ProducerFenced)
+        } else if entry.state.is_prepared() {
+            Err(ErrorCode::ConcurrentTransactions)
+        } else {
+            Ok(entry)
+        }
+    }
+}
+
+/// Whether this producer may go on. The one before may only if its epochs were used up: the client may not know its new
+/// id.
+fn may_speak(known: Producer, entry: &Transaction) -> bool {
+    entry.producer.epoch == ProducerEpoch::NONE
+        || known.id == entry.producer.id
+        || known.id == entry.previous_producer_id && is_exhausted(known.epoch)
+}
+
+/// The part of `partitions` that the transaction does not have.
+fn missing(mut partitions: Partitions, entry: &Transaction) -> Partitions {
+    partitions.retain(|topic, indexes| {
+        if let Some(known) = entry.partitions.get(topic) {
+            indexes.retain(|index| !known.contains(index));
+        }
+        !indexes.is_empty()
+    });
+    partitions
+}

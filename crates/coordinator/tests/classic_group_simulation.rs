@@ -1,0 +1,329 @@
+//! Random lives of groups under a log that lags, refuses and fails. Whatever happens: every ticket is answered once; what
+//! is acknowledged is committed; a generation has one leader and grows; a member gets what its leader assigned to it in
+//! that generation, or nothing; an offset counts if it is the last in the log that stands outside of a transaction or in
+//! a committed one; and what a restart finds is what the log says.
+
+mod client_actions;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coordinator::{Answers, GroupAnswer, GroupConfig, GroupRecord, GroupRequest};
+use machine::AppendError;
+use protocol::ErrorCode;
+use protocol::join_group_response::JoinGroupResponse;
+use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use record::Offset;
+
+use crate::support::{World, caller, error_code, log_model};
+
+const LIVES: u64 = 200;
+const EVENTS_PER_LIFE: usize = 500;
+const GROUPS: [&str; 2] = ["g", "h"];
+
+#[test]
+fn whatever_happens() {
+    let mut counts = BTreeMap::new();
+    for seed in 0..LIVES {
+        Life::new(seed).live(&mut counts);
+    }
+    println!("{counts:?}");
+    for what in [
+        "joined",
+        "synced",
+        "committed",
+        "committed in transactions",
+        "ended transactions",
+        "failed",
+        "restarts",
+        "losses",
+        "refusals",
+        "skipped assignments",
+        "unstable offsets",
+    ] {
+        assert!(counts.get(what).is_some_and(|count| *count >= 50), "hardly any {what}: {counts:?}");
+    }
+}
+
+/// A client that takes part, though not always in the right order.
+#[derive(Clone, Default)]
+struct Client {
+    group: &'static str,
+    instance_id: Option<String>,
+    member_id: String,
+    generation: i32,
+    leads: bool,
+    synced: bool,
+    /// The members that the client leads.
+    members: Vec<String>,
+    /// The ticket of the answer that the client waits for.
+    ticket: Option<String>,
+}
+
+struct Asked {
+    /// None if the request is a producer's, or about its transaction.
+    client: Option<usize>,
+    /// The end of the log once the request was decided.
+    log_end: Offset,
+    generation: i32,
+    /// How many groups of this name had been deleted.
+    deleted: usize,
+}
+
+struct Life {
+    seed: u64,
+    state: u64,
+    world: World,
+    clients: Vec<Client>,
+    tickets: usize,
+    waiting: BTreeMap<String, Asked>,
+    /// The newest generation of each group that a member was told, and the leader of that generation.
+    generations: BTreeMap<&'static str, (i32, String)>,
+    deleted: BTreeMap<String, usize>,
+}
+
+impl Life {
+    fn new(seed: u64) -> Life {
+        let mut life = Life {
+            seed,
+            state: seed,
+            world: World::new(GroupConfig {
+                initial_rebalance_delay: Duration::from_millis(if seed.is_multiple_of(2) { 0 } else { 500 }),
+                members_max: if seed.is_multiple_of(5) { 3 } else { 100 },
+                retention: Duration::from_secs(40),
+                retention_check_interval: Duration::from_secs(15),
+                ..GroupConfig::default()
+            }),
+            clients: Vec::new(),
+            tickets: 0,
+            waiting: BTreeMap::new(),
+            generations: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+        };
+        life.world.held = true; // This test moves the high watermark itself.
+        for index in 0..7 {
+            let instance_id = (index % 3 == 0).then(|| format!("i{index}"));
+            life.clients.push(Client { group: GROUPS[index % 2], instance_id, generation: -1, ..Client::default() });
+        }
+        life
+    }
+
+    fn live(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
+        for _ in 0..EVENTS_PER_LIFE {
+            self.event(counts);
+            let waiting = self.waiting.len();
+            assert_eq!(self.world.shard.tickets(), waiting, "life {}: tickets are lost or made up", self.seed);
+            if self.world.shard.is_lost() {
+                assert_eq!(waiting, 0, "life {}: a loss answers everyone", self.seed);
+                *counts.entry("losses").or_default() += 1;
+                self.restart(counts);
+            }
+        }
+        self.commit_up_to(self.world.log.end(), counts);
+        self.check_offsets(counts);
+        self.restart(counts);
+        self.check_offsets(counts);
+    }
+
+    fn event(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
+        match self.below(100) {
+            0..12 => {
+                let span = if self.below(12) == 0 { 12_000 } else { self.below(800) };
+                let answers = self.world.advance(Duration::from_millis(span as u64));
+                self.take(answers, counts);
+            }
+            12..40 => {
+                let (from, to) = (self.world.high_watermark.0, self.world.log.end().0);
+                let some = from + self.below((to - from + 1) as usize) as i64;
+                let up_to = if self.below(3) == 0 { some } else { to };
+                self.commit_up_to(Offset(up_to), counts);
+            }
+            40 => {
+                let errors = [
+                    AppendError::TooLarge,
+                    AppendError::NotEnoughReplicas,
+                    AppendError::TooLarge,
+                    AppendError::NotLeader,
+                ];
+                self.world.log.refuse_next = Some(errors[self.below(errors.len())]);
+                *counts.entry("refusals").or_default() += 1;
+            }
+            41 if self.below(8) == 0 => self.restart(counts),
+            42..47 => self.act_in_transaction(counts),
+            _ => {
+                let index = self.below(self.clients.len());
+                self.act(index, counts);
+            }
+        }
+    }
+
+    fn commit_up_to(&mut self, offset: Offset, counts: &mut BTreeMap<&'static str, usize>) {
+        self.world.high_watermark = offset;
+        let answers = self.world.shard.committed(offset);
+        self.take(answers, counts);
+    }
+
+    fn restart(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
+        *counts.entry("restarts").or_default() += 1;
+        let unused = World::new(GroupConfig::default()).shard;
+        let answers = std::mem::replace(&mut self.world.shard, unused).resign();
+        self.take(answers, counts);
+        assert!(self.waiting.is_empty(), "life {}: who resigns answers everyone", self.seed);
+        let answers = self.world.restart();
+        assert!(answers.is_empty());
+        // A generation that no member has synced is forgotten.
+        self.generations =
+            GROUPS.map(|group| (group, (log_model::generation(&self.world.log.records, group), String::new()))).into();
+    }
+
+    fn take(&mut self, answers: Answers<String>, counts: &mut BTreeMap<&'static str, usize>) {
+        for record in self.world.log.appended.drain(..) {
+            if let GroupRecord::GroupMetadata { group_id, value: None } = record {
+                self.generations.retain(|group, _| *group != group_id); // The next group of this name begins anew.
+                *self.deleted.entry(group_id).or_default() += 1;
+            }
+        }
+        for (ticket, answer) in answers {
+            let asked = self.waiting.remove(&ticket);
+            let asked = asked.unwrap_or_else(|| panic!("life {}: {ticket} is answered again: {answer:?}", self.seed));
+            let Some(client) = asked.client else {
+                if error_code(&answer) == 0 {
+                    let ends = matches!(answer, GroupAnswer::EndTransaction(_));
+                    let what = if ends { "ended transactions" } else { "committed in transactions" };
+                    *counts.entry(what).or_default() += 1;
+                    self.check_acknowledged(&asked);
+                }
+                continue;
+            };
+            if self.clients[client].ticket.as_ref() != Some(&ticket) {
+                continue; // The client that asked is gone.
+            }
+            self.clients[client].ticket = None;
+            if error_code(&answer) != 0 {
+                *counts.entry("failed").or_default() += 1;
+                self.failed(client, &answer);
+                continue;
+            }
+            match answer {
+                GroupAnswer::JoinGroup(join) => self.joined(client, &asked, join, counts),
+                GroupAnswer::SyncGroup(sync) => {
+                    *counts.entry("synced").or_default() += 1;
+                    self.clients[client].synced = true;
+                    self.check_acknowledged(&asked);
+                    let assignment = String::from_utf8(sync.assignment.to_vec()).expect("ours");
+                    if let Some((generation, member_id)) = assignment.split_once('/') {
+                        assert_eq!(generation, asked.generation.to_string(), "life {}", self.seed);
+                        let client = &self.clients[client];
+                        // A static member goes on with what the one before it was assigned.
+                        assert!(client.instance_id.is_some() || member_id == client.member_id, "life {}", self.seed);
+                    }
+                }
+                GroupAnswer::OffsetCommit(_) => {
+                    *counts.entry("committed").or_default() += 1;
+                    self.check_acknowledged(&asked);
+                }
+                GroupAnswer::LeaveGroup(_) => {
+                    let client = &mut self.clients[client];
+                    (client.member_id, client.generation) = (String::new(), -1);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn deleted(&self, group: &str) -> usize {
+        self.deleted.get(group).copied().unwrap_or_default()
+    }
+
+    fn joined(
+        &mut self,
+        index: usize,
+        asked: &Asked,
+        join: JoinGroupResponse,
+        counts: &mut BTreeMap<&'static str, usize>,
+    ) {
+        *counts.entry(if join.skip_assignment { "skipped assignments" } else { "joined" }).or_default() += 1;
+        let is_of_a_former_group = asked.deleted < self.deleted(self.clients[index].group);
+        let client = &mut self.clients[index];
+        client.member_id.clone_from(&join.member_id);
+        client.generation = join.generation_id;
+        client.synced = false;
+        client.leads = join.leader == join.member_id;
+        client.members = join.members.iter().map(|member| member.member_id.clone()).collect();
+        assert!(join.members.is_empty() || client.leads, "life {}: only the leader learns who is there", self.seed);
+        assert!(!client.leads || !client.members.is_empty(), "life {}: a leader has to know the members", self.seed);
+        assert!(
+            !client.leads || client.members.contains(&join.member_id),
+            "life {}: the leader is a member",
+            self.seed
+        );
+        if is_of_a_former_group {
+            return; // The answer was decided before the deletion, and waited for the log.
+        }
+        let (generation, leader) = self.generations.entry(client.group).or_insert((-1, String::new()));
+        assert!(join.generation_id >= *generation, "life {}: generation {generation}, then {join:?}", self.seed);
+        let is_static = |member_id: &str| member_id.starts_with('i');
+        if join.generation_id == *generation && !leader.is_empty() && !is_static(leader) {
+            assert_eq!(join.leader, *leader, "life {}: a generation has one leader", self.seed);
+        }
+        (*generation, *leader) = (join.generation_id, join.leader);
+    }
+
+    fn failed(&mut self, index: usize, answer: &GroupAnswer) {
+        use protocol::ErrorCode::{IllegalGeneration, MemberIdRequired, RebalanceInProgress, UnknownMemberId};
+        let code = error_code(answer);
+        let client = &mut self.clients[index];
+        match answer {
+            GroupAnswer::JoinGroup(join) if code == MemberIdRequired.code() => {
+                client.member_id.clone_from(&join.member_id)
+            }
+            _ if code == RebalanceInProgress.code() || code == IllegalGeneration.code() => client.generation = -1,
+            _ if code == UnknownMemberId.code() => (client.member_id, client.generation) = (String::new(), -1),
+            _ => {}
+        }
+    }
+
+    /// Nothing is acknowledged whose records are not committed.
+    fn check_acknowledged(&self, asked: &Asked) {
+        let (high_watermark, log_end) = (self.world.high_watermark, asked.log_end);
+        assert!(high_watermark >= log_end, "life {}: acknowledged at {high_watermark}, needs {log_end}", self.seed);
+    }
+
+    /// What is fetched is what the log says: the last offset that counts, unless a transaction is open there.
+    fn check_offsets(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
+        let said = log_model::offsets(&self.world.log.records);
+        for group in GROUPS {
+            for partition in 0..2 {
+                let offsets = said.get(&(group.to_owned(), partition)).map(Vec::as_slice).unwrap_or_default();
+                let counting = offsets.iter().rev().find(|(producer_id, _)| producer_id.is_none());
+                let last = counting.map_or(-1, |(_, offset)| *offset);
+                assert_eq!(self.fetch(group, partition, false), (last, 0), "life {}", self.seed);
+                let is_open = offsets.iter().any(|(producer_id, _)| producer_id.is_some());
+                let stable = if is_open { (-1, ErrorCode::UnstableOffsetCommit.code()) } else { (last, 0) };
+                assert_eq!(self.fetch(group, partition, true), stable, "life {}", self.seed);
+                *counts.entry("unstable offsets").or_default() += usize::from(is_open);
+            }
+        }
+    }
+
+    /// The committed offset, and the error.
+    fn fetch(&mut self, group: &str, partition: i32, require_stable: bool) -> (i64, i16) {
+        let topic =
+            OffsetFetchRequestTopics { name: "t".to_owned(), partition_indexes: vec![partition], ..Default::default() };
+        let group =
+            OffsetFetchRequestGroup { group_id: group.to_owned(), topics: Some(vec![topic]), ..Default::default() };
+        let answers = self.world.request(&caller(9), GroupRequest::OffsetFetch { group, require_stable }, "check");
+        let (_, answer) = answers.into_iter().find(|(ticket, _)| ticket == "check").expect("all is committed");
+        let found = &answer.into_offset_fetch(9).topics[0].partitions[0];
+        (found.committed_offset, found.error_code)
+    }
+
+    /// splitmix64
+    fn below(&mut self, bound: usize) -> usize {
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.state;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((z ^ (z >> 31)) % bound as u64) as usize
+    }
+}

@@ -1,0 +1,161 @@
+//! Drives both coordinators: each event goes to Kafka's and to ours, and has to come to the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use coordinator::{Answers, GroupAnswer, GroupConfig, GroupRecord, GroupRequest};
+use protocol::{ApiKey, ErrorCode, Message};
+
+use crate::kafka_process::{Kafka, Outcome};
+use crate::normalization::{api, comparable, outcome, sorted};
+use crate::support::{self, World, caller, formatting};
+
+/// A request as bytes for Kafka and as a struct for us.
+pub type Asked = (ApiKey, i16, Vec<u8>, GroupRequest);
+
+pub fn encode<M: Message>(request: &M, version: i16) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    request.encode(version, &mut bytes).unwrap_or_else(|error| panic!("{error:?}: {request:?}"));
+    bytes
+}
+
+#[derive(Default)]
+pub struct Seen {
+    pub answers: BTreeMap<(&'static str, &'static str), usize>,
+    pub records: usize,
+}
+
+impl Seen {
+    /// Prints what has been compared, and checks that all of `wanted` has come up.
+    pub fn check(&self, wanted: &[(&'static str, &'static str)]) {
+        println!("{} answers, {} records", self.answers.values().sum::<usize>(), self.records);
+        for ((api, error), count) in &self.answers {
+            println!("{count:6} {api} {error}");
+        }
+        for (api, error) in wanted {
+            assert!(self.answers.contains_key(&(*api, *error)), "{api} {error} never came up");
+        }
+    }
+}
+
+pub struct Both {
+    pub ours: World,
+    /// A consumer group that becomes a classic one has the leader that comes first in Kafka's hash map.
+    pub any_leader: bool,
+    /// Kafka has answered with an exception that nobody expected: it fails on a classic group that rebalances while a
+    /// member does not know the protocol of the last generation. Ours goes on.
+    pub is_over: bool,
+    seed: u64,
+    tickets: usize,
+    /// API and version of each request that has not been answered by both.
+    open: BTreeMap<String, (ApiKey, i16)>,
+    /// Tickets that only ours has answered so far, with the error.
+    ours_alone: BTreeMap<String, i16>,
+    /// The last events, told when something differs.
+    told: Vec<String>,
+}
+
+impl Both {
+    /// `properties` say to Kafka what `config` says to us.
+    pub fn begin(seed: u64, config: GroupConfig, properties: &str, kafka: &mut Kafka) -> Both {
+        kafka.begin(properties);
+        let (open, ours_alone) = (BTreeMap::new(), BTreeMap::new());
+        Both {
+            ours: World::new(config),
+            any_leader: false,
+            is_over: false,
+            seed,
+            tickets: 0,
+            open,
+            ours_alone,
+            told: Vec::new(),
+        }
+    }
+
+    pub fn request(&mut self, asked: Asked, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
+        let (key, version, body, request) = asked;
+        self.tickets += 1;
+        let ticket = format!("{}", self.tickets);
+        self.tell(formatting::shorten(&format!("{ticket}: v{version} {request:?}")));
+        self.open.insert(ticket.clone(), (key, version));
+        let answers = self.ours.request(&caller(version), request, &ticket);
+        let theirs = kafka.request(key.code(), version, &ticket, &body);
+        self.compare(answers, theirs, seen)
+    }
+
+    pub fn advance(&mut self, milliseconds: i64, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
+        self.tell(format!("advance {milliseconds}"));
+        let answers = self.ours.advance(Duration::from_millis(milliseconds as u64));
+        self.compare(answers, kafka.advance(milliseconds), seen)
+    }
+
+    /// Loads both coordinators anew. Waiting requests learn that this is the coordinator no longer.
+    pub fn restart(&mut self, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
+        self.tell("restart".to_owned());
+        let unused = World::new(GroupConfig::default()).shard;
+        let mut answers = std::mem::replace(&mut self.ours.shard, unused).resign();
+        answers.extend(self.ours.restart());
+        self.compare(answers, kafka.load(), seen)
+    }
+
+    /// Compares answers and records. Returns what both have answered.
+    pub fn compare(&mut self, answers: Answers<String>, theirs: Outcome, seen: &mut Seen) -> Vec<GroupAnswer> {
+        let mut ours: BTreeMap<String, GroupAnswer> = answers.into_iter().collect();
+        let mut answered = Vec::new();
+        for (ticket, bytes) in theirs.answers {
+            let Some((key, version)) = self.open.remove(&ticket) else {
+                panic!(
+                    "{}\nKafka alone answers {ticket}; we did with {:?}",
+                    self.story(),
+                    self.ours_alone.get(&ticket)
+                );
+            };
+            let Some(answer) = ours.remove(&ticket) else {
+                panic!("{}\nKafka alone answers {ticket}: {bytes:?}", self.story());
+            };
+            if key == ApiKey::ConsumerGroupHeartbeat && bytes[4..6] == [0xff; 2] {
+                self.is_over = true;
+                return answered;
+            }
+            answered.push(answer.clone());
+            *seen.answers.entry((api(&answer), outcome(&answer))).or_default() += 1;
+            let (ours, theirs) = comparable(key, version, answer, &bytes);
+            assert!(ours == theirs, "{}\nto {ticket} Kafka says {theirs}\nand we say {ours}", self.story());
+        }
+        // Kafka drops a join or sync whose member asks again or is gone: the client waits until its request times out.
+        for (ticket, answer) in ours {
+            let code = support::error_code(&answer);
+            let dropped = [ErrorCode::RebalanceInProgress.code(), ErrorCode::UnknownMemberId.code()].contains(&code)
+                && matches!(answer, GroupAnswer::JoinGroup(_) | GroupAnswer::SyncGroup(_));
+            assert!(dropped, "{}\nwe alone answer {ticket}: {answer:?}", self.story());
+            self.open.remove(&ticket);
+            self.ours_alone.insert(ticket, code);
+        }
+        let ours = self.ours.log.appended.drain(..);
+        let ours: Vec<GroupRecord> =
+            ours.filter(|record| !matches!(record, GroupRecord::TransactionEnd { .. })).collect();
+        seen.records += ours.len();
+        let comparable = |key, value| sorted(key, value, self.any_leader);
+        let ours: BTreeSet<_> = ours.iter().map(|record| comparable(record.key(), record.value())).collect();
+        let theirs = theirs.records.into_iter().filter(|(key, value)| !is_left_out(key, value.as_deref()));
+        let theirs: BTreeSet<_> = theirs.map(|(key, value)| comparable(key, value)).collect();
+        assert!(ours == theirs, "{}\nKafka writes {theirs:?}\nand we write {ours:?}", self.story());
+        answered
+    }
+
+    pub fn tell(&mut self, event: String) {
+        self.told.push(event);
+    }
+
+    fn story(&self) -> String {
+        let from = self.told.len().saturating_sub(40);
+        format!("life {}\n{}", self.seed, self.told[from..].join("\n"))
+    }
+}
+
+/// With a group Kafka also deletes the topics' metadata that brokers before 4.1 wrote, whether or not there is any.
+/// Ottla never writes these records.
+fn is_left_out(key: &[u8], value: Option<&[u8]>) -> bool {
+    const SUBSCRIPTION_METADATA: [u8; 2] = [0, 4];
+    key.starts_with(&SUBSCRIPTION_METADATA) && value.is_none()
+}
