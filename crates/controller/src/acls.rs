@@ -14,8 +14,8 @@ use protocol::remove_access_control_entry_record::RemoveAccessControlEntryRecord
 use protocol::{ErrorCode, Uuid};
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, RECORDS_MAX, too_many_records};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 
 pub fn create_refused(request: &CreateAclsRequest, code: ErrorCode) -> CreateAclsResponse {
     all_created(request, |_| Err(refusal(code)))
@@ -34,21 +34,21 @@ fn refusal(code: ErrorCode) -> ApiError {
 }
 
 /// Creates entries. One that exists already is no error, and makes no record.
-pub fn create(machine: &Machine, request: &CreateAclsRequest) -> Decision<CreateAclsResponse> {
+pub fn create(state: &ControllerState, request: &CreateAclsRequest) -> Decision<CreateAclsResponse> {
     if request.creations.iter().any(is_filter) {
         return Decision::nothing(create_refused(request, ErrorCode::UnknownServerError));
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     let mut outcomes = Vec::with_capacity(request.creations.len());
     for wanted in &request.creations {
         let checked = check_name(wanted);
         // Kafka drops entries with a wrong name before it asks the authorizer, so the limit below does not concern them.
         let is_asked = checked.is_ok();
-        let outcome = checked.and_then(|()| check(&machine.image, wanted)).map(|()| {
+        let outcome = checked.and_then(|()| check(&state.image, wanted)).map(|()| {
             let entry = entry(wanted);
             let is_too_much = draft.records().len() > RECORDS_MAX;
             if !is_too_much && !draft.image().acls.says(&entry) {
-                let id = new_id(machine, draft.image());
+                let id = new_id(state, draft.image());
                 draft.push(AccessControlEntryRecord { id, ..entry });
             }
         });
@@ -56,12 +56,12 @@ pub fn create(machine: &Machine, request: &CreateAclsRequest) -> Decision<Create
     }
     let is_too_much = draft.records().len() > RECORDS_MAX;
     let mut outcomes = outcomes.into_iter();
-    let answer = all_created(request, |_| match outcomes.next().expect("each creation has an outcome") {
+    let response = all_created(request, |_| match outcomes.next().expect("each creation has an outcome") {
         (true, _) if is_too_much => Err(too_many_records()),
         (_, outcome) => outcome,
     });
-    let draft = if is_too_much { Draft::default() } else { draft };
-    Decision { draft, answer, note: None }
+    let draft = if is_too_much { ImageDraft::default() } else { draft };
+    Decision { draft, response, note: None }
 }
 
 fn all_created(
@@ -100,9 +100,9 @@ fn entry(wanted: &AclCreation) -> AccessControlEntryRecord {
 }
 
 /// A new id for an entry, made like the ids of topics.
-fn new_id(machine: &Machine, image: &Image) -> Uuid {
+fn new_id(state: &ControllerState, image: &Image) -> Uuid {
     loop {
-        let id = Uuid(machine.new_topic_id().0);
+        let id = Uuid(state.new_topic_id().0);
         if !image.acls.has(&id) {
             return id;
         }
@@ -155,10 +155,10 @@ fn check_host(image: &Image, host: &str) -> Result<(), ApiError> {
 }
 
 /// Deletes what the filters match. If that is too much, nothing is deleted: a client could overlook that a part remains.
-pub fn delete(machine: &Machine, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
+pub fn delete(state: &ControllerState, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
     let mut gone = BTreeSet::new();
     let mut is_too_much = false;
-    let mut answer = all_deleted(request, |filter| {
+    let mut response = all_deleted(request, |filter| {
         let filter = filter_of(filter);
         match filter.are_known() {
             (false, _) => return Err(invalid("Unknown patternFilter.")),
@@ -166,25 +166,25 @@ pub fn delete(machine: &Machine, request: &DeleteAclsRequest) -> Decision<Delete
             _ => {}
         }
         let mut matching = Vec::new();
-        for entry in machine.image.acls.iter().filter(|entry| filter.matches(entry)) {
+        for entry in state.image.acls.iter().filter(|entry| filter.matches(entry)) {
             if is_too_much || gone.len() >= RECORDS_MAX {
                 is_too_much = true;
                 break;
             }
             gone.insert(entry.id);
-            matching.push(told_entry(entry));
+            matching.push(matching_acl(entry));
         }
         Ok(matching)
     });
-    let mut draft = Draft::default();
+    let mut draft = ImageDraft::default();
     if is_too_much {
         let text = format!("Cannot remove more than {RECORDS_MAX} acls in a single delete operation.");
-        answer = all_deleted(request, |_| Err(invalid(text.clone())));
+        response = all_deleted(request, |_| Err(invalid(text.clone())));
     } else if !gone.is_empty() {
-        draft = Draft::of(&machine.image);
+        draft = ImageDraft::of(&state.image);
         gone.into_iter().for_each(|id| draft.push(RemoveAccessControlEntryRecord { id, ..Default::default() }));
     }
-    Decision { draft, answer, note: None }
+    Decision { draft, response, note: None }
 }
 
 fn all_deleted(
@@ -214,7 +214,7 @@ fn filter_of(filter: &DeleteAclsFilter) -> AclFilter<'_> {
     }
 }
 
-fn told_entry(entry: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
+fn matching_acl(entry: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl {
         resource_type: entry.resource_type,
         resource_name: entry.resource_name.clone(),
@@ -231,7 +231,7 @@ fn told_entry(entry: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::test_controller::World;
+    use crate::tests::test_controller::TestController;
 
     fn wanted(name: &str) -> AclCreation {
         AclCreation {
@@ -246,20 +246,20 @@ mod tests {
         }
     }
 
-    fn ask(world: &mut World, names: impl IntoIterator<Item = String>) -> Vec<i16> {
+    fn send(world: &mut TestController, names: impl IntoIterator<Item = String>) -> Vec<i16> {
         let creations = names.into_iter().map(|name| wanted(&name)).collect();
         let request = CreateAclsRequest { creations, ..Default::default() };
-        let response = world.carry_out(create(&world.machine, &request));
+        let response = world.execute(create(&world.state, &request));
         response.results.iter().map(|result| result.error_code).collect()
     }
 
     #[test]
     fn an_entry_is_made_once_and_found_again() {
-        let mut world = World::new();
+        let mut world = TestController::new();
         let name = |name: &str| name.to_owned();
-        assert_eq!(ask(&mut world, [name("a"), name("a"), name("b"), name("")]), [0, 0, 0, 42]);
+        assert_eq!(send(&mut world, [name("a"), name("a"), name("b"), name("")]), [0, 0, 0, 42]);
         assert_eq!(world.written.len(), 2);
-        assert_eq!(ask(&mut world, [name("a")]), [0]);
+        assert_eq!(send(&mut world, [name("a")]), [0]);
         assert!(world.written.is_empty(), "it is there already");
         let filter = DeleteAclsFilter {
             resource_type_filter: AclFilter::ANY,
@@ -273,23 +273,23 @@ mod tests {
         };
         let of_a = DeleteAclsFilter { resource_name_filter: Some("a".to_owned()), ..filter.clone() };
         let request = DeleteAclsRequest { filters: vec![of_a, filter], ..Default::default() };
-        let response = world.carry_out(delete(&world.machine, &request));
+        let response = world.execute(delete(&world.state, &request));
         let counts: Vec<usize> = response.filter_results.iter().map(|result| result.matching_acls.len()).collect();
         assert_eq!((counts, world.written.len()), (vec![1, 2], 2), "each filter is told, and each entry is gone once");
-        assert!(world.machine.image.acls.is_empty());
+        assert!(world.state.image.acls.is_empty());
         world.check_read_back();
     }
 
     /// `QuorumController.MAX_RECORDS_PER_USER_OP`
     #[test]
     fn too_many_entries_are_all_refused() {
-        let mut world = World::new();
+        let mut world = TestController::new();
         let names = |from: usize, to: usize| (from..to).map(|name| name.to_string());
-        let refused = ask(&mut world, names(0, RECORDS_MAX + 1).chain([String::new()]));
+        let refused = send(&mut world, names(0, RECORDS_MAX + 1).chain([String::new()]));
         assert!(refused[..=RECORDS_MAX].iter().all(|code| *code == ErrorCode::PolicyViolation.code()));
         assert_eq!((refused[RECORDS_MAX + 1], world.written.len()), (42, 0));
-        assert!(ask(&mut world, names(0, RECORDS_MAX)).iter().all(|code| *code == 0));
-        assert_eq!(ask(&mut world, names(RECORDS_MAX, RECORDS_MAX + 1)), [0]);
+        assert!(send(&mut world, names(0, RECORDS_MAX)).iter().all(|code| *code == 0));
+        assert_eq!(send(&mut world, names(RECORDS_MAX, RECORDS_MAX + 1)), [0]);
         let all = DeleteAclsFilter {
             resource_type_filter: 2,
             pattern_type_filter: AclFilter::ANY,
@@ -302,8 +302,8 @@ mod tests {
         };
         let none = DeleteAclsFilter { resource_type_filter: 3, ..all.clone() };
         let request = DeleteAclsRequest { filters: vec![none, all], ..Default::default() };
-        let response = world.carry_out(delete(&world.machine, &request));
+        let response = world.execute(delete(&world.state, &request));
         assert!(response.filter_results.iter().all(|result| result.error_code == ErrorCode::InvalidRequest.code()));
-        assert_eq!(world.machine.image.acls.len(), RECORDS_MAX + 1);
+        assert_eq!(world.state.image.acls.len(), RECORDS_MAX + 1);
     }
 }

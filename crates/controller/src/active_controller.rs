@@ -10,69 +10,69 @@ use protocol::no_op_record::NoOpRecord;
 use protocol::{ErrorCode, MetadataRecord};
 use record::{LeaderEpoch, Offset};
 
-use crate::bootstrap::first_records;
-use crate::broker_sessions::Sessions;
-use crate::controller_state::{Machine, note_registration};
-use crate::decision::{Decision, Draft, Note, RECORDS_MAX};
-use crate::handle::Counts;
+use crate::bootstrap::activation_records;
+use crate::broker_sessions::BrokerSessions;
+use crate::controller_state::{ControllerState, note_registration};
+use crate::decision::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate};
+use crate::handle::ControllerMetrics;
 use crate::log::{MetadataLog, ProposeError};
-use crate::metadata_loader::Follower;
-use crate::options::Options;
-use crate::pending_request::Question;
-use crate::periodic_tasks::{Outcome, Periodic, RETRY_PAUSE, Task};
+use crate::metadata_loader::MetadataLoader;
+use crate::options::ControllerOptions;
+use crate::pending_request::QueuedRequest;
+use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
 use crate::{brokers, delegation_tokens, partitions};
 
 /// Most proposals that may wait to be committed. While there are as many, nothing new is decided.
-const PARKED_MAX: usize = 128;
+const PROPOSALS_MAX: usize = 128;
 /// How often a decision is tried, if the quorum writes a record of its own each time before the proposal.
 const TRIES_MAX: usize = 8;
 
-pub struct Active {
+pub struct ActiveController {
     epoch: LeaderEpoch,
     clock: Arc<dyn env::Clock>,
     log: Arc<dyn MetadataLog>,
-    machine: Machine,
+    state: ControllerState,
     /// Whether the first records are proposed. Nothing else is decided before them.
-    has_begun: bool,
+    is_activated: bool,
     has_open_transaction: bool,
     /// The proposals that are not committed yet, in the order of the log.
-    parked: VecDeque<Parked>,
-    periodic: Periodic,
-    counts: Arc<Counts>,
+    deferred: VecDeque<DeferredResponses>,
+    periodic: PeriodicTasks,
+    counts: Arc<ControllerMetrics>,
 }
 
 /// The answers that wait until everything below `end` is committed and published.
-struct Parked {
+struct DeferredResponses {
     end: Offset,
     proposed_at: Instant,
-    questions: Vec<Box<dyn Question>>,
+    requests: Vec<Box<dyn QueuedRequest>>,
 }
 
 /// Why a decision was not carried out.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Refusal {
+enum DecisionError {
     /// The log has grown, and the records name offsets that they would not have.
     Moved,
     Code(ErrorCode),
 }
 
-impl Active {
+impl ActiveController {
     /// Begins when this node leads in `epoch`, and the follower has applied all records of earlier epochs.
     pub fn begin(
         epoch: LeaderEpoch,
         env: &Env,
         log: Arc<dyn MetadataLog>,
-        options: Arc<Options>,
-        sessions: Arc<Sessions>,
-        follower: &Follower,
-        counts: Arc<Counts>,
+        options: Arc<ControllerOptions>,
+        sessions: Arc<BrokerSessions>,
+        loader: &MetadataLoader,
+        counts: Arc<ControllerMetrics>,
     ) -> Self {
         let now = env.clock.now();
-        let (image, has_open_transaction) = follower.stable();
+        let (image, has_open_transaction) = loader.stable();
         sessions.begin(&image, now);
-        let machine = Machine {
+        let state = ControllerState {
             image,
-            registered_at: follower.registered_at(),
+            registered_at: loader.registered_at(),
             rng: env.rng.clone(),
             sessions,
             quorum: log.quorum(),
@@ -89,14 +89,14 @@ impl Active {
             epoch,
             clock: env.clock.clone(),
             log,
-            periodic: Periodic::new(&machine),
-            machine,
-            has_begun: false,
+            periodic: PeriodicTasks::new(&state),
+            state,
+            is_activated: false,
             has_open_transaction,
-            parked: VecDeque::new(),
+            deferred: VecDeque::new(),
             counts,
         };
-        active.write_first_records();
+        active.activate();
         active
     }
 
@@ -105,82 +105,83 @@ impl Active {
     }
 
     /// Whether another question may be decided now. If not, questions wait.
-    pub fn has_room(&self) -> bool {
-        self.parked.len() < PARKED_MAX
+    pub fn has_capacity(&self) -> bool {
+        self.deferred.len() < PROPOSALS_MAX
     }
 
-    pub fn is_at_rest(&self) -> bool {
-        self.parked.is_empty()
+    pub fn is_idle(&self) -> bool {
+        self.deferred.is_empty()
     }
 
-    fn write_first_records(&mut self) {
+    fn activate(&mut self) {
         let open = self.has_open_transaction;
-        let decide = |machine: &Machine| Decision { draft: first_records(machine, open), answer: (), note: None };
-        self.has_begun = self.decide_alone(decide).is_some();
+        let decide =
+            |state: &ControllerState| Decision { draft: activation_records(state, open), response: (), note: None };
+        self.is_activated = self.decide_internal(decide).is_some();
     }
 
     /// Updates what decisions see beside the image: the time, the end of the log, and the quorum.
-    fn look_around(&mut self) {
-        (self.machine.now, self.machine.wall_ms) = (self.clock.now(), self.clock.wall_ms());
-        self.machine.expiry_ms = self.clock.expiry_ms();
-        self.machine.next_offset = self.log.next_offset();
-        self.machine.quorum = self.log.quorum();
+    fn refresh_state(&mut self) {
+        (self.state.now, self.state.wall_ms) = (self.clock.now(), self.clock.wall_ms());
+        self.state.expiry_ms = self.clock.expiry_ms();
+        self.state.next_offset = self.log.next_offset();
+        self.state.quorum = self.log.quorum();
     }
 
-    pub fn decide(&mut self, mut question: Box<dyn Question>) {
-        if !self.has_begun {
-            return question.answer(Some(ErrorCode::NotController));
+    pub fn decide(&mut self, mut request: Box<dyn QueuedRequest>) {
+        if !self.is_activated {
+            return request.respond(Some(ErrorCode::NotController));
         }
         for _ in 0..TRIES_MAX {
-            self.look_around();
-            let Some((draft, note)) = question.decide(&self.machine) else {
-                return question.answer(Some(ErrorCode::RequestTimedOut));
+            self.refresh_state();
+            let Some((draft, note)) = request.decide(&self.state) else {
+                return request.respond(Some(ErrorCode::RequestTimedOut));
             };
-            match self.carry_out(draft, note) {
+            match self.execute(draft, note) {
                 Ok(()) => {
-                    return match self.parked.back_mut() {
-                        Some(last) => last.questions.push(question),
-                        None => question.answer(None),
+                    return match self.deferred.back_mut() {
+                        Some(last) => last.requests.push(request),
+                        None => request.respond(None),
                     };
                 }
-                Err(Refusal::Moved) => {}
-                Err(Refusal::Code(code)) => return question.answer(Some(code)),
+                Err(DecisionError::Moved) => {}
+                Err(DecisionError::Code(code)) => return request.respond(Some(code)),
             }
         }
-        question.answer(Some(ErrorCode::RequestTimedOut));
+        request.respond(Some(ErrorCode::RequestTimedOut));
     }
 
     /// Carries out a decision that no client has asked for. Returns `None` if it could not be carried out, and so is due again.
-    fn decide_alone<A>(&mut self, decide: impl Fn(&Machine) -> Decision<A>) -> Option<A> {
+    fn decide_internal<A>(&mut self, decide: impl Fn(&ControllerState) -> Decision<A>) -> Option<A> {
         for _ in 0..TRIES_MAX {
-            self.look_around();
-            let Decision { draft, answer, note } = decide(&self.machine);
-            match self.carry_out(draft, note) {
-                Ok(()) => return Some(answer),
-                Err(Refusal::Moved) => {}
-                Err(Refusal::Code(_)) => return None,
+            self.refresh_state();
+            let Decision { draft, response, note } = decide(&self.state);
+            match self.execute(draft, note) {
+                Ok(()) => return Some(response),
+                Err(DecisionError::Moved) => {}
+                Err(DecisionError::Code(_)) => return None,
             }
         }
         None
     }
 
-    fn carry_out(&mut self, draft: Draft, note: Option<Note>) -> Result<(), Refusal> {
+    fn execute(&mut self, draft: ImageDraft, note: Option<SoftStateUpdate>) -> Result<(), DecisionError> {
         if !draft.records().is_empty() {
             self.propose(draft)?;
         }
         if let Some(note) = note {
-            self.machine.note(note, Offset(self.machine.next_offset.value() - 1));
+            self.state.note(note, Offset(self.state.next_offset.value() - 1));
         }
         Ok(())
     }
 
-    fn propose(&mut self, draft: Draft) -> Result<(), Refusal> {
+    fn propose(&mut self, draft: ImageDraft) -> Result<(), DecisionError> {
         let mistake = |error: &dyn std::fmt::Display| {
             tracing::error!(%error, "a decision of the controller contradicts itself, and is not written");
-            Refusal::Code(ErrorCode::UnknownServerError)
+            DecisionError::Code(ErrorCode::UnknownServerError)
         };
         let (records, image) = draft.finish().map_err(|error| mistake(&error))?;
-        let version = self.machine.image.metadata_version();
+        let version = self.state.image.metadata_version();
         let encode = |record: &MetadataRecord| record.encode(version.version_of(record)).map(Bytes::from);
         let values: Result<Vec<Bytes>, _> = records.iter().map(encode).collect();
         let values = values.map_err(|error| mistake(&error))?;
@@ -188,34 +189,34 @@ impl Active {
         let mut refused = None;
         // Only the end of a broker can need more records than one batch holds. Each of these records is right by itself.
         for batch in values.chunks(RECORDS_MAX) {
-            refused = self.log.propose(self.epoch, self.machine.next_offset, batch.to_vec()).err();
+            refused = self.log.propose(self.epoch, self.state.next_offset, batch.to_vec()).err();
             if refused.is_some() {
                 break;
             }
             for record in &records[written..written + batch.len()] {
-                note_registration(&mut self.machine.registered_at, record, self.machine.next_offset);
-                self.machine.next_offset = self.machine.next_offset.next();
+                note_registration(&mut self.state.registered_at, record, self.state.next_offset);
+                self.state.next_offset = self.state.next_offset.next();
             }
             written += batch.len();
         }
-        self.machine.image = match written == records.len() {
+        self.state.image = match written == records.len() {
             true => image,
             false => {
-                let mut beginning = Draft::of(&self.machine.image);
+                let mut beginning = ImageDraft::of(&self.state.image);
                 records.into_iter().take(written).for_each(|record| beginning.push(record));
                 beginning.finish().expect("all records together have fitted").1
             }
         };
         if written > 0 {
             self.counts.records.add(written as u64);
-            self.periodic.proposed(self.machine.now);
-            let (end, proposed_at) = (self.machine.next_offset, self.machine.now);
-            self.parked.push_back(Parked { end, proposed_at, questions: Vec::new() });
+            self.periodic.proposed(self.state.now);
+            let (end, proposed_at) = (self.state.next_offset, self.state.now);
+            self.deferred.push_back(DeferredResponses { end, proposed_at, requests: Vec::new() });
         }
         match refused {
             None => Ok(()),
-            Some(ProposeError::Moved) if written == 0 => Err(Refusal::Moved),
-            Some(error) => Err(Refusal::Code(match error {
+            Some(ProposeError::Moved) if written == 0 => Err(DecisionError::Moved),
+            Some(error) => Err(DecisionError::Code(match error {
                 ProposeError::Closed | ProposeError::NotLeader => ErrorCode::NotController,
                 ProposeError::Moved => ErrorCode::RequestTimedOut,
                 ProposeError::TooLarge => ErrorCode::PolicyViolation,
@@ -225,54 +226,54 @@ impl Active {
 
     /// Sends the answers that rest on records below `end`, which are committed and published now.
     pub fn published(&mut self, end: Offset) {
-        while let Some(parked) = self.parked.pop_front_if(|parked| parked.end <= end) {
-            self.counts.commits.record(self.clock.now() - parked.proposed_at);
-            parked.questions.into_iter().for_each(|question| question.answer(None));
+        while let Some(deferred) = self.deferred.pop_front_if(|deferred| deferred.end <= end) {
+            self.counts.commits.record(self.clock.now() - deferred.proposed_at);
+            deferred.requests.into_iter().for_each(|request| request.respond(None));
         }
     }
 
     /// When [`Self::tick`] has something to do.
     pub fn next_tick(&self) -> Instant {
-        match self.has_begun {
-            true => self.periodic.next(&self.machine).1,
-            false => self.machine.now + RETRY_PAUSE,
+        match self.is_activated {
+            true => self.periodic.next(&self.state).1,
+            false => self.state.now + RETRY_BACKOFF,
         }
     }
 
     /// Does one periodic task that is due.
     pub fn tick(&mut self) {
-        if !self.has_begun {
-            return self.write_first_records();
+        if !self.is_activated {
+            return self.activate();
         }
         let now = self.clock.now();
-        let (task, due) = self.periodic.next(&self.machine);
+        let (task, due) = self.periodic.next(&self.state);
         if now < due {
             return;
         }
-        self.machine.wall_ms = self.clock.wall_ms();
-        self.periodic.forgive_pause(&self.machine.sessions, now - due, now);
-        let outcome = self.decide_alone(match task {
-            Task::ElectUncleanly => partitions::elect_uncleanly,
-            Task::FenceSilent => brokers::sweep,
-            Task::ForgetTokens => delegation_tokens::sweep,
-            Task::LeadAsPreferred => partitions::lead_as_preferred,
-            Task::NoOp => no_op,
+        self.state.wall_ms = self.clock.wall_ms();
+        self.periodic.compensate_stall(&self.state.sessions, now - due, now);
+        let outcome = self.decide_internal(match task {
+            PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
+            PeriodicTask::FenceStaleBrokers => brokers::sweep,
+            PeriodicTask::ExpireTokens => delegation_tokens::sweep,
+            PeriodicTask::ElectPreferred => partitions::elect_preferred,
+            PeriodicTask::NoOp => no_op,
         });
-        self.periodic.done(task, outcome, &self.machine);
+        self.periodic.done(task, outcome, &self.state);
     }
 
     /// Ends when this node leads no more. Nobody knows whether the last proposals will be committed, so the answers
     /// that may rest on them are errors.
     pub fn end(self) {
-        self.machine.sessions.end();
-        for question in self.parked.into_iter().flat_map(|parked| parked.questions) {
-            question.answer(Some(ErrorCode::NotController));
+        self.state.sessions.end();
+        for request in self.deferred.into_iter().flat_map(|deferred| deferred.requests) {
+            request.respond(Some(ErrorCode::NotController));
         }
     }
 }
 
-fn no_op(machine: &Machine) -> Decision<Outcome> {
-    let mut draft = Draft::of(&machine.image);
+fn no_op(state: &ControllerState) -> Decision<TaskOutcome> {
+    let mut draft = ImageDraft::of(&state.image);
     draft.push(NoOpRecord::default());
-    Decision { draft, answer: Outcome::Done, note: None }
+    Decision { draft, response: TaskOutcome::Done, note: None }
 }

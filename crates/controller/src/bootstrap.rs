@@ -9,8 +9,8 @@ use protocol::config_record::ConfigRecord;
 use protocol::end_transaction_record::EndTransactionRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 
-use crate::controller_state::{ELIGIBLE_LEADER_REPLICAS, Machine};
-use crate::decision::Draft;
+use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
+use crate::decision::ImageDraft;
 use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 
@@ -24,18 +24,18 @@ const FEATURES: [(&str, i16); 6] = [
     ("transaction.version", 2),
 ];
 
-pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
-    let mut draft = Draft::of(&machine.image);
+pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -> ImageDraft {
+    let mut draft = ImageDraft::of(&state.image);
     if has_open_transaction {
         let reason = Some("Controller failover".to_owned());
         draft.push(AbortTransactionRecord { reason, ..Default::default() });
     }
-    if machine.image.features.level(MetadataVersion::FEATURE).is_some() {
+    if state.image.features.level(MetadataVersion::FEATURE).is_some() {
         // The credentials may be from a controller of Kafka, or of an older release.
-        scram_decoy_secret::add_if_missing(machine, &mut draft);
+        scram_decoy_secret::add_if_missing(state, &mut draft);
         return draft;
     }
-    let mut first = machine.options.first_records.clone();
+    let mut first = state.options.bootstrap_records.clone();
     if first.is_empty() {
         let level = |(name, feature_level): (&str, i16)| FeatureLevelRecord {
             name: name.to_owned(),
@@ -55,11 +55,11 @@ pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
             resource_type: Resource::BROKER_TYPE,
             resource_name: String::new(),
             name: MIN_ISR.to_owned(),
-            value: Some(machine.options.min_isr()),
+            value: Some(state.options.min_isr()),
             ..Default::default()
         });
     }
-    scram_decoy_secret::add_if_missing(machine, &mut draft);
+    scram_decoy_secret::add_if_missing(state, &mut draft);
     if is_whole {
         draft.push(EndTransactionRecord::default());
     }

@@ -9,33 +9,33 @@ use env::Instant;
 use metadata::Image;
 use record::BrokerId;
 
-use crate::disk_health::Disks;
+use crate::disk_health::DiskHealth;
 
 #[derive(Debug)]
-pub struct Sessions {
+pub struct BrokerSessions {
     /// `broker.session.timeout.ms`
     pub max: Duration,
     /// What the heartbeats have said about the brokers' disks.
-    pub disks: Disks,
+    pub disks: DiskHealth,
     /// `None` while this node does not lead.
-    contacts: Mutex<Option<BTreeMap<BrokerId, Contact>>>,
+    contacts: Mutex<Option<BTreeMap<BrokerId, LastHeartbeat>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Contact {
+struct LastHeartbeat {
     /// The epoch of the registration that the heartbeat named.
     epoch: i64,
     at: Instant,
     /// Whether this controller has had a heartbeat itself, and not only an earlier controller.
-    is_heard: bool,
+    has_heartbeat: bool,
 }
 
-impl Sessions {
+impl BrokerSessions {
     pub fn new(max: Duration) -> Self {
-        Self { max, disks: Disks::default(), contacts: Mutex::default() }
+        Self { max, disks: DiskHealth::default(), contacts: Mutex::default() }
     }
 
-    fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, Contact>>> {
+    fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, LastHeartbeat>>> {
         self.contacts.lock().unwrap_or_else(PoisonError::into_inner) // A map of times is right after any panic.
     }
 
@@ -45,7 +45,9 @@ impl Sessions {
         self.disks.forget_all();
         let unfenced = image.brokers.unfenced();
         *self.contacts() = Some(
-            unfenced.map(|broker| (broker.id, Contact { epoch: broker.epoch, at: now, is_heard: false })).collect(),
+            unfenced
+                .map(|broker| (broker.id, LastHeartbeat { epoch: broker.epoch, at: now, has_heartbeat: false }))
+                .collect(),
         );
     }
 
@@ -55,11 +57,11 @@ impl Sessions {
     }
 
     /// Notes a heartbeat, unless it names an old registration. Returns whether this node leads.
-    pub fn heard(&self, broker: BrokerId, epoch: i64, image: &Image, now: Instant) -> bool {
+    pub fn on_heartbeat(&self, broker: BrokerId, epoch: i64, image: &Image, now: Instant) -> bool {
         let mut contacts = self.contacts();
         let Some(contacts) = &mut *contacts else { return false };
         if image.brokers.find(broker).is_some_and(|known| known.epoch == epoch) {
-            contacts.insert(broker, Contact { epoch, at: now, is_heard: true });
+            contacts.insert(broker, LastHeartbeat { epoch, at: now, has_heartbeat: true });
         }
         true
     }
@@ -72,8 +74,8 @@ impl Sessions {
     }
 
     /// Whether this node has had a heartbeat of the broker since it leads.
-    pub fn is_heard(&self, broker: BrokerId) -> bool {
-        self.contacts().as_ref().and_then(|contacts| contacts.get(&broker)).is_some_and(|contact| contact.is_heard)
+    pub fn has_heartbeat(&self, broker: BrokerId) -> bool {
+        self.contacts().as_ref().and_then(|contacts| contacts.get(&broker)).is_some_and(|contact| contact.has_heartbeat)
     }
 
     pub fn remove(&self, broker: BrokerId) {
@@ -91,7 +93,7 @@ impl Sessions {
     }
 
     /// Prolongs all sessions by a pause in which this process did not run, and so could hear no broker (KAFKA-17793).
-    pub fn forgive(&self, pause: Duration, now: Instant) {
+    pub fn extend_all(&self, pause: Duration, now: Instant) {
         for contact in self.contacts().iter_mut().flat_map(BTreeMap::values_mut) {
             contact.at = (contact.at + pause).min(now);
         }

@@ -4,47 +4,49 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Limit, QuotaEntity, QuotaEntityPart, quota_record};
-use protocol::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData as AskedPart, EntryData as Asked};
+use protocol::alter_client_quotas_request::{
+    AlterClientQuotasRequest, EntityData as RequestEntity, EntryData as RequestEntry,
+};
 use protocol::alter_client_quotas_response::{AlterClientQuotasResponse, EntityData, EntryData};
 use protocol::client_quota_record::ClientQuotaRecord;
 use protocol::{ErrorCode, HashOrder};
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
 
 /// The type of a quota's value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Kind {
+enum ValueType {
     Double,
     Int,
     Long,
 }
 
-const OF_CLIENTS: &[(&str, Kind)] = &[
-    ("consumer_byte_rate", Kind::Long),
-    ("controller_mutation_rate", Kind::Double),
-    ("producer_byte_rate", Kind::Long),
-    ("request_percentage", Kind::Double),
+const OF_CLIENTS: &[(&str, ValueType)] = &[
+    ("consumer_byte_rate", ValueType::Long),
+    ("controller_mutation_rate", ValueType::Double),
+    ("producer_byte_rate", ValueType::Long),
+    ("request_percentage", ValueType::Double),
 ];
-const OF_ADDRESSES: &[(&str, Kind)] = &[("connection_creation_rate", Kind::Int)];
+const OF_ADDRESSES: &[(&str, ValueType)] = &[("connection_creation_rate", ValueType::Int)];
 
 /// A value this close to a whole number counts as whole.
 const EPSILON: f64 = 1e-6;
 
 pub fn alter_refused(request: &AlterClientQuotasRequest, code: ErrorCode) -> AlterClientQuotasResponse {
-    let entries = request.entries.iter().map(|asked| entry(&whole(&asked.entity), Err(code.into()))).collect();
+    let entries = request.entries.iter().map(|asked| entry(&entity_map(&asked.entity), Err(code.into()))).collect();
     AlterClientQuotasResponse { entries, ..Default::default() }
 }
 
 /// An entity of the request. If it names a kind twice, the last name counts, as in Kafka's map.
-type Whole<'r> = BTreeMap<&'r str, Option<&'r str>>;
+type EntityMap<'r> = BTreeMap<&'r str, Option<&'r str>>;
 
-fn whole(parts: &[AskedPart]) -> Whole<'_> {
+fn entity_map(parts: &[RequestEntity]) -> EntityMap<'_> {
     parts.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())).collect()
 }
 
-fn entry(entity: &Whole<'_>, outcome: Result<(), ApiError>) -> EntryData {
+fn entry(entity: &EntityMap<'_>, outcome: Result<(), ApiError>) -> EntryData {
     let error = outcome.err();
     let parts = entity.iter().map(|(kind, name)| EntityData {
         entity_type: (*kind).to_owned(),
@@ -61,23 +63,23 @@ fn entry(entity: &Whole<'_>, outcome: Result<(), ApiError>) -> EntryData {
 
 /// Alters quotas. `unresolved` has the addresses of the request that are the name of no host.
 pub fn alter(
-    machine: &Machine,
+    state: &ControllerState,
     request: &AlterClientQuotasRequest,
     unresolved: &BTreeSet<String>,
 ) -> Decision<AlterClientQuotasResponse> {
-    let mut draft = Draft::of(&machine.image);
-    let mut outcomes: BTreeMap<Whole<'_>, Result<(), ApiError>> = BTreeMap::new();
+    let mut draft = ImageDraft::of(&state.image);
+    let mut outcomes: BTreeMap<EntityMap<'_>, Result<(), ApiError>> = BTreeMap::new();
     for asked in &request.entries {
-        let entity = whole(&asked.entity);
+        let entity = entity_map(&asked.entity);
         let outcome = match outcomes.contains_key(&entity) {
             true => Err(duplicate(&entity)),
-            false => alter_one(machine, &entity, asked, unresolved).and_then(|new| push(&mut draft, new)),
+            false => alter_one(state, &entity, asked, unresolved).and_then(|new| push(&mut draft, new)),
         };
         outcomes.insert(entity, outcome);
     }
-    let draft = if request.validate_only { Draft::default() } else { draft };
+    let draft = if request.validate_only { ImageDraft::default() } else { draft };
     let entries = outcomes.into_iter().map(|(entity, outcome)| entry(&entity, outcome)).collect();
-    Decision { draft, answer: AlterClientQuotasResponse { entries, ..Default::default() }, note: None }
+    Decision { draft, response: AlterClientQuotasResponse { entries, ..Default::default() }, note: None }
 }
 
 fn invalid(text: impl Into<String>) -> ApiError {
@@ -85,14 +87,14 @@ fn invalid(text: impl Into<String>) -> ApiError {
 }
 
 /// The parts of an entity in the order of Kafka's map, which its error texts show.
-fn parts_of<'r>(entity: &Whole<'r>) -> Vec<(&'r str, Option<&'r str>)> {
+fn parts_of<'r>(entity: &EntityMap<'r>) -> Vec<(&'r str, Option<&'r str>)> {
     let order = HashOrder::sized(entity.len());
     let mut parts: Vec<_> = entity.iter().map(|(kind, name)| (*kind, *name)).collect();
     parts.sort_by_key(|(kind, _)| order.place(kind));
     parts
 }
 
-fn duplicate(entity: &Whole<'_>) -> ApiError {
+fn duplicate(entity: &EntityMap<'_>) -> ApiError {
     let parts = parts_of(entity).into_iter().map(|(kind, name)| format!("{kind}={}", name.unwrap_or("null")));
     invalid(format!(
         "Ignoring duplicate entity ClientQuotaEntity(entries={{{}}})",
@@ -100,8 +102,8 @@ fn duplicate(entity: &Whole<'_>) -> ApiError {
     ))
 }
 
-fn push(draft: &mut Draft, new: Vec<ClientQuotaRecord>) -> Result<(), ApiError> {
-    if !draft.has_room_for(new.len()) {
+fn push(draft: &mut ImageDraft, new: Vec<ClientQuotaRecord>) -> Result<(), ApiError> {
+    if !draft.has_capacity_for(new.len()) {
         return Err(ErrorCode::PolicyViolation.into());
     }
     new.into_iter().for_each(|record| draft.push(record));
@@ -109,9 +111,9 @@ fn push(draft: &mut Draft, new: Vec<ClientQuotaRecord>) -> Result<(), ApiError> 
 }
 
 fn alter_one(
-    machine: &Machine,
-    wanted: &Whole<'_>,
-    asked: &Asked,
+    state: &ControllerState,
+    wanted: &EntityMap<'_>,
+    asked: &RequestEntry,
     unresolved: &BTreeSet<String>,
 ) -> Result<Vec<ClientQuotaRecord>, ApiError> {
     let mut keys = BTreeSet::new();
@@ -129,14 +131,14 @@ fn alter_one(
             true => None,
             false => Some(limit(known, &op.key, op.value)?),
         };
-        if machine.image.quotas.limit(&entity, &op.key) != limit {
+        if state.image.quotas.limit(&entity, &op.key) != limit {
             records.push(quota_record(&entity, &op.key, limit.map(Limit::value)));
         }
     }
     Ok(records)
 }
 
-fn entity(wanted: &Whole<'_>) -> Result<QuotaEntity, ApiError> {
+fn entity(wanted: &EntityMap<'_>) -> Result<QuotaEntity, ApiError> {
     let mut entity = QuotaEntity::default();
     for (kind, name) in parts_of(wanted) {
         let part =
@@ -156,7 +158,7 @@ fn entity(wanted: &Whole<'_>) -> Result<QuotaEntity, ApiError> {
 fn known_keys(
     entity: &QuotaEntity,
     unresolved: &BTreeSet<String>,
-) -> Result<&'static [(&'static str, Kind)], ApiError> {
+) -> Result<&'static [(&'static str, ValueType)], ApiError> {
     let is_client = entity.user != QuotaEntityPart::Absent || entity.client_id != QuotaEntityPart::Absent;
     match &entity.ip {
         QuotaEntityPart::Absent => Ok(OF_CLIENTS),
@@ -171,7 +173,7 @@ fn known_keys(
     }
 }
 
-fn limit(known: &[(&str, Kind)], key: &str, value: f64) -> Result<Limit, ApiError> {
+fn limit(known: &[(&str, ValueType)], key: &str, value: f64) -> Result<Limit, ApiError> {
     let kind = known.iter().find(|(known, _)| *known == key).map(|(_, kind)| *kind);
     let kind = kind.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
     if !value.is_finite() {
@@ -179,9 +181,9 @@ fn limit(known: &[(&str, Kind)], key: &str, value: f64) -> Result<Limit, ApiErro
     }
     let limit = Limit::new(value).ok_or_else(|| invalid(format!("Quota {key} must be greater than 0")))?;
     let (max, name) = match kind {
-        Kind::Double => return Ok(limit),
-        Kind::Int => (f64::from(i32::MAX), "an INT"),
-        Kind::Long => (i64::MAX as f64, "a LONG"),
+        ValueType::Double => return Ok(limit),
+        ValueType::Int => (f64::from(i32::MAX), "an INT"),
+        ValueType::Long => (i64::MAX as f64, "a LONG"),
     };
     if value > max {
         return Err(invalid(format!("Proposed value for {key} is too large for {name}.")));

@@ -12,18 +12,18 @@ use protocol::{ErrorCode, MetadataRecord};
 use record::{BrokerId, Offset, TopicId};
 
 use crate::api_error::ApiError;
-use crate::broker_sessions::Sessions;
-use crate::decision::Note;
+use crate::broker_sessions::BrokerSessions;
+use crate::decision::SoftStateUpdate;
 use crate::log::Quorum;
-use crate::options::Options;
-use crate::partitions::Leaderless;
+use crate::options::ControllerOptions;
+use crate::partitions::LeaderlessPartitions;
 
-pub struct Machine {
+pub struct ControllerState {
     pub image: Image,
     pub registered_at: Registrations,
-    pub options: Arc<Options>,
+    pub options: Arc<ControllerOptions>,
     pub rng: Arc<dyn env::Rng>,
-    pub sessions: Arc<Sessions>,
+    pub sessions: Arc<BrokerSessions>,
     pub quorum: Quorum,
     pub now: Instant,
     /// The time of day, in milliseconds since 1970. It may jump.
@@ -36,7 +36,7 @@ pub struct Machine {
     /// The epoch of a broker and the number of its last AlterPartition.
     pub attempts: BTreeMap<BrokerId, (i64, u64)>,
     /// The reports of a heartbeat count in the decision on that very heartbeat, so deciding adds them here.
-    pub leaderless: RefCell<Leaderless>,
+    pub leaderless: RefCell<LeaderlessPartitions>,
 }
 
 /// The offset of each broker's registration in the log. A broker serves only once it has read its own.
@@ -48,7 +48,7 @@ pub struct Heartbeat {
     /// The last offset of the log that the broker has read.
     pub offset: i64,
     /// Set if the broker shuts down: it may stop once every other broker has read the log up to here.
-    pub leaves_at: Option<i64>,
+    pub shutdown_offset: Option<i64>,
 }
 
 /// The configs of a topic that count in decisions about its partitions.
@@ -73,18 +73,18 @@ pub fn note_registration(registered_at: &mut Registrations, record: &MetadataRec
     }
 }
 
-impl Machine {
+impl ControllerState {
     /// Remembers what a decision has noted, after its records were proposed. The last record of the log is at `last`.
-    pub fn note(&mut self, note: Note, last: Offset) {
+    pub fn note(&mut self, note: SoftStateUpdate, last: Offset) {
         match note {
-            Note::Attempt { broker, epoch, number } => drop(self.attempts.insert(broker, (epoch, number))),
-            Note::Heartbeat { broker, offset, is_leaving } => {
-                let leaves_at = self.heartbeats.get(&broker).and_then(|heartbeat| heartbeat.leaves_at);
+            SoftStateUpdate::Attempt { broker, epoch, number } => drop(self.attempts.insert(broker, (epoch, number))),
+            SoftStateUpdate::Heartbeat { broker, offset, is_shutting_down } => {
+                let shutdown_offset = self.heartbeats.get(&broker).and_then(|heartbeat| heartbeat.shutdown_offset);
                 // It is set only once: if each heartbeat moved it on, the others would never reach it (KAFKA-14292).
-                let leaves_at = is_leaving.then(|| leaves_at.unwrap_or(last.value()));
-                self.heartbeats.insert(broker, Heartbeat { offset, leaves_at });
+                let shutdown_offset = is_shutting_down.then(|| shutdown_offset.unwrap_or(last.value()));
+                self.heartbeats.insert(broker, Heartbeat { offset, shutdown_offset });
             }
-            Note::SessionEnded { broker } => {
+            SoftStateUpdate::SessionEnded { broker } => {
                 self.sessions.remove(broker);
                 self.heartbeats.remove(&broker);
             }
@@ -101,7 +101,7 @@ impl Machine {
         Err(ApiError::new(ErrorCode::StaleBrokerEpoch, text))
     }
 
-    pub fn keeps_eligible(&self) -> bool {
+    pub fn is_elr_enabled(&self) -> bool {
         self.image.features.level(ELIGIBLE_LEADER_REPLICAS).unwrap_or(0) > 0
     }
 
@@ -132,12 +132,12 @@ impl Machine {
 
 /// Caches the rules of one topic, since partitions are decided on topic by topic.
 #[derive(Default)]
-pub struct RulesOnce(Option<(TopicId, TopicRules)>);
+pub struct TopicRulesCache(Option<(TopicId, TopicRules)>);
 
-impl RulesOnce {
-    pub fn of(&mut self, machine: &Machine, (topic, _): PartitionId) -> Option<TopicRules> {
+impl TopicRulesCache {
+    pub fn of(&mut self, state: &ControllerState, (topic, _): PartitionId) -> Option<TopicRules> {
         if self.0.is_none_or(|(known, _)| known != topic) {
-            self.0 = Some((topic, machine.topic_rules(topic)?));
+            self.0 = Some((topic, state.topic_rules(topic)?));
         }
         self.0.map(|(_, rules)| rules)
     }

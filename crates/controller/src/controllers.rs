@@ -11,18 +11,18 @@ use protocol::unregister_controller_response::UnregisterControllerResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
 
 pub fn register_refused(_: &ControllerRegistrationRequest, code: ErrorCode) -> ControllerRegistrationResponse {
     ControllerRegistrationResponse { error_code: code.code(), ..Default::default() }
 }
 
 pub fn register(
-    machine: &Machine,
+    state: &ControllerState,
     request: &ControllerRegistrationRequest,
 ) -> Decision<ControllerRegistrationResponse> {
-    if !machine.image.metadata_version().has_controller_registration() {
+    if !state.image.metadata_version().has_controller_registration() {
         return Decision::nothing(register_refused(request, ErrorCode::UnsupportedVersion));
     }
     let endpoints = request.listeners.iter().map(|listener| ControllerEndpoint {
@@ -38,7 +38,7 @@ pub fn register(
         max_supported_version: feature.max_supported_version,
         ..Default::default()
     });
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     draft.push(RegisterControllerRecord {
         controller_id: request.controller_id,
         incarnation_id: request.incarnation_id,
@@ -47,7 +47,7 @@ pub fn register(
         features: features.collect(),
         ..Default::default()
     });
-    Decision { draft, answer: ControllerRegistrationResponse::default(), note: None }
+    Decision { draft, response: ControllerRegistrationResponse::default(), note: None }
 }
 
 pub fn unregister_refused(_: &UnregisterControllerRequest, code: ErrorCode) -> UnregisterControllerResponse {
@@ -58,27 +58,30 @@ fn refused(error: ApiError) -> UnregisterControllerResponse {
     UnregisterControllerResponse { error_code: error.code.code(), error_message: error.message, ..Default::default() }
 }
 
-pub fn unregister(machine: &Machine, request: &UnregisterControllerRequest) -> Decision<UnregisterControllerResponse> {
-    match check(machine, BrokerId(request.controller_id)) {
+pub fn unregister(
+    state: &ControllerState,
+    request: &UnregisterControllerRequest,
+) -> Decision<UnregisterControllerResponse> {
+    match check(state, BrokerId(request.controller_id)) {
         Err(error) => Decision::nothing(refused(error)),
         Ok(()) => {
-            let mut draft = Draft::of(&machine.image);
+            let mut draft = ImageDraft::of(&state.image);
             draft.push(UnregisterControllerRecord { controller_id: request.controller_id, ..Default::default() });
-            Decision { draft, answer: UnregisterControllerResponse::default(), note: None }
+            Decision { draft, response: UnregisterControllerResponse::default(), note: None }
         }
     }
 }
 
-fn check(machine: &Machine, id: BrokerId) -> Result<(), ApiError> {
-    if id == machine.options.node_id {
+fn check(state: &ControllerState, id: BrokerId) -> Result<(), ApiError> {
+    if id == state.options.node_id {
         let text = "Controller cannot unregister itself while it is active.";
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     }
-    if !machine.image.metadata_version().has_controller_unregistration() {
+    if !state.image.metadata_version().has_controller_unregistration() {
         let text = "The current MetadataVersion is too old to support controller unregistration.";
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
     }
-    match machine.image.controllers.find(id) {
+    match state.image.controllers.find(id) {
         Some(_) => Ok(()),
         None => {
             let text = format!("Controller ID {id} is not currently registered.");

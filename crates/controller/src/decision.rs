@@ -12,26 +12,26 @@ pub const RECORDS_MAX: usize = 10_000;
 
 /// What was decided. An answer without records still waits for the records of earlier decisions, since it may rest on them.
 pub struct Decision<A> {
-    pub draft: Draft,
-    pub answer: A,
-    pub note: Option<Note>,
+    pub draft: ImageDraft,
+    pub response: A,
+    pub note: Option<SoftStateUpdate>,
 }
 
 impl<A> Decision<A> {
-    pub fn nothing(answer: A) -> Self {
-        Self { draft: Draft::default(), answer, note: None }
+    pub fn nothing(response: A) -> Self {
+        Self { draft: ImageDraft::default(), response, note: None }
     }
 }
 
 /// The records of a decision while it is made. Each step of it sees what the steps before it have changed.
 #[derive(Default)]
-pub struct Draft {
+pub struct ImageDraft {
     image: Image,
     records: Vec<MetadataRecord>,
     fault: Option<ReplayError>,
 }
 
-impl Draft {
+impl ImageDraft {
     pub fn of(image: &Image) -> Self {
         Self { image: image.clone(), ..Self::default() }
     }
@@ -61,7 +61,7 @@ impl Draft {
     }
 
     /// Whether one request may write this many more records (`BoundedList`).
-    pub fn has_room_for(&self, records: usize) -> bool {
+    pub fn has_capacity_for(&self, records: usize) -> bool {
         self.records.len() + records <= RECORDS_MAX
     }
 
@@ -79,11 +79,11 @@ pub fn too_many_records() -> ApiError {
 
 /// What a controller remembers of a decision outside the log, for as long as it leads.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Note {
+pub enum SoftStateUpdate {
     /// The number that a broker gave to its last AlterPartition.
     Attempt { broker: BrokerId, epoch: i64, number: u64 },
     /// A broker's heartbeat: the last offset of the log that it has read, and whether it has begun to shut down.
-    Heartbeat { broker: BrokerId, offset: i64, is_leaving: bool },
+    Heartbeat { broker: BrokerId, offset: i64, is_shutting_down: bool },
     /// The session of a broker is over, whether its time was up or not.
     SessionEnded { broker: BrokerId },
 }

@@ -14,9 +14,9 @@ use protocol::{ErrorCode, Uuid};
 use security::Principal;
 use security::sasl::ScramHash;
 
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
-use crate::periodic_tasks::Outcome;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
+use crate::periodic_tasks::TaskOutcome;
 
 /// Most expired tokens that one pass removes.
 const REMOVED_MAX: usize = 1000;
@@ -55,16 +55,16 @@ pub fn create_refused(error: ErrorCode) -> CreateDelegationTokenResponse {
     }
 }
 
-fn key(machine: &Machine) -> Result<&Secret, ErrorCode> {
-    let key = machine.options.tokens.key.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
-    match machine.image.metadata_version().has_delegation_tokens() {
+fn key(state: &ControllerState) -> Result<&Secret, ErrorCode> {
+    let key = state.options.tokens.key.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
+    match state.image.metadata_version().has_delegation_tokens() {
         true => Ok(key),
         false => Err(ErrorCode::UnsupportedVersion),
     }
 }
 
 pub fn create(
-    machine: &Machine,
+    state: &ControllerState,
     request: &CreateDelegationTokenRequest,
     requester: &Principal,
 ) -> Decision<CreateDelegationTokenResponse> {
@@ -81,20 +81,20 @@ pub fn create(
         ..Default::default()
     };
     let refused = |error: ErrorCode| CreateDelegationTokenResponse { error_code: error.code(), ..names.clone() };
-    let key = match key(machine) {
+    let key = match key(state) {
         Ok(key) => key,
         Err(error) => return Decision::nothing(refused(error)),
     };
     if request.renewers.iter().any(|renewer| renewer.principal_type != Principal::USER) {
         return Decision::nothing(refused(ErrorCode::InvalidPrincipalType));
     }
-    let (options, now_ms) = (&machine.options.tokens, machine.wall_ms);
+    let (options, now_ms) = (&state.options.tokens, state.wall_ms);
     let lifetime_ms = match request.max_lifetime_ms {
         asked @ 1.. => asked.min(options.lifetime_max_ms),
         _ => options.lifetime_max_ms,
     };
     let mut id = [0; 16];
-    machine.rng.fill(&mut id);
+    state.rng.fill(&mut id);
     let renewer = |name: &String| Principal::user(name.as_str()).to_string();
     let record = DelegationTokenRecord {
         owner: owner.to_string(),
@@ -106,7 +106,7 @@ pub fn create(
         token_id: Uuid(id).to_string(),
         ..Default::default()
     };
-    let answer = CreateDelegationTokenResponse {
+    let response = CreateDelegationTokenResponse {
         issue_timestamp_ms: record.issue_timestamp,
         expiry_timestamp_ms: record.expiration_timestamp,
         max_timestamp_ms: record.max_timestamp,
@@ -114,15 +114,15 @@ pub fn create(
         hmac: token_hmac(key, &record.token_id).into(),
         ..names
     };
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     draft.push(record);
-    Decision { draft, answer, note: None }
+    Decision { draft, response, note: None }
 }
 
 /// The token whose password the client has.
-fn find<'m>(machine: &'m Machine, hmac: &[u8]) -> Result<&'m DelegationTokenRecord, ErrorCode> {
-    let key = key(machine)?;
-    let mut tokens = machine.image.delegation_tokens.iter();
+fn find<'m>(state: &'m ControllerState, hmac: &[u8]) -> Result<&'m DelegationTokenRecord, ErrorCode> {
+    let key = key(state)?;
+    let mut tokens = state.image.delegation_tokens.iter();
     tokens
         .find(|token| token_hmac(key, &token.token_id) == hmac)
         .map(|token| &**token)
@@ -139,24 +139,24 @@ fn may_renew(token: &DelegationTokenRecord, principal: &Principal) -> bool {
 }
 
 pub fn renew(
-    machine: &Machine,
+    state: &ControllerState,
     request: &RenewDelegationTokenRequest,
     principal: &Principal,
 ) -> Decision<RenewDelegationTokenResponse> {
-    let now_ms = machine.wall_ms;
-    let renewed = find(machine, &request.hmac).and_then(|token| match () {
+    let now_ms = state.wall_ms;
+    let renewed = find(state, &request.hmac).and_then(|token| match () {
         () if is_expired(token, now_ms) => Err(ErrorCode::DelegationTokenExpired),
         () if !may_renew(token, principal) => Err(ErrorCode::DelegationTokenOwnerMismatch),
         () => {
-            let longest_ms = machine.options.tokens.renewal_ms;
+            let longest_ms = state.options.tokens.renewal_ms;
             let period_ms =
                 if request.renew_period_ms > 0 { longest_ms.min(request.renew_period_ms) } else { longest_ms };
             Ok(until(token, now_ms.saturating_add(period_ms)))
         }
     });
-    let (draft, error, expiry_timestamp_ms) = changed(machine, renewed);
-    let answer = RenewDelegationTokenResponse { error_code: error.code(), expiry_timestamp_ms, ..Default::default() };
-    Decision { draft, answer, note: None }
+    let (draft, error, expiry_timestamp_ms) = changed(state, renewed);
+    let response = RenewDelegationTokenResponse { error_code: error.code(), expiry_timestamp_ms, ..Default::default() };
+    Decision { draft, response, note: None }
 }
 
 pub fn renew_refused(error: ErrorCode) -> RenewDelegationTokenResponse {
@@ -164,30 +164,31 @@ pub fn renew_refused(error: ErrorCode) -> RenewDelegationTokenResponse {
 }
 
 pub fn expire(
-    machine: &Machine,
+    state: &ControllerState,
     request: &ExpireDelegationTokenRequest,
     principal: &Principal,
 ) -> Decision<ExpireDelegationTokenResponse> {
-    let (now_ms, period_ms) = (machine.wall_ms, request.expiry_time_period_ms);
-    let found = find(machine, &request.hmac);
+    let (now_ms, period_ms) = (state.wall_ms, request.expiry_time_period_ms);
+    let found = find(state, &request.hmac);
     let found = found.and_then(|token| match may_renew(token, principal) {
         true => Ok(token),
         false => Err(ErrorCode::DelegationTokenOwnerMismatch),
     });
     // A negative time means at once, whatever the token's own times are.
     if let Some(token) = found.ok().filter(|_| period_ms < 0) {
-        let mut draft = Draft::of(&machine.image);
+        let mut draft = ImageDraft::of(&state.image);
         draft.push(RemoveDelegationTokenRecord { token_id: token.token_id.clone(), ..Default::default() });
-        let answer = ExpireDelegationTokenResponse { expiry_timestamp_ms: now_ms, ..Default::default() };
-        return Decision { draft, answer, note: None };
+        let response = ExpireDelegationTokenResponse { expiry_timestamp_ms: now_ms, ..Default::default() };
+        return Decision { draft, response, note: None };
     }
     let shortened = found.and_then(|token| match is_expired(token, now_ms) {
         true => Err(ErrorCode::DelegationTokenExpired),
         false => Ok(until(token, now_ms.saturating_add(period_ms))),
     });
-    let (draft, error, expiry_timestamp_ms) = changed(machine, shortened);
-    let answer = ExpireDelegationTokenResponse { error_code: error.code(), expiry_timestamp_ms, ..Default::default() };
-    Decision { draft, answer, note: None }
+    let (draft, error, expiry_timestamp_ms) = changed(state, shortened);
+    let response =
+        ExpireDelegationTokenResponse { error_code: error.code(), expiry_timestamp_ms, ..Default::default() };
+    Decision { draft, response, note: None }
 }
 
 pub fn expire_refused(error: ErrorCode) -> ExpireDelegationTokenResponse {
@@ -198,32 +199,32 @@ fn until(token: &DelegationTokenRecord, expires_ms: i64) -> DelegationTokenRecor
     DelegationTokenRecord { expiration_timestamp: expires_ms.min(token.max_timestamp), ..token.clone() }
 }
 
-fn changed(machine: &Machine, token: Result<DelegationTokenRecord, ErrorCode>) -> (Draft, ErrorCode, i64) {
+fn changed(state: &ControllerState, token: Result<DelegationTokenRecord, ErrorCode>) -> (ImageDraft, ErrorCode, i64) {
     match token {
         Ok(token) => {
             let expires_ms = token.expiration_timestamp;
-            let mut draft = Draft::of(&machine.image);
+            let mut draft = ImageDraft::of(&state.image);
             draft.push(token);
             (draft, ErrorCode::None, expires_ms)
         }
-        Err(error) => (Draft::default(), error, 0),
+        Err(error) => (ImageDraft::default(), error, 0),
     }
 }
 
 /// Removes expired tokens.
-pub fn sweep(machine: &Machine) -> Decision<Outcome> {
-    let Some(now_ms) = machine.expiry_ms else { return Decision::nothing(Outcome::Done) };
-    let expired = machine.image.delegation_tokens.iter().filter(|token| is_expired(token, now_ms));
+pub fn sweep(state: &ControllerState) -> Decision<TaskOutcome> {
+    let Some(now_ms) = state.expiry_ms else { return Decision::nothing(TaskOutcome::Done) };
+    let expired = state.image.delegation_tokens.iter().filter(|token| is_expired(token, now_ms));
     let expired: Vec<_> = expired.take(REMOVED_MAX).collect();
     if expired.is_empty() {
-        return Decision::nothing(Outcome::Done);
+        return Decision::nothing(TaskOutcome::Done);
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     for token in &expired {
         draft.push(RemoveDelegationTokenRecord { token_id: token.token_id.clone(), ..Default::default() });
     }
-    let answer = if expired.len() == REMOVED_MAX { Outcome::Again } else { Outcome::Done };
-    Decision { draft, answer, note: None }
+    let response = if expired.len() == REMOVED_MAX { TaskOutcome::Again } else { TaskOutcome::Done };
+    Decision { draft, response, note: None }
 }
 
 #[cfg(test)]
@@ -235,92 +236,92 @@ mod tests {
     use protocol::feature_level_record::FeatureLevelRecord;
 
     use super::*;
-    use crate::machine::tests::machine;
+    use crate::controller_state::tests::state;
 
     const HOUR_MS: i64 = 3_600_000;
 
-    fn with_key() -> Machine {
+    fn with_key() -> ControllerState {
         let mut image = Image::default();
         let level = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 33, ..Default::default() };
         image.apply(level.into(), &mut metadata::Delta::default()).unwrap();
-        let mut machine = machine(image);
-        Arc::get_mut(&mut machine.options).unwrap().tokens.key = Some(Secret::new("key"));
-        machine.wall_ms = 1_000_000;
-        machine
+        let mut state = state(image);
+        Arc::get_mut(&mut state.options).unwrap().tokens.key = Some(Secret::new("key"));
+        state.wall_ms = 1_000_000;
+        state
     }
 
     /// Carries a decision out.
-    fn apply<A>(machine: &mut Machine, decision: Decision<A>) -> A {
+    fn apply<A>(state: &mut ControllerState, decision: Decision<A>) -> A {
         if !decision.draft.records().is_empty() {
-            machine.image = decision.draft.finish().unwrap().1;
+            state.image = decision.draft.finish().unwrap().1;
         }
-        decision.answer
+        decision.response
     }
 
-    fn created(machine: &mut Machine) -> CreateDelegationTokenResponse {
+    fn created(state: &mut ControllerState) -> CreateDelegationTokenResponse {
         let renewers = vec![CreatableRenewers {
             principal_type: "User".into(),
             principal_name: "bob".into(),
             ..Default::default()
         }];
         let request = CreateDelegationTokenRequest { renewers, max_lifetime_ms: 30 * HOUR_MS, ..Default::default() };
-        let decision = create(machine, &request, &Principal::user("alice"));
-        apply(machine, decision)
+        let decision = create(state, &request, &Principal::user("alice"));
+        apply(state, decision)
     }
 
     #[test]
     fn a_token_lives_until_it_expires_and_is_renewed_by_those_it_names() {
-        let mut machine = with_key();
-        let token = created(&mut machine);
+        let mut state = with_key();
+        let token = created(&mut state);
         assert_eq!((token.error_code, token.principal_name.as_str()), (0, "alice"));
         assert_eq!(token.expiry_timestamp_ms - token.issue_timestamp_ms, 24 * HOUR_MS);
         assert_eq!(token.max_timestamp_ms - token.issue_timestamp_ms, 30 * HOUR_MS);
         assert_eq!(token.hmac, token_hmac(&Secret::new("key"), &token.token_id));
 
-        machine.wall_ms += 10 * HOUR_MS;
+        state.wall_ms += 10 * HOUR_MS;
         let request =
             RenewDelegationTokenRequest { hmac: token.hmac.clone(), renew_period_ms: -1, ..Default::default() };
-        let by = |machine: &Machine, name: &str| renew(machine, &request, &Principal::user(name));
-        assert_eq!(by(&machine, "eve").answer.error_code, ErrorCode::DelegationTokenOwnerMismatch.code());
-        let decision = by(&machine, "bob");
-        let renewed = apply(&mut machine, decision);
+        let by = |state: &ControllerState, name: &str| renew(state, &request, &Principal::user(name));
+        assert_eq!(by(&state, "eve").response.error_code, ErrorCode::DelegationTokenOwnerMismatch.code());
+        let decision = by(&state, "bob");
+        let renewed = apply(&mut state, decision);
         assert_eq!(renewed.expiry_timestamp_ms, token.max_timestamp_ms, "it lives no longer than it may");
 
-        machine.wall_ms += 21 * HOUR_MS;
-        assert_eq!(by(&machine, "bob").answer.error_code, ErrorCode::DelegationTokenExpired.code());
+        state.wall_ms += 21 * HOUR_MS;
+        assert_eq!(by(&state, "bob").response.error_code, ErrorCode::DelegationTokenExpired.code());
         for in_doubt in [None, Some(token.issue_timestamp_ms)] {
-            machine.expiry_ms = in_doubt;
-            assert!(sweep(&machine).draft.records().is_empty(), "it is kept while the clock may be ahead");
+            state.expiry_ms = in_doubt;
+            assert!(sweep(&state).draft.records().is_empty(), "it is kept while the clock may be ahead");
         }
-        machine.expiry_ms = Some(machine.wall_ms);
-        let decision = sweep(&machine);
-        apply(&mut machine, decision);
-        assert_eq!(by(&machine, "bob").answer.error_code, ErrorCode::DelegationTokenNotFound.code());
+        state.expiry_ms = Some(state.wall_ms);
+        let decision = sweep(&state);
+        apply(&mut state, decision);
+        assert_eq!(by(&state, "bob").response.error_code, ErrorCode::DelegationTokenNotFound.code());
     }
 
     #[test]
     fn a_token_ends_at_once_or_a_little_later() {
-        let mut machine = with_key();
-        let token = created(&mut machine);
+        let mut state = with_key();
+        let token = created(&mut state);
         let request = |period_ms| ExpireDelegationTokenRequest {
             hmac: token.hmac.clone(),
             expiry_time_period_ms: period_ms,
             ..Default::default()
         };
-        let decision = expire(&machine, &request(HOUR_MS), &Principal::user("alice"));
-        assert_eq!(apply(&mut machine, decision).expiry_timestamp_ms, machine.wall_ms + HOUR_MS);
-        machine.wall_ms += 2 * HOUR_MS;
-        let late = expire(&machine, &request(HOUR_MS), &Principal::user("alice")).answer;
+        let decision = expire(&state, &request(HOUR_MS), &Principal::user("alice"));
+        assert_eq!(apply(&mut state, decision).expiry_timestamp_ms, state.wall_ms + HOUR_MS);
+        state.wall_ms += 2 * HOUR_MS;
+        let late = expire(&state, &request(HOUR_MS), &Principal::user("alice")).response;
         assert_eq!(late.error_code, ErrorCode::DelegationTokenExpired.code());
-        let decision = expire(&machine, &request(-1), &Principal::user("alice"));
-        assert_eq!(apply(&mut machine, decision).error_code, 0);
-        assert!(machine.image.delegation_tokens.iter().next().is_none());
+        let decision = expire(&state, &request(-1), &Principal::user("alice"));
+        assert_eq!(apply(&mut state, decision).error_code, 0);
+        assert!(state.image.delegation_tokens.iter().next().is_none());
     }
 
     #[test]
     fn without_a_key_there_are_no_tokens() {
-        let mut machine = with_key();
-        Arc::get_mut(&mut machine.options).unwrap().tokens.key = None;
-        assert_eq!(created(&mut machine).error_code, ErrorCode::DelegationTokenAuthDisabled.code());
+        let mut state = with_key();
+        Arc::get_mut(&mut state.options).unwrap().tokens.key = None;
+        assert_eq!(created(&mut state).error_code, ErrorCode::DelegationTokenAuthDisabled.code());
     }
 }

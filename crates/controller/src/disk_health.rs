@@ -26,7 +26,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(320);
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
-pub struct Disks(Mutex<BTreeMap<BrokerId, BrokerDisks>>);
+pub struct DiskHealth(Mutex<BTreeMap<BrokerId, BrokerDisks>>);
 
 #[derive(Debug)]
 struct BrokerDisks {
@@ -41,11 +41,11 @@ struct Disk {
     report: DiskReport,
     /// The reported state, or [`DiskState::Slow`].
     state: DiskState,
-    history: History,
+    history: DemotionHistory,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct History {
+struct DemotionHistory {
     failing_since: Option<Instant>,
     is_demoted: bool,
     /// When the demotion ends unless the disk fails again, or when the last one has ended.
@@ -53,13 +53,13 @@ struct History {
     backoff: Duration,
 }
 
-impl Disks {
+impl DiskHealth {
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, BrokerDisks>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner) // The next heartbeats replace whatever a panic has left.
     }
 
     /// Takes the reports of a heartbeat, unless it names an old registration.
-    pub fn heard(&self, broker: BrokerId, epoch: i64, reports: Vec<DiskReport>, image: &Image, now: Instant) {
+    pub fn on_heartbeat(&self, broker: BrokerId, epoch: i64, reports: Vec<DiskReport>, image: &Image, now: Instant) {
         if image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
             return;
         }
@@ -141,7 +141,7 @@ impl BrokerDisks {
     }
 }
 
-impl History {
+impl DemotionHistory {
     fn advance(&mut self, has_failed: bool, is_any_peer_good: impl FnOnce() -> bool, now: Instant) {
         self.failing_since = has_failed.then(|| self.failing_since.unwrap_or(now));
         let Some(since) = self.failing_since else {

@@ -12,13 +12,13 @@ use metadata::{Image, LoadError};
 use record::Offset;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::active_controller::Active;
-use crate::broker_sessions::Sessions;
-use crate::handle::{Counts, Handle};
+use crate::active_controller::ActiveController;
+use crate::broker_sessions::BrokerSessions;
+use crate::handle::{ControllerHandle, ControllerMetrics};
 use crate::log::{Event, Events, MetadataLog};
-use crate::metadata_loader::{Follower, OnUpdate};
-use crate::mutation_quota::Allowance;
-use crate::options::Options;
+use crate::metadata_loader::{MetadataLoader, OnUpdate};
+use crate::mutation_quota::MutationQuota;
+use crate::options::ControllerOptions;
 use crate::pending_request::Message;
 
 /// Starts to follow the log, and to decide whenever this node leads its quorum.
@@ -26,21 +26,21 @@ pub fn start(
     env: &Env,
     log: Arc<dyn MetadataLog>,
     events: Box<dyn Events>,
-    options: Options,
+    options: ControllerOptions,
     on_update: OnUpdate,
-) -> Handle {
+) -> ControllerHandle {
     let (messages, inbox) = mpsc::channel(options.requests_max.max(1));
     let options = Arc::new(options);
     let image = Arc::new(ArcSwap::from_pointee(Image::default()));
     let ended = Arc::new(Semaphore::new(0));
-    let counts = Arc::new(Counts::default());
-    let sessions = Arc::new(Sessions::new(options.times.session_max));
+    let counts = Arc::new(ControllerMetrics::default());
+    let sessions = Arc::new(BrokerSessions::new(options.times.session_max));
     let controller = Controller {
         env: env.clone(),
         log,
         events,
         inbox,
-        follower: Follower::new(&options, image.clone(), on_update, counts.clone(), env.clock.now()),
+        loader: MetadataLoader::new(&options, image.clone(), on_update, counts.clone(), env.clock.now()),
         active: None,
         closes_at: None,
         options: options.clone(),
@@ -56,8 +56,8 @@ pub fn start(
         }),
     );
     let clock = env.clock.clone();
-    let allowance = Allowance::default();
-    Handle { messages, image, clock, ended, allowance, refusal: None, counts, options, sessions }
+    let quota = MutationQuota::default();
+    ControllerHandle { messages, image, clock, ended, quota, refusal: None, counts, options, sessions }
 }
 
 /// How long a closing controller waits for its proposals to be committed.
@@ -68,54 +68,55 @@ struct Controller {
     log: Arc<dyn MetadataLog>,
     events: Box<dyn Events>,
     inbox: mpsc::Receiver<Message>,
-    follower: Follower,
-    active: Option<Active>,
+    loader: MetadataLoader,
+    active: Option<ActiveController>,
     /// Set when the controller has been asked to close: it ends once no proposal is open, and at this time at the latest.
     closes_at: Option<Instant>,
-    options: Arc<Options>,
-    sessions: Arc<Sessions>,
-    counts: Arc<Counts>,
+    options: Arc<ControllerOptions>,
+    sessions: Arc<BrokerSessions>,
+    counts: Arc<ControllerMetrics>,
 }
 
 impl Controller {
     async fn run(mut self) {
         let outcome = self.follow_and_decide().await;
         // Nothing will be committed here any more.
-        self.active.take().into_iter().for_each(Active::end);
+        self.active.take().into_iter().for_each(ActiveController::end);
         match outcome {
-            End::Closed => self.log.close().await,
-            End::Failed(error) => tracing::error!(%error, "the metadata cannot be followed any further"),
-            End::LogEnded => tracing::error!("the metadata log has ended: this node can serve no longer"),
+            ExitReason::Closed => self.log.close().await,
+            ExitReason::Failed(error) => tracing::error!(%error, "the metadata cannot be followed any further"),
+            ExitReason::LogEnded => tracing::error!("the metadata log has ended: this node can serve no longer"),
         }
     }
 
-    async fn follow_and_decide(&mut self) -> End {
+    async fn follow_and_decide(&mut self) -> ExitReason {
         loop {
-            if self.closes_at.is_some() && self.active.as_ref().is_none_or(Active::is_at_rest) {
-                return End::Closed;
+            if self.closes_at.is_some() && self.active.as_ref().is_none_or(ActiveController::is_idle) {
+                return ExitReason::Closed;
             }
             let is_closing = self.closes_at.is_some();
-            let has_room = self.active.as_ref().is_none_or(Active::has_room);
-            let next_tick = self.active.as_ref().filter(|_| has_room).map_or(Instant::NEVER, Active::next_tick);
+            let has_capacity = self.active.as_ref().is_none_or(ActiveController::has_capacity);
+            let next_tick =
+                self.active.as_ref().filter(|_| has_capacity).map_or(Instant::NEVER, ActiveController::next_tick);
             tokio::select! { biased;
                 event = poll_fn(|context| self.events.poll_next(context)) => {
-                    let Some(event) = event else { return End::LogEnded };
+                    let Some(event) = event else { return ExitReason::LogEnded };
                     if let Err(error) = self.take(event).await {
-                        return End::Failed(error);
+                        return ExitReason::Failed(error);
                     }
                 }
                 () = self.env.clock.sleep_until(next_tick), if next_tick < Instant::NEVER && !is_closing => {
-                    self.active.iter_mut().for_each(Active::tick);
+                    self.active.iter_mut().for_each(ActiveController::tick);
                 }
-                message = self.inbox.recv(), if has_room && !is_closing => match (message, &mut self.active) {
-                    (Some(Message::Ask(question)), Some(active)) => active.decide(question),
+                message = self.inbox.recv(), if has_capacity && !is_closing => match (message, &mut self.active) {
+                    (Some(Message::Request(request)), Some(active)) => active.decide(request),
                     // The question is dropped, and so answered with NOT_CONTROLLER.
-                    (Some(Message::Ask(_)), None) => {}
+                    (Some(Message::Request(_)), None) => {}
                     (Some(Message::Close) | None, _) => self.closes_at = Some(self.env.clock.now() + CLOSE_WITHIN),
                 },
                 // Without a majority of the quorum nothing is ever committed.
                 () = self.env.clock.sleep_until(self.closes_at.unwrap_or(Instant::NEVER)), if is_closing => {
-                    return End::Closed;
+                    return ExitReason::Closed;
                 }
             }
         }
@@ -134,23 +135,24 @@ impl Controller {
             })
             .await;
         }
-        self.follower.publish(&*self.log);
-        let published: Offset = self.follower.published_to();
+        self.loader.publish(&*self.log);
+        let published: Offset = self.loader.published_to();
         self.active.iter_mut().for_each(|active| active.published(published));
-        self.follower.take_snapshot_if_due(&*self.log, self.env.clock.now());
+        self.loader.take_snapshot_if_due(&*self.log, self.env.clock.now());
         Ok(())
     }
 
     fn take_one(&mut self, event: Event) -> Result<(), LoadError> {
         match event {
-            Event::Batch { base, end, records, .. } => self.follower.apply(base, end, &records)?,
-            Event::Snapshot { id, batches } => self.follower.load_snapshot(id, batches, self.env.clock.now())?,
+            Event::Batch { base, end, records, .. } => self.loader.apply(base, end, &records)?,
+            Event::Snapshot { id, batches } => self.loader.load_snapshot(id, batches, self.env.clock.now())?,
             Event::Leading { epoch } => {
                 tracing::info!(epoch = epoch.value(), "this node is the active controller");
-                self.active.take().into_iter().for_each(Active::end);
+                self.active.take().into_iter().for_each(ActiveController::end);
                 let (log, options, sessions) = (self.log.clone(), self.options.clone(), self.sessions.clone());
                 let counts = self.counts.clone();
-                self.active = Some(Active::begin(epoch, &self.env, log, options, sessions, &self.follower, counts));
+                self.active =
+                    Some(ActiveController::begin(epoch, &self.env, log, options, sessions, &self.loader, counts));
             }
             Event::Resigned { epoch } => {
                 if let Some(active) = self.active.take_if(|active| active.epoch() <= epoch) {
@@ -164,7 +166,7 @@ impl Controller {
 }
 
 /// Why the task has ended.
-enum End {
+enum ExitReason {
     Closed,
     Failed(LoadError),
     LogEnded,

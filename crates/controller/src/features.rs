@@ -11,8 +11,8 @@ use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest}
 use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 
 use crate::api_error::ApiError;
-use crate::controller_state::{ELIGIBLE_LEADER_REPLICAS, Machine};
-use crate::decision::{Decision, Draft};
+use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
+use crate::decision::{Decision, ImageDraft};
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 /// The quorum's own feature. Clients see it like the others, but its level is in the quorum's records.
@@ -20,7 +20,7 @@ const KRAFT_VERSION: &str = "kraft.version";
 
 /// Kafka's `FeatureUpdate.UpgradeType`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Change {
+enum UpgradeType {
     Upgrade,
     SafeDowngrade,
     UnsafeDowngrade,
@@ -31,15 +31,19 @@ pub fn update_refused(code: ErrorCode) -> UpdateFeaturesResponse {
 }
 
 /// Updates all features of a request, or none. Up to version 1 the answer names each feature.
-pub fn update(machine: &Machine, request: &UpdateFeaturesRequest, version: i16) -> Decision<UpdateFeaturesResponse> {
-    let mut draft = Draft::of(&machine.image);
+pub fn update(
+    state: &ControllerState,
+    request: &UpdateFeaturesRequest,
+    version: i16,
+) -> Decision<UpdateFeaturesResponse> {
+    let mut draft = ImageDraft::of(&state.image);
     for update in &request.feature_updates {
-        match check(machine, request, update, version) {
+        match check(state, request, update, version) {
             Ok(false) => {}
             Ok(true) => {
                 let level = update.max_version_level;
                 if update.feature == ELIGIBLE_LEADER_REPLICAS && level > 0 {
-                    settle_min_isr(machine, &mut draft);
+                    settle_min_isr(state, &mut draft);
                 }
                 let name = update.feature.clone();
                 draft.push(FeatureLevelRecord { name, feature_level: level, ..Default::default() });
@@ -65,14 +69,14 @@ pub fn update(machine: &Machine, request: &UpdateFeaturesRequest, version: i16) 
         0 | 1 => request.feature_updates.iter().map(result).collect(),
         _ => Vec::new(),
     };
-    let draft = if request.validate_only { Draft::default() } else { draft };
-    let answer = UpdateFeaturesResponse { error_message: None, results, ..Default::default() };
-    Decision { draft, answer, note: None }
+    let draft = if request.validate_only { ImageDraft::default() } else { draft };
+    let response = UpdateFeaturesResponse { error_message: None, results, ..Default::default() };
+    Decision { draft, response, note: None }
 }
 
 /// Gives `min.insync.replicas` one value in the whole cluster, and none to single brokers
 /// (`maybeGenerateElrSafetyRecords`): which replicas are eligible to lead depends on it.
-fn settle_min_isr(machine: &Machine, draft: &mut Draft) {
+fn settle_min_isr(state: &ControllerState, draft: &mut ImageDraft) {
     let record = |resource: &Resource, value: Option<String>| ConfigRecord {
         resource_type: resource.type_code(),
         resource_name: resource.name(),
@@ -80,9 +84,9 @@ fn settle_min_isr(machine: &Machine, draft: &mut Draft) {
         value,
         ..Default::default()
     };
-    let configs = &machine.image.configs;
+    let configs = &state.image.configs;
     if configs.value(&Resource::BrokerDefault, MIN_ISR).is_none() {
-        draft.push(record(&Resource::BrokerDefault, Some(machine.options.min_isr())));
+        draft.push(record(&Resource::BrokerDefault, Some(state.options.min_isr())));
     }
     for (resource, overrides) in configs.iter().take_while(|(resource, _)| matches!(resource, Resource::Broker(_))) {
         if overrides.value(MIN_ISR).is_some() {
@@ -93,7 +97,7 @@ fn settle_min_isr(machine: &Machine, draft: &mut Draft) {
 
 /// Whether a change needs a record. It needs none if the feature has this level already.
 fn check(
-    machine: &Machine,
+    state: &ControllerState,
     request: &UpdateFeaturesRequest,
     update: &FeatureUpdateKey,
     version: i16,
@@ -104,30 +108,30 @@ fn check(
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
     };
     let change = match (version, update.upgrade_type) {
-        (0, _) if update.allow_downgrade => Change::SafeDowngrade,
-        (0, _) | (_, 1) => Change::Upgrade,
-        (_, 2) => Change::SafeDowngrade,
-        (_, 3) => Change::UnsafeDowngrade,
+        (0, _) if update.allow_downgrade => UpgradeType::SafeDowngrade,
+        (0, _) | (_, 1) => UpgradeType::Upgrade,
+        (_, 2) => UpgradeType::SafeDowngrade,
+        (_, 3) => UpgradeType::UnsafeDowngrade,
         _ => return invalid("The controller does not support the given upgrade type.".into()),
     };
     if level < 0 {
         return invalid("A feature version cannot be less than 0.".into());
     }
-    if let Some(reason) = unsupported(machine, name, level) {
+    if let Some(reason) = unsupported(state, name, level) {
         return invalid(reason);
     }
     let present = match name {
-        KRAFT_VERSION => machine.quorum.kraft_version,
-        name => machine.image.features.level(name).unwrap_or(0),
+        KRAFT_VERSION => state.quorum.kraft_version,
+        name => state.image.features.level(name).unwrap_or(0),
     };
-    if level < present && change == Change::Upgrade {
+    if level < present && change == UpgradeType::Upgrade {
         return invalid(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe \
              downgrade."
                 .into(),
         );
     }
-    if level > present && change != Change::Upgrade {
+    if level > present && change != UpgradeType::Upgrade {
         return invalid("Can't downgrade to a newer version.".into());
     }
     if level == present {
@@ -139,7 +143,7 @@ fn check(
         ELIGIBLE_LEADER_REPLICAS if level > 0 => {
             // The records of KIP-966 exist from 4.0-IV1 on, which is level 23.
             let named = request.feature_updates.iter().find(|update| update.feature == MetadataVersion::FEATURE);
-            let version = named.map_or(machine.image.metadata_version().level(), |update| update.max_version_level);
+            let version = named.map_or(state.image.metadata_version().level(), |update| update.max_version_level);
             match version {
                 23.. => Ok(true),
                 _ => invalid(format!(
@@ -151,13 +155,13 @@ fn check(
     }
 }
 
-fn check_downgrade(present: i16, level: i16, change: Change) -> Result<(), ApiError> {
+fn check_downgrade(present: i16, level: i16, change: UpgradeType) -> Result<(), ApiError> {
     let versions = MetadataVersion::of_level(present).zip(MetadataVersion::of_level(level));
     if versions.is_some_and(|(present, wanted)| !present.differs_from(wanted)) {
         return Ok(());
     }
     let refused = match change {
-        Change::UnsafeDowngrade => "Unsafe metadata downgrade is not supported in this version.",
+        UpgradeType::UnsafeDowngrade => "Unsafe metadata downgrade is not supported in this version.",
         _ => "Refusing to perform the requested downgrade because it might delete metadata information.",
     };
     let text = format!("Unsupported metadata.version downgrade from {present} to {level}. {refused}");
@@ -165,9 +169,9 @@ fn check_downgrade(present: i16, level: i16, change: Change) -> Result<(), ApiEr
 }
 
 /// Returns why the level cannot be used: this node, a broker or a controller does not support it.
-fn unsupported(machine: &Machine, name: &str, level: i16) -> Option<String> {
-    let node = machine.options.node_id;
-    let known = machine.options.features.iter().find(|(known, _)| *known == name).map(|(_, levels)| levels);
+fn unsupported(state: &ControllerState, name: &str, level: i16) -> Option<String> {
+    let node = state.options.node_id;
+    let known = state.options.features.iter().find(|(known, _)| *known == name).map(|(_, levels)| levels);
     let levels = match (known, name) {
         (Some(levels), _) => levels.clone(),
         (None, KRAFT_VERSION) => 0..=1,
@@ -183,9 +187,9 @@ fn unsupported(machine: &Machine, name: &str, level: i16) -> Option<String> {
         refuses(format!("Broker {}", broker.id), broker.features.get(name).unwrap_or(&(0..=0)))
     };
     refuses(format!("Local controller {node}"), &levels)
-        .or_else(|| machine.image.brokers.iter().find_map(|broker| of_broker(broker)))
+        .or_else(|| state.image.brokers.iter().find_map(|broker| of_broker(broker)))
         .or_else(|| {
-            let controllers = &machine.image.controllers;
+            let controllers = &state.image.controllers;
             let others = controllers.iter().filter(|(id, _)| *id != node);
             let mut refused = others.filter_map(|(id, controller)| {
                 let feature = controller.features.iter().find(|feature| feature.name == name);
@@ -195,9 +199,9 @@ fn unsupported(machine: &Machine, name: &str, level: i16) -> Option<String> {
             refused.next()
         })
         .or_else(|| {
-            let is_known = |id| id == node || machine.image.controllers.find(id).is_some();
-            let registers = machine.image.metadata_version().has_controller_registration();
-            let missing = machine.quorum.voters.iter().find(|id| registers && !is_known(**id))?;
+            let is_known = |id| id == node || state.image.controllers.find(id).is_some();
+            let registers = state.image.metadata_version().has_controller_registration();
+            let missing = state.quorum.voters.iter().find(|id| registers && !is_known(**id))?;
             Some(format!("controller {missing} has not registered, and may not support this feature"))
         })
 }

@@ -63,15 +63,15 @@ use security::Principal;
 use tally::{Counter, Histogram};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::broker_sessions::Sessions;
+use crate::broker_sessions::BrokerSessions;
 use crate::brokers::{self, OldProcess};
-use crate::configs::Sender;
-use crate::configs::broker_validation::AskedBroker;
-use crate::controller_state::Machine;
+use crate::configs::RequestOrigin;
+use crate::configs::broker_validation::BrokerValidator;
+use crate::controller_state::ControllerState;
 use crate::decision::Decision;
-use crate::mutation_quota::Allowance;
-use crate::options::Options;
-use crate::pending_request::{Message, PendingQuestion};
+use crate::mutation_quota::MutationQuota;
+use crate::options::ControllerOptions;
+use crate::pending_request::{Message, PendingRequest};
 use crate::{
     acls, client_quotas, configs, controllers, delegation_tokens, features, partitions, producer_ids, scram, topics,
 };
@@ -80,24 +80,24 @@ use crate::{
 const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct Handle {
+pub struct ControllerHandle {
     pub(crate) messages: mpsc::Sender<Message>,
     pub(crate) image: Arc<ArcSwap<Image>>,
     pub(crate) clock: Arc<dyn Clock>,
     /// This semaphore is closed when the controller's task has ended.
     pub(crate) ended: Arc<Semaphore>,
     /// How many partitions the client may create or delete.
-    pub(crate) allowance: Allowance,
+    pub(crate) quota: MutationQuota,
     /// The error that answers every request, if the client may not ask for decisions.
     pub(crate) refusal: Option<ErrorCode>,
-    pub(crate) counts: Arc<Counts>,
-    pub(crate) options: Arc<Options>,
-    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) counts: Arc<ControllerMetrics>,
+    pub(crate) options: Arc<ControllerOptions>,
+    pub(crate) sessions: Arc<BrokerSessions>,
 }
 
 /// Counts of the controller's work since this node started.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct ControllerMetrics {
     /// Records that this node has proposed.
     pub records: Counter,
     /// The time from each proposal until its answers may leave.
@@ -106,20 +106,20 @@ pub struct Counts {
     pub unclean_elections: Counter,
 }
 
-impl Handle {
-    pub fn counts(&self) -> &Counts {
+impl ControllerHandle {
+    pub fn counts(&self) -> &ControllerMetrics {
         &self.counts
     }
 
     /// A handle for a client that may change only so many partitions.
-    pub fn within(&self, allowance: Allowance) -> Handle {
-        Handle { allowance, ..self.clone() }
+    pub fn with_quota(&self, quota: MutationQuota) -> ControllerHandle {
+        ControllerHandle { quota, ..self.clone() }
     }
 
     /// A handle for a client that may not ask: each of its requests is answered with this error, in the form of the
     /// request's answer.
-    pub fn refusing(&self, error: ErrorCode) -> Handle {
-        Handle { refusal: Some(error), ..self.clone() }
+    pub fn refusing(&self, error: ErrorCode) -> ControllerHandle {
+        ControllerHandle { refusal: Some(error), ..self.clone() }
     }
 
     /// `delete.topic.enable`
@@ -151,41 +151,41 @@ impl Handle {
     }
 
     pub async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
-        let (deadline, allowance) = (self.deadline(request.timeout_ms), self.allowance.clone());
-        let decide = move |machine: &Machine, request: &_| topics::create(machine, request, &allowance);
+        let (deadline, quota) = (self.deadline(request.timeout_ms), self.quota.clone());
+        let decide = move |state: &ControllerState, request: &_| topics::create(state, request, &quota);
         self.decide(deadline, request, decide, topics::create_refused).await
     }
 
     pub async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-        let (deadline, allowance) = (self.deadline(request.timeout_ms), self.allowance.clone());
-        let decide = move |machine: &Machine, request: &_| topics::delete(machine, request, &allowance);
+        let (deadline, quota) = (self.deadline(request.timeout_ms), self.quota.clone());
+        let decide = move |state: &ControllerState, request: &_| topics::delete(state, request, &quota);
         self.decide(deadline, request, decide, topics::delete_refused).await
     }
 
     pub async fn create_partitions(&self, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-        let (deadline, allowance) = (self.deadline(request.timeout_ms), self.allowance.clone());
-        let decide = move |machine: &Machine, request: &_| topics::create_partitions(machine, request, &allowance);
+        let (deadline, quota) = (self.deadline(request.timeout_ms), self.quota.clone());
+        let decide = move |state: &ControllerState, request: &_| topics::create_partitions(state, request, &quota);
         self.decide(deadline, request, decide, topics::create_partitions_refused).await
     }
 
     /// This node in the role of the broker that is asked to alter configs: it removes from a request the parts that the
     /// controller need not see.
-    pub fn as_asked_broker<T>(&self, check: impl FnOnce(AskedBroker<'_>) -> T) -> T {
+    pub fn validate_as_broker<T>(&self, check: impl FnOnce(BrokerValidator<'_>) -> T) -> T {
         let (image, check_broker) = (self.image(), &*self.options.check_broker);
-        check(AskedBroker { node_id: self.options.node_id, image: &image, check_broker })
+        check(BrokerValidator { node_id: self.options.node_id, image: &image, check_broker })
     }
 
-    pub async fn alter_configs(&self, request: AlterConfigsRequest, sender: Sender) -> AlterConfigsResponse {
-        let decide = move |machine: &Machine, request: &_| configs::alter_legacy(machine, request, sender);
+    pub async fn alter_configs(&self, request: AlterConfigsRequest, sender: RequestOrigin) -> AlterConfigsResponse {
+        let decide = move |state: &ControllerState, request: &_| configs::alter_legacy(state, request, sender);
         self.decide(Instant::NEVER, request, decide, configs::alter_refused).await
     }
 
     pub async fn incremental_alter_configs(
         &self,
         request: IncrementalAlterConfigsRequest,
-        sender: Sender,
+        sender: RequestOrigin,
     ) -> IncrementalAlterConfigsResponse {
-        let decide = move |machine: &Machine, request: &_| configs::alter_incrementally(machine, request, sender);
+        let decide = move |state: &ControllerState, request: &_| configs::alter_incrementally(state, request, sender);
         self.decide(Instant::NEVER, request, decide, configs::alter_incrementally_refused).await
     }
 
@@ -195,7 +195,7 @@ impl Handle {
         request: AlterClientQuotasRequest,
         unresolved: BTreeSet<String>,
     ) -> AlterClientQuotasResponse {
-        let decide = move |machine: &Machine, request: &_| client_quotas::alter(machine, request, &unresolved);
+        let decide = move |state: &ControllerState, request: &_| client_quotas::alter(state, request, &unresolved);
         self.decide(Instant::NEVER, request, decide, client_quotas::alter_refused).await
     }
 
@@ -211,7 +211,7 @@ impl Handle {
         request: CreateDelegationTokenRequest,
         requester: Arc<Principal>,
     ) -> CreateDelegationTokenResponse {
-        let decide = move |machine: &Machine, request: &_| delegation_tokens::create(machine, request, &requester);
+        let decide = move |state: &ControllerState, request: &_| delegation_tokens::create(state, request, &requester);
         self.decide(Instant::NEVER, request, decide, |_, error| delegation_tokens::create_refused(error)).await
     }
 
@@ -220,7 +220,7 @@ impl Handle {
         request: RenewDelegationTokenRequest,
         principal: Arc<Principal>,
     ) -> RenewDelegationTokenResponse {
-        let decide = move |machine: &Machine, request: &_| delegation_tokens::renew(machine, request, &principal);
+        let decide = move |state: &ControllerState, request: &_| delegation_tokens::renew(state, request, &principal);
         self.decide(Instant::NEVER, request, decide, |_, error| delegation_tokens::renew_refused(error)).await
     }
 
@@ -229,7 +229,7 @@ impl Handle {
         request: ExpireDelegationTokenRequest,
         principal: Arc<Principal>,
     ) -> ExpireDelegationTokenResponse {
-        let decide = move |machine: &Machine, request: &_| delegation_tokens::expire(machine, request, &principal);
+        let decide = move |state: &ControllerState, request: &_| delegation_tokens::expire(state, request, &principal);
         self.decide(Instant::NEVER, request, decide, |_, error| delegation_tokens::expire_refused(error)).await
     }
 
@@ -257,7 +257,7 @@ impl Handle {
 
     /// `version` is that of the request: it changes what the request may say, and what the answer has. Kafka ignores the timeout.
     pub async fn update_features(&self, request: UpdateFeaturesRequest, version: i16) -> UpdateFeaturesResponse {
-        let decide = move |machine: &Machine, request: &_| features::update(machine, request, version);
+        let decide = move |state: &ControllerState, request: &_| features::update(state, request, version);
         self.decide(Instant::NEVER, request, decide, |_, error| features::update_refused(error)).await
     }
 
@@ -272,7 +272,7 @@ impl Handle {
         request: BrokerRegistrationRequest,
         old: OldProcess,
     ) -> BrokerRegistrationResponse {
-        let decide = move |machine: &Machine, request: &_| brokers::register(machine, request, old);
+        let decide = move |state: &ControllerState, request: &_| brokers::register(state, request, old);
         self.decide(Instant::NEVER, request, decide, brokers::register_refused).await
     }
 
@@ -281,11 +281,11 @@ impl Handle {
             return brokers::heartbeat_refused(&request, error);
         }
         let (broker, now) = (BrokerId(request.broker_id), self.clock.now());
-        if !self.sessions.heard(broker, request.broker_epoch, &self.image.load(), now) {
+        if !self.sessions.on_heartbeat(broker, request.broker_epoch, &self.image.load(), now) {
             return brokers::heartbeat_refused(&request, ErrorCode::NotController);
         }
         let disks = DiskReport::from_fields(&request.unknown_tagged_fields);
-        self.sessions.disks.heard(broker, request.broker_epoch, disks, &self.image.load(), now);
+        self.sessions.disks.on_heartbeat(broker, request.broker_epoch, disks, &self.image.load(), now);
         self.decide(now + HEARTBEAT_WAIT_MAX, request, brokers::heartbeat, brokers::heartbeat_refused).await
     }
 
@@ -293,7 +293,7 @@ impl Handle {
     /// refuses connections, and had accepted one from here since the registration of this epoch.
     pub async fn suspect(&self, broker: BrokerId, epoch: i64) {
         // A controller that does not lead cannot fence. The node that leads gets the same report.
-        let _ = self.ask(Instant::NEVER, move |machine| brokers::suspect(machine, broker, epoch)).await;
+        let _ = self.send(Instant::NEVER, move |state| brokers::suspect(state, broker, epoch)).await;
     }
 
     pub async fn unregister_broker(&self, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
@@ -346,7 +346,7 @@ impl Handle {
         &self,
         deadline: Instant,
         request: Q,
-        decide: impl Fn(&Machine, &Q) -> Decision<A> + Send + 'static,
+        decide: impl Fn(&ControllerState, &Q) -> Decision<A> + Send + 'static,
         refused: impl FnOnce(&Q, ErrorCode) -> A,
     ) -> A {
         if let Some(error) = self.refusal {
@@ -354,18 +354,18 @@ impl Handle {
         }
         let request = Arc::new(request);
         let asked = request.clone();
-        let answer = self.ask(deadline, move |machine| decide(machine, &asked)).await;
-        answer.unwrap_or_else(|error| refused(&request, error))
+        let response = self.send(deadline, move |state| decide(state, &asked)).await;
+        response.unwrap_or_else(|error| refused(&request, error))
     }
 
-    async fn ask<A: Send + 'static>(
+    async fn send<A: Send + 'static>(
         &self,
         deadline: Instant,
-        decide: impl Fn(&Machine) -> Decision<A> + Send + 'static,
+        decide: impl Fn(&ControllerState) -> Decision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
         let (reply, replied) = oneshot::channel();
-        let question = Box::new(PendingQuestion { deadline, decide, decided: None, reply });
-        let asked = self.messages.send(Message::Ask(question)).await;
+        let request = Box::new(PendingRequest { deadline, decide, decided: None, reply });
+        let asked = self.messages.send(Message::Request(request)).await;
         asked.map_err(|_| ErrorCode::NotController)?;
         replied.await.unwrap_or(Err(ErrorCode::NotController))
     }

@@ -36,13 +36,13 @@ mod tests;
 mod topics;
 
 pub use brokers::OldProcess;
-pub use configs::Sender;
-pub use configs::broker_validation::AskedBroker;
+pub use configs::RequestOrigin;
+pub use configs::broker_validation::BrokerValidator;
 pub use delegation_tokens::{TokenOptions, token_hmac};
 pub use event_loop::start;
-pub use handle::{Counts, Handle};
+pub use handle::{ControllerHandle, ControllerMetrics};
 pub use metadata_loader::OnUpdate;
-pub use mutation_quota::Allowance;
-pub use options::{CheckBroker, Options, Placement, Snapshots, Times, TopicDefaults};
+pub use mutation_quota::MutationQuota;
+pub use options::{CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
 pub use partitions::{attempt, set_attempt};
 pub use topics::delete_by_name;

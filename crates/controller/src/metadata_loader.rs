@@ -10,9 +10,9 @@ use protocol::MetadataRecord;
 use record::{Offset, OffsetAndEpoch};
 
 use crate::controller_state::{Registrations, note_registration};
-use crate::handle::Counts;
+use crate::handle::ControllerMetrics;
 use crate::log::{Batches, MetadataLog};
-use crate::options::{Options, Snapshots};
+use crate::options::{ControllerOptions, SnapshotPolicy};
 
 /// Gets each new image before any answer that rests on it leaves. The first update names everything in the image.
 pub type OnUpdate = Box<dyn FnMut(&Update) + Send>;
@@ -22,26 +22,26 @@ const RECOVERING: i8 = 1;
 /// The bytes that a record takes in the log beside its value, roughly.
 const RECORD_OVERHEAD_BYTES: u64 = 10;
 
-pub struct Follower {
+pub struct MetadataLoader {
     loader: Loader,
     registered_at: Registrations,
     published: Arc<ArcSwap<Image>>,
     on_update: OnUpdate,
-    counts: Arc<Counts>,
+    counts: Arc<ControllerMetrics>,
     has_published: bool,
     /// Whether this node may lead. If so, it must not go on with an image that lacks a record.
-    ends_at_misfits: bool,
-    snapshots: Snapshots,
+    stops_on_replay_error: bool,
+    snapshots: SnapshotPolicy,
     bytes_since_snapshot: u64,
     last_snapshot_at: Instant,
 }
 
-impl Follower {
+impl MetadataLoader {
     pub fn new(
-        options: &Options,
+        options: &ControllerOptions,
         published: Arc<ArcSwap<Image>>,
         on_update: OnUpdate,
-        counts: Arc<Counts>,
+        counts: Arc<ControllerMetrics>,
         now: Instant,
     ) -> Self {
         Self {
@@ -51,7 +51,7 @@ impl Follower {
             on_update,
             counts,
             has_published: false,
-            ends_at_misfits: options.may_lead,
+            stops_on_replay_error: options.is_controller,
             snapshots: options.snapshots,
             bytes_since_snapshot: 0,
             last_snapshot_at: now,
@@ -90,7 +90,7 @@ impl Follower {
             self.counts.unclean_elections.add(1);
         }
         match self.loader.replay(record) {
-            Err(error) if self.ends_at_misfits => Err(LoadError::DoesNotFit(error)),
+            Err(error) if self.stops_on_replay_error => Err(LoadError::DoesNotFit(error)),
             Err(error) => {
                 tracing::error!(%error, offset = offset.value(), "a metadata record does not fit; this broker goes on without it");
                 Ok(())

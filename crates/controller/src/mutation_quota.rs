@@ -8,9 +8,9 @@ use protocol::ErrorCode;
 use crate::api_error::ApiError;
 
 #[derive(Clone, Default)]
-pub struct Allowance(Option<Arc<dyn Fn(usize) -> bool + Send + Sync>>);
+pub struct MutationQuota(Option<Arc<dyn Fn(usize) -> bool + Send + Sync>>);
 
-impl Allowance {
+impl MutationQuota {
     /// `take` gets a number of partitions, and returns whether the client may change as many.
     pub fn new(take: impl Fn(usize) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(take)))

@@ -16,11 +16,11 @@ use crate::delegation_tokens::TokenOptions;
 /// node can check them: it knows its listeners, directories and certificates.
 pub type CheckBroker = dyn Fn(&Image, &[(&str, Option<&str>)], bool) -> Result<(), (ErrorCode, String)> + Send + Sync;
 
-pub struct Options {
+pub struct ControllerOptions {
     pub node_id: BrokerId,
     /// Whether this node may lead the quorum (`process.roles` has `controller`). Like Kafka's controllers, such a node ends at a
     /// committed record that does not fit: another node may decide better. A mere broker goes on without that record.
-    pub may_lead: bool,
+    pub is_controller: bool,
     pub defaults: TopicDefaults,
     pub placement: Placement,
     /// The values that this broker's configuration sets, by the brokers' own keys.
@@ -29,15 +29,15 @@ pub struct Options {
     /// The features that this node supports, with their levels. The quorum has `kraft.version`.
     pub features: Vec<(&'static str, RangeInclusive<i16>)>,
     /// The first records of a new cluster: levels of features, and credentials. Empty if the operator has chosen nothing.
-    pub first_records: Vec<MetadataRecord>,
-    pub times: Times,
+    pub bootstrap_records: Vec<MetadataRecord>,
+    pub times: ControllerTimeouts,
     pub tokens: TokenOptions,
-    pub snapshots: Snapshots,
+    pub snapshots: SnapshotPolicy,
     /// Most requests that may wait for a decision; further callers wait.
     pub requests_max: usize,
 }
 
-impl Options {
+impl ControllerOptions {
     /// The value of `min.insync.replicas` in this broker's configuration, for a cluster that has not agreed on one.
     pub fn min_isr(&self) -> String {
         self.broker_configs.value("min.insync.replicas").unwrap_or("1").to_owned()
@@ -65,7 +65,7 @@ pub enum Placement {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Times {
+pub struct ControllerTimeouts {
     /// `broker.session.timeout.ms`: a broker that is silent for longer is fenced.
     pub session_max: Duration,
     /// `metadata.max.idle.interval.ms`: after this time without a record the log gets an empty one, which shows all
@@ -84,14 +84,14 @@ pub struct Times {
 
 /// When the log gets a snapshot.
 #[derive(Clone, Copy, Debug)]
-pub struct Snapshots {
+pub struct SnapshotPolicy {
     /// `metadata.log.max.record.bytes.between.snapshots`
     pub after_bytes: u64,
     /// `metadata.log.max.snapshot.interval.ms`. `None`: no snapshot is taken because of time alone.
     pub after: Option<Duration>,
 }
 
-impl Default for Times {
+impl Default for ControllerTimeouts {
     /// Kafka's defaults.
     fn default() -> Self {
         Self {
@@ -105,7 +105,7 @@ impl Default for Times {
     }
 }
 
-impl Default for Snapshots {
+impl Default for SnapshotPolicy {
     /// Kafka's defaults.
     fn default() -> Self {
         Self { after_bytes: 20 * 1024 * 1024, after: Some(Duration::from_secs(3600)) }

@@ -5,44 +5,44 @@ use env::Instant;
 use protocol::ErrorCode;
 use tokio::sync::oneshot;
 
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, Note};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
 
 pub enum Message {
-    Ask(Box<dyn Question>),
+    Request(Box<dyn QueuedRequest>),
     Close,
 }
 
-pub trait Question: Send {
+pub trait QueuedRequest: Send {
     /// Decides, and keeps the answer until it may leave. Returns `None` if the question has waited for too long. It is
     /// called again if the records could not be proposed at the offsets that they name.
-    fn decide(&mut self, machine: &Machine) -> Option<(Draft, Option<Note>)>;
+    fn decide(&mut self, state: &ControllerState) -> Option<(ImageDraft, Option<SoftStateUpdate>)>;
     /// Sends the answer that was decided on, or an error in its place.
-    fn answer(self: Box<Self>, refusal: Option<ErrorCode>);
+    fn respond(self: Box<Self>, refusal: Option<ErrorCode>);
 }
 
-pub struct PendingQuestion<A, F> {
+pub struct PendingRequest<A, F> {
     pub deadline: Instant,
     pub decide: F,
     pub decided: Option<A>,
     pub reply: oneshot::Sender<Result<A, ErrorCode>>,
 }
 
-impl<A: Send, F: FnMut(&Machine) -> Decision<A> + Send> Question for PendingQuestion<A, F> {
-    fn decide(&mut self, machine: &Machine) -> Option<(Draft, Option<Note>)> {
-        if machine.now > self.deadline {
+impl<A: Send, F: FnMut(&ControllerState) -> Decision<A> + Send> QueuedRequest for PendingRequest<A, F> {
+    fn decide(&mut self, state: &ControllerState) -> Option<(ImageDraft, Option<SoftStateUpdate>)> {
+        if state.now > self.deadline {
             return None; // As in Kafka, the deadline is for the wait before the decision, not for the commit.
         }
-        let Decision { draft, answer, note } = (self.decide)(machine);
-        self.decided = Some(answer);
+        let Decision { draft, response, note } = (self.decide)(state);
+        self.decided = Some(response);
         Some((draft, note))
     }
 
-    fn answer(self: Box<Self>, refusal: Option<ErrorCode>) {
-        let answer = match (refusal, self.decided) {
-            (None, Some(answer)) => Ok(answer),
+    fn respond(self: Box<Self>, refusal: Option<ErrorCode>) {
+        let response = match (refusal, self.decided) {
+            (None, Some(response)) => Ok(response),
             (refusal, _) => Err(refusal.unwrap_or(ErrorCode::NotController)),
         };
-        let _ = self.reply.send(answer); // A caller that has stopped waiting needs no answer.
+        let _ = self.reply.send(response); // A caller that has stopped waiting needs no answer.
     }
 }

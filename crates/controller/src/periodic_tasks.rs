@@ -4,40 +4,40 @@ use std::time::Duration;
 
 use env::Instant;
 
-use crate::broker_sessions::Sessions;
-use crate::controller_state::Machine;
+use crate::broker_sessions::BrokerSessions;
+use crate::controller_state::ControllerState;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Task {
+pub enum PeriodicTask {
     ElectUncleanly,
-    FenceSilent,
-    ForgetTokens,
-    LeadAsPreferred,
+    FenceStaleBrokers,
+    ExpireTokens,
+    ElectPreferred,
     NoOp,
 }
 
 /// The pause before a task that could not be carried out is tried again.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The pause before a long task goes on. Requests are decided in between.
-const NEXT_PART_PAUSE: Duration = Duration::from_millis(10);
+const CONTINUE_DELAY: Duration = Duration::from_millis(10);
 
-pub struct Periodic {
+pub struct PeriodicTasks {
     elect_uncleanly_at: Instant,
-    fence_silent_at: Instant,
-    forget_tokens_at: Instant,
-    lead_as_preferred_at: Instant,
+    fence_stale_at: Instant,
+    expire_tokens_at: Instant,
+    elect_preferred_at: Instant,
     proposed_at: Instant,
 }
 
-impl Periodic {
-    pub fn new(machine: &Machine) -> Self {
-        let times = &machine.options.times;
+impl PeriodicTasks {
+    pub fn new(state: &ControllerState) -> Self {
+        let times = &state.options.times;
         Self {
-            elect_uncleanly_at: machine.now + times.unclean_election_interval,
-            fence_silent_at: machine.now + times.session_max,
-            forget_tokens_at: machine.now + times.token_check_interval,
-            lead_as_preferred_at: times.rebalance_interval.map_or(Instant::NEVER, |interval| machine.now + interval),
-            proposed_at: machine.now,
+            elect_uncleanly_at: state.now + times.unclean_election_interval,
+            fence_stale_at: state.now + times.session_max,
+            expire_tokens_at: state.now + times.token_check_interval,
+            elect_preferred_at: times.rebalance_interval.map_or(Instant::NEVER, |interval| state.now + interval),
+            proposed_at: state.now,
         }
     }
 
@@ -45,51 +45,51 @@ impl Periodic {
         self.proposed_at = now;
     }
 
-    pub fn next(&self, machine: &Machine) -> (Task, Instant) {
-        let idle_max = machine.options.times.idle_max.filter(|_| !is_alone(machine));
+    pub fn next(&self, state: &ControllerState) -> (PeriodicTask, Instant) {
+        let idle_max = state.options.times.idle_max.filter(|_| !is_alone(state));
         let tasks = [
-            (Task::FenceSilent, self.fence_silent_at),
-            (Task::ForgetTokens, self.forget_tokens_at),
-            (Task::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
-            (Task::LeadAsPreferred, self.lead_as_preferred_at),
-            (Task::ElectUncleanly, self.elect_uncleanly_at),
+            (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
+            (PeriodicTask::ExpireTokens, self.expire_tokens_at),
+            (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
+            (PeriodicTask::ElectPreferred, self.elect_preferred_at),
+            (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
         ];
         tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list has five tasks")
     }
 
     /// Plans when a task is due again. `None` means that it could not be carried out.
-    pub fn done(&mut self, task: Task, outcome: Option<Outcome>, machine: &Machine) {
-        let times = &machine.options.times;
+    pub fn done(&mut self, task: PeriodicTask, outcome: Option<TaskOutcome>, state: &ControllerState) {
+        let times = &state.options.times;
         let next = |interval: Duration| match outcome {
-            None => machine.now + RETRY_PAUSE,
-            Some(Outcome::Again) => machine.now + NEXT_PART_PAUSE,
-            Some(Outcome::At(at)) => at,
-            Some(Outcome::Done) => machine.now + interval,
+            None => state.now + RETRY_BACKOFF,
+            Some(TaskOutcome::Again) => state.now + CONTINUE_DELAY,
+            Some(TaskOutcome::At(at)) => at,
+            Some(TaskOutcome::Done) => state.now + interval,
         };
         match task {
-            Task::ElectUncleanly => self.elect_uncleanly_at = next(times.unclean_election_interval),
-            Task::FenceSilent => self.fence_silent_at = next(times.session_max),
-            Task::ForgetTokens => self.forget_tokens_at = next(times.token_check_interval),
-            Task::LeadAsPreferred => {
-                self.lead_as_preferred_at = next(times.rebalance_interval.unwrap_or(Duration::MAX));
+            PeriodicTask::ElectUncleanly => self.elect_uncleanly_at = next(times.unclean_election_interval),
+            PeriodicTask::FenceStaleBrokers => self.fence_stale_at = next(times.session_max),
+            PeriodicTask::ExpireTokens => self.expire_tokens_at = next(times.token_check_interval),
+            PeriodicTask::ElectPreferred => {
+                self.elect_preferred_at = next(times.rebalance_interval.unwrap_or(Duration::MAX));
             }
-            Task::NoOp => self.proposed_at = machine.now,
+            PeriodicTask::NoOp => self.proposed_at = state.now,
         }
     }
 
     /// A controller that wakes up much too late did not run, and has heard no broker meanwhile. That time does not
     /// count against the brokers.
-    pub fn forgive_pause(&self, sessions: &Sessions, late: Duration, now: Instant) {
+    pub fn compensate_stall(&self, sessions: &BrokerSessions, late: Duration, now: Instant) {
         if late > sessions.max / 4 {
             tracing::warn!(late_ms = late.as_millis() as u64, "this controller did not run for a while");
-            sessions.forgive(late, now);
+            sessions.extend_all(late, now);
         }
     }
 }
 
 /// When a task is due again.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Outcome {
+pub enum TaskOutcome {
     /// The task has more to do.
     Again,
     At(Instant),
@@ -97,7 +97,7 @@ pub enum Outcome {
 }
 
 /// Whether no other node reads the log, so that no record need show that the quorum lives.
-fn is_alone(machine: &Machine) -> bool {
-    let controllers = &machine.image.controllers;
-    machine.quorum.voters.len() <= 1 && machine.image.brokers.len() <= 1 && controllers.iter().nth(1).is_none()
+fn is_alone(state: &ControllerState) -> bool {
+    let controllers = &state.image.controllers;
+    state.quorum.voters.len() <= 1 && state.image.brokers.len() <= 1 && controllers.iter().nth(1).is_none()
 }

@@ -11,27 +11,31 @@ use protocol::ErrorCode;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
+use crate::controller_state::ControllerState;
 use crate::options::Placement;
 
 /// Replicas for these partitions, the leader first.
-pub fn place(machine: &Machine, partitions: Range<usize>, replication_factor: i16) -> Result<Vec<Replicas>, ApiError> {
-    let brokers = machine.image.brokers.iter().map(|broker| &**broker);
+pub fn place(
+    state: &ControllerState,
+    partitions: Range<usize>,
+    replication_factor: i16,
+) -> Result<Vec<Replicas>, ApiError> {
+    let brokers = state.image.brokers.iter().map(|broker| &**broker);
     // A broker keeps the mark of a controlled shutdown after it has stopped. From then on it counts like any fenced broker.
     let usable = brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.takes_replicas());
     let usable: Vec<&Broker> = usable.collect();
-    let demoted = with_demoted_as_fenced(machine, &usable);
+    let demoted = with_demoted_as_fenced(state, &usable);
     let usable = demoted.as_ref().map_or(usable, |brokers| brokers.iter().collect());
-    match machine.options.placement {
-        Placement::RackAware => place_in_racks(&usable, partitions.len(), replication_factor, &*machine.rng),
-        Placement::RoundRobin => place_in_turn(&usable, partitions, replication_factor),
+    match state.options.placement {
+        Placement::RackAware => place_in_racks(&usable, partitions.len(), replication_factor, &*state.rng),
+        Placement::RoundRobin => place_round_robin(&usable, partitions, replication_factor),
     }
 }
 
 /// A broker whose disks are all demoted is placed like a fenced one: last, and never as the leader. Returns `None` if there
 /// is no such broker, or no better one.
-fn with_demoted_as_fenced(machine: &Machine, brokers: &[&Broker]) -> Option<Vec<Broker>> {
-    let is_avoided = |broker: &Broker| broker.fenced || machine.sessions.disks.is_wholly_demoted(broker);
+fn with_demoted_as_fenced(state: &ControllerState, brokers: &[&Broker]) -> Option<Vec<Broker>> {
+    let is_avoided = |broker: &Broker| broker.fenced || state.sessions.disks.is_wholly_demoted(broker);
     let has_choice = brokers.iter().any(|broker| is_avoided(broker) != broker.fenced)
         && !brokers.iter().all(|broker| is_avoided(broker));
     has_choice
@@ -39,7 +43,7 @@ fn with_demoted_as_fenced(machine: &Machine, brokers: &[&Broker]) -> Option<Vec<
 }
 
 /// Partition i is led by broker i mod n, and its replica j is on broker (i + j) mod n.
-fn place_in_turn(
+fn place_round_robin(
     brokers: &[&Broker],
     partitions: Range<usize>,
     replication_factor: i16,
@@ -204,9 +208,9 @@ mod tests {
     use super::*;
 
     /// The generator SplitMix64.
-    struct Seeded(AtomicU64);
+    struct SeededRng(AtomicU64);
 
-    impl Rng for Seeded {
+    impl Rng for SeededRng {
         fn fill(&self, bytes: &mut [u8]) {
             for part in bytes.chunks_mut(8) {
                 let state = self.0.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
@@ -245,7 +249,7 @@ mod tests {
 
     fn place_all(brokers: &Brokers, partitions: usize, factor: i16, seed: u64) -> Result<Vec<Replicas>, ApiError> {
         let brokers: Vec<&Broker> = brokers.iter().map(|broker| &**broker).collect();
-        place_in_racks(&brokers, partitions, factor, &Seeded(seed.into()))
+        place_in_racks(&brokers, partitions, factor, &SeededRng(seed.into()))
     }
 
     fn placed(brokers: &Brokers, partitions: usize, factor: i16, seed: u64) -> Vec<Replicas> {
@@ -312,11 +316,11 @@ mod tests {
     }
 
     #[test]
-    fn in_turn_each_replica_is_one_broker_further_also_when_a_topic_grows() {
+    fn round_robin_puts_each_replica_one_broker_further_also_when_a_topic_grows() {
         let brokers = brokers(&[&[4, 7, 9]]);
         let brokers: Vec<&Broker> = brokers.iter().map(|broker| &**broker).collect();
         let placed = |partitions, factor| -> Vec<Vec<i32>> {
-            let placed = place_in_turn(&brokers, partitions, factor).unwrap();
+            let placed = place_round_robin(&brokers, partitions, factor).unwrap();
             placed.iter().map(|replicas| replicas.iter().map(|id| id.value()).collect()).collect()
         };
         assert_eq!(placed(0..4, 2), [[4, 7], [7, 9], [9, 4], [4, 7]]);
@@ -324,14 +328,14 @@ mod tests {
     }
 
     #[test]
-    fn in_turn_a_fenced_broker_is_passed_over_while_there_are_enough_others() {
+    fn round_robin_skips_a_fenced_broker_while_there_are_enough_others() {
         let brokers = brokers(&[&[1, -2, 3]]);
         let brokers: Vec<&Broker> = brokers.iter().map(|broker| &**broker).collect();
-        let placed = |factor| place_in_turn(&brokers, 0..2, factor).unwrap();
+        let placed = |factor| place_round_robin(&brokers, 0..2, factor).unwrap();
         assert_eq!(placed(2)[0][..], [BrokerId(1), BrokerId(3)]);
         assert_eq!(placed(2)[1][..], [BrokerId(3), BrokerId(1)]);
         assert_eq!(placed(3)[1][..], [BrokerId(2), BrokerId(3), BrokerId(1)]);
-        assert!(place_in_turn(&brokers, 0..1, 4).is_err());
+        assert!(place_round_robin(&brokers, 0..1, 4).is_err());
     }
 
     #[test]

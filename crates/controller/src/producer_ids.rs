@@ -7,8 +7,8 @@ use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use protocol::producer_ids_record::ProducerIdsRecord;
 use record::BrokerId;
 
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
 
 /// `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`
 const BLOCK_IDS: i32 = 1000;
@@ -17,22 +17,25 @@ pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> Allo
     AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() }
 }
 
-pub fn allocate(machine: &Machine, request: &AllocateProducerIdsRequest) -> Decision<AllocateProducerIdsResponse> {
-    if let Err(error) = machine.check_broker_epoch(BrokerId(request.broker_id), request.broker_epoch) {
+pub fn allocate(
+    state: &ControllerState,
+    request: &AllocateProducerIdsRequest,
+) -> Decision<AllocateProducerIdsResponse> {
+    if let Err(error) = state.check_broker_epoch(BrokerId(request.broker_id), request.broker_epoch) {
         return Decision::nothing(allocate_refused(request, error.code));
     }
-    let first = machine.image.next_producer_id.value();
+    let first = state.image.next_producer_id.value();
     let Some(next_producer_id) = first.checked_add(BLOCK_IDS.into()) else {
         return Decision::nothing(allocate_refused(request, ErrorCode::UnknownServerError));
     };
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     draft.push(ProducerIdsRecord {
         broker_id: request.broker_id,
         broker_epoch: request.broker_epoch,
         next_producer_id,
         ..Default::default()
     });
-    let answer =
+    let response =
         AllocateProducerIdsResponse { producer_id_start: first, producer_id_len: BLOCK_IDS, ..Default::default() };
-    Decision { draft, answer, note: None }
+    Decision { draft, response, note: None }
 }

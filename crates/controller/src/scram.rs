@@ -15,8 +15,8 @@ use protocol::{ErrorCode, MetadataRecord};
 use security::sasl::ScramHash;
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
 use crate::scram_decoy_secret;
 
 /// Kafka's `ScramMechanism.minIterations`, which both mechanisms share.
@@ -27,17 +27,17 @@ const ITERATIONS_MAX: i32 = 16384;
 pub fn alter_refused(request: &AlterUserScramCredentialsRequest, code: ErrorCode) -> AlterUserScramCredentialsResponse {
     let users = request.deletions.iter().map(|deletion| &deletion.name);
     let users = users.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-    answer(users.map(|user| (&**user, Err(code.into()))).collect())
+    response(users.map(|user| (&**user, Err(code.into()))).collect())
 }
 
 /// The outcome for each user: a record, or an error.
 type Outcomes<'r> = BTreeMap<&'r str, Result<MetadataRecord, ApiError>>;
 
 pub fn alter(
-    machine: &Machine,
+    state: &ControllerState,
     request: &AlterUserScramCredentialsRequest,
 ) -> Decision<AlterUserScramCredentialsResponse> {
-    let is_supported = || match machine.image.metadata_version().has_scram() {
+    let is_supported = || match state.image.metadata_version().has_scram() {
         true => Ok(()),
         false => {
             Err(ApiError::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"))
@@ -45,19 +45,19 @@ pub fn alter(
     };
     let mut outcomes = Outcomes::new();
     for wanted in &request.deletions {
-        add(&mut outcomes, &wanted.name, || is_supported().and_then(|()| delete(machine, wanted)));
+        add(&mut outcomes, &wanted.name, || is_supported().and_then(|()| delete(state, wanted)));
     }
     for wanted in &request.upsertions {
         add(&mut outcomes, &wanted.name, || is_supported().and_then(|()| upsert(wanted)));
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     let records = || outcomes.values().filter_map(|outcome| outcome.as_ref().ok());
-    if !draft.has_room_for(records().count()) {
+    if !draft.has_capacity_for(records().count()) {
         return Decision::nothing(alter_refused(request, ErrorCode::PolicyViolation));
     }
     records().for_each(|record| draft.push(record.clone()));
-    scram_decoy_secret::add_if_missing(machine, &mut draft);
-    Decision { draft, answer: answer(outcomes), note: None }
+    scram_decoy_secret::add_if_missing(state, &mut draft);
+    Decision { draft, response: response(outcomes), note: None }
 }
 
 /// Adds the outcome for a user. The first error of a user stays; a second change turns a success into an error.
@@ -73,7 +73,7 @@ fn add<'r>(outcomes: &mut Outcomes<'r>, user: &'r str, outcome: impl FnOnce() ->
     outcomes.insert(user, outcome);
 }
 
-fn answer(outcomes: Outcomes<'_>) -> AlterUserScramCredentialsResponse {
+fn response(outcomes: Outcomes<'_>) -> AlterUserScramCredentialsResponse {
     let results = outcomes.into_iter().map(|(user, outcome)| {
         let error = outcome.err();
         AlterUserScramCredentialsResult {
@@ -98,9 +98,9 @@ fn unacceptable(text: &str) -> ApiError {
     ApiError::new(ErrorCode::UnacceptableCredential, text)
 }
 
-fn delete(machine: &Machine, wanted: &ScramCredentialDeletion) -> Result<MetadataRecord, ApiError> {
+fn delete(state: &ControllerState, wanted: &ScramCredentialDeletion) -> Result<MetadataRecord, ApiError> {
     let key = (wanted.name.clone(), mechanism(&wanted.name, wanted.mechanism)?);
-    if machine.image.scram.find(&key).is_none() {
+    if state.image.scram.find(&key).is_none() {
         let text = "Attempt to delete a user credential that does not exist";
         return Err(ApiError::new(ErrorCode::ResourceNotFound, text));
     }

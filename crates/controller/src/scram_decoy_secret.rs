@@ -6,15 +6,15 @@ use metadata::{Resource, ScramCredentials};
 use protocol::ErrorCode;
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::Draft;
+use crate::controller_state::ControllerState;
+use crate::decision::ImageDraft;
 
 /// Adds the record of a new secret if the draft has credentials and no secret.
-pub fn add_if_missing(machine: &Machine, draft: &mut Draft) {
+pub fn add_if_missing(state: &ControllerState, draft: &mut ImageDraft) {
     let scram = &draft.image().scram;
     if scram.decoy_secret().is_none() && scram.iter().next().is_some() {
         let mut bytes = [0; 32];
-        machine.rng.fill(&mut bytes);
+        state.rng.fill(&mut bytes);
         let secret = bytes.map(|byte| format!("{byte:02x}")).concat();
         draft.push(config_record(&Resource::BrokerDefault, None, ScramCredentials::DECOY_SECRET, Some(&secret)));
     }
@@ -35,17 +35,17 @@ mod tests {
     use protocol::user_scram_credential_record::UserScramCredentialRecord;
 
     use super::*;
-    use crate::bootstrap::first_records;
-    use crate::machine::tests::machine;
+    use crate::bootstrap::activation_records;
+    use crate::controller_state::tests::state;
 
     #[test]
     fn a_controller_that_finds_credentials_without_a_secret_writes_one_once() {
-        let mut older = Draft::of(&Image::default());
+        let mut older = ImageDraft::of(&Image::default());
         older.push(FeatureLevelRecord { name: "metadata.version".into(), feature_level: 21, ..Default::default() });
-        assert!(first_records(&machine(older.image().clone()), false).records().is_empty());
+        assert!(activation_records(&state(older.image().clone()), false).records().is_empty());
         older.push(UserScramCredentialRecord { name: "alice".into(), mechanism: 1, ..Default::default() });
-        let first = first_records(&machine(older.image().clone()), false);
+        let first = activation_records(&state(older.image().clone()), false);
         assert_eq!(first.image().scram.decoy_secret().map(str::len), Some(64));
-        assert!(first_records(&machine(first.image().clone()), false).records().is_empty());
+        assert!(activation_records(&state(first.image().clone()), false).records().is_empty());
     }
 }

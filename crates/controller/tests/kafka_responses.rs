@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::{Handle, Sender};
+use controller::{ControllerHandle, RequestOrigin};
 use env::sim::{Settings, simulate};
 use metadata::Resource;
 use metadata::configs::{BrokerConfigs, ConfigSelection, describe};
@@ -23,7 +23,7 @@ const KAFKA: &str = include_str!("kafka/answers.txt");
 const OWN_CONFIGS: &[&str] = &["durability"];
 
 struct Client {
-    handle: Handle,
+    handle: ControllerHandle,
     ids: BTreeMap<String, Uuid>,
 }
 
@@ -68,13 +68,13 @@ fn one(name: Option<&str>, code: i16, message: Option<&str>) -> String {
 }
 
 impl Client {
-    async fn answer(&mut self, line: &str) -> Vec<String> {
+    async fn response(&mut self, line: &str) -> Vec<String> {
         let (kind, rest) = line.split_once(' ').unwrap();
         let (validate, rest) = match rest.strip_prefix("validate ") {
             Some(rest) => (true, rest),
             None => (false, rest),
         };
-        let mut answers = match kind {
+        let mut responses = match kind {
             "create" => self.create(rest, validate, false).await,
             "create-show" => self.create(rest, validate, true).await,
             "delete" => self.delete(rest).await,
@@ -84,8 +84,8 @@ impl Client {
             "describe" => self.describe(rest),
             _ => panic!("{line}"),
         };
-        answers.sort(); // Answers.java sorts them, too.
-        answers
+        responses.sort(); // Answers.java sorts them, too.
+        responses
     }
 
     fn id(&self, word: &str) -> Uuid {
@@ -127,13 +127,13 @@ impl Client {
             timeout_ms: 30_000,
             ..Default::default()
         };
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for topic in self.handle.create_topics(request).await.topics {
             if topic.error_code == 0 {
                 self.ids.insert(topic.name.clone(), topic.topic_id);
             }
             let configs = topic.configs.unwrap();
-            answers.push(format!(
+            responses.push(format!(
                 "{} p={} rf={} configs={} id={} {}",
                 one(Some(&topic.name), topic.error_code, topic.error_message.as_deref()),
                 topic.num_partitions,
@@ -145,10 +145,10 @@ impl Client {
             for config in configs.iter().filter(|config| show && !OWN_CONFIGS.contains(&&*config.name)) {
                 let (name, value) = (&config.name, config.value.as_deref().unwrap());
                 assert!(!config.read_only && !config.is_sensitive);
-                answers.push(format!("{} {name}={value} source={}", topic.name, config.config_source));
+                responses.push(format!("{} {name}={value} source={}", topic.name, config.config_source));
             }
         }
-        answers
+        responses
     }
 
     async fn delete(&mut self, rest: &str) -> Vec<String> {
@@ -165,11 +165,11 @@ impl Client {
             Some((name, _)) => format!("@{name}"),
             None => id.to_string(),
         };
-        let answer = |topic: &protocol::delete_topics_response::DeletableTopicResult| {
+        let response = |topic: &protocol::delete_topics_response::DeletableTopicResult| {
             let one = one(topic.name.as_deref(), topic.error_code, topic.error_message.as_deref());
             format!("{one} id={}", shown(topic.topic_id))
         };
-        response.responses.iter().map(answer).collect()
+        response.responses.iter().map(response).collect()
     }
 
     async fn grow(&mut self, rest: &str, validate: bool) -> Vec<String> {
@@ -209,12 +209,12 @@ impl Client {
         };
         let resources = items(rest).iter().map(resource).collect();
         let mut request = alter::AlterConfigsRequest { resources, validate_only: validate, ..Default::default() };
-        let mut responses = self.handle.as_asked_broker(|broker| broker.refuse_legacy(&mut request));
-        responses.extend(self.handle.alter_configs(request, Sender::Broker).await.responses);
-        let answer = |name: &str, code, message: &Option<String>| one(Some(name), code, message.as_deref());
+        let mut responses = self.handle.validate_as_broker(|broker| broker.refuse_legacy(&mut request));
+        responses.extend(self.handle.alter_configs(request, RequestOrigin::Broker).await.responses);
+        let response = |name: &str, code, message: &Option<String>| one(Some(name), code, message.as_deref());
         responses
             .iter()
-            .map(|r| format!("{} {}", r.resource_type, answer(&r.resource_name, r.error_code, &r.error_message)))
+            .map(|r| format!("{} {}", r.resource_type, response(&r.resource_name, r.error_code, &r.error_message)))
             .collect()
     }
 
@@ -243,37 +243,42 @@ impl Client {
         let resources = items(rest).iter().map(resource).collect();
         let mut request =
             incremental::IncrementalAlterConfigsRequest { resources, validate_only: validate, ..Default::default() };
-        let mut responses = self.handle.as_asked_broker(|broker| broker.refuse_incremental(&mut request));
-        responses.extend(self.handle.incremental_alter_configs(request, Sender::Broker).await.responses);
+        let mut responses = self.handle.validate_as_broker(|broker| broker.refuse_incremental(&mut request));
+        responses.extend(self.handle.incremental_alter_configs(request, RequestOrigin::Broker).await.responses);
         responses
             .iter()
             .map(|r| {
-                let answer = one(Some(&r.resource_name), r.error_code, r.error_message.as_deref());
-                format!("{} {answer}", r.resource_type)
+                let response = one(Some(&r.resource_name), r.error_code, r.error_message.as_deref());
+                format!("{} {response}", r.resource_type)
             })
             .collect()
     }
 
     fn describe(&self, rest: &str) -> Vec<String> {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for fields in items(rest) {
             let name = value(&fields, "name").and_then(text).unwrap();
             let names = value(&fields, "keys").map(|keys| keys.split(',').collect());
-            let asked = ConfigSelection { names, synonyms: true, documentation: false };
-            let described =
-                describe(&self.handle.image(), NODE, &BrokerConfigs::default(), (Resource::TOPIC_TYPE, &name), &asked);
+            let requested = ConfigSelection { names, synonyms: true, documentation: false };
+            let described = describe(
+                &self.handle.image(),
+                NODE,
+                &BrokerConfigs::default(),
+                (Resource::TOPIC_TYPE, &name),
+                &requested,
+            );
             let (code, text, configs) = match described {
                 Ok(configs) => (ErrorCode::None, String::new(), configs),
                 Err((code, text)) => (code, text, Vec::new()),
             };
-            answers.push(format!("2 {}", one(Some(&name), code.code(), Some(&text))));
+            responses.push(format!("2 {}", one(Some(&name), code.code(), Some(&text))));
             for config in configs.iter().filter(|config| !OWN_CONFIGS.contains(&&*config.name)) {
                 let synonyms: Vec<String> = config
                     .synonyms
                     .iter()
                     .map(|synonym| format!("{}={}:{}", synonym.name, synonym.value.as_deref().unwrap(), synonym.source))
                     .collect();
-                answers.push(format!(
+                responses.push(format!(
                     "  {}={} source={} type={} [{}]",
                     config.name,
                     config.value.as_deref().unwrap(),
@@ -283,12 +288,12 @@ impl Client {
                 ));
             }
         }
-        answers
+        responses
     }
 }
 
 /// Switches the feature off, as it was in the Kafka that gave the answers.
-async fn without_eligible_leader_replicas(handle: &Handle) {
+async fn without_eligible_leader_replicas(handle: &ControllerHandle) {
     let feature = "eligible.leader.replicas.version".to_owned();
     let update = FeatureUpdateKey { feature, max_version_level: 0, upgrade_type: 2, ..Default::default() };
     let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
@@ -300,11 +305,11 @@ async fn without_eligible_leader_replicas(handle: &Handle) {
     }];
     let resource = incremental::AlterConfigsResource { resource_type: 4, configs, ..Default::default() };
     let request = incremental::IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    assert_eq!(handle.incremental_alter_configs(request, Sender::Broker).await.responses[0].error_code, 0);
+    assert_eq!(handle.incremental_alter_configs(request, RequestOrigin::Broker).await.responses[0].error_code, 0);
 }
 
 #[test]
-fn every_answer_is_kafka_s() {
+fn every_response_is_kafka_s() {
     simulate(Settings::seed(1), |world| async move {
         let machine = world.machine("broker");
         let (handle, _) = support::start(&machine.env(), &Quorum::default(), options(2)).await;
@@ -317,10 +322,10 @@ fn every_answer_is_kafka_s() {
                 continue;
             }
             let mut kafka = Vec::new();
-            while let Some(answer) = lines.next_if(|line| line.starts_with("> ")) {
-                kafka.push(answer[2..].to_owned());
+            while let Some(response) = lines.next_if(|line| line.starts_with("> ")) {
+                kafka.push(response[2..].to_owned());
             }
-            let ours = client.answer(line).await;
+            let ours = client.response(line).await;
             assert_eq!(ours, kafka, "{line}");
             requests += 1;
         }

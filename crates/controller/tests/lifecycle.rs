@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use controller::{Handle, OldProcess};
+use controller::{ControllerHandle, OldProcess};
 use env::sim::{Machine, Settings, simulate};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::delete_topics_request::DeleteTopicsRequest;
@@ -13,7 +13,7 @@ use record::BrokerId;
 use crate::support::{self, NODE, Quorum, Uncommitted, options};
 
 /// Starts a node like `support::start`, with one partition for each topic by default.
-async fn start(env: &env::Env, quorum: &Quorum) -> (Handle, support::Updates) {
+async fn start(env: &env::Env, quorum: &Quorum) -> (ControllerHandle, support::Updates) {
     support::start(env, quorum, options(1)).await
 }
 
@@ -80,27 +80,27 @@ fn a_topic_is_made_served_deleted_and_stays_so_after_a_restart() {
 }
 
 /// Creates topics until the power fails. Returns the acknowledged ones, and all that were asked for.
-async fn create_until_power_fails(handle: Handle, prefix: String) -> (Vec<String>, Vec<String>) {
-    let (mut acknowledged, mut asked) = (Vec::new(), Vec::new());
+async fn create_until_power_fails(handle: ControllerHandle, prefix: String) -> (Vec<String>, Vec<String>) {
+    let (mut acknowledged, mut requested) = (Vec::new(), Vec::new());
     for number in 0.. {
         let name = format!("{prefix}-{number}");
-        asked.push(name.clone());
+        requested.push(name.clone());
         match handle.create_topics(create(&name, 2)).await.topics[0].error_code {
             0 => acknowledged.push(name),
             _ => break,
         }
     }
-    (acknowledged, asked)
+    (acknowledged, requested)
 }
 
-fn assert_kept(handle: &Handle, acknowledged: &[String], asked: &[String]) {
+fn assert_kept(handle: &ControllerHandle, acknowledged: &[String], requested: &[String]) {
     let image = handle.image();
     for name in acknowledged {
         let topic = image.topics.by_name(name).unwrap_or_else(|| panic!("{name} was acknowledged and is gone"));
         assert_eq!(topic.partitions.len(), 2, "{name} is there in part");
     }
     for topic in image.topics.iter() {
-        assert!(asked.iter().any(|name| **name == *topic.name), "{} was never asked for", topic.name);
+        assert!(requested.iter().any(|name| **name == *topic.name), "{} was never asked for", topic.name);
         assert_eq!(topic.partitions.len(), 2, "{} is there in part", topic.name);
     }
 }
@@ -110,16 +110,16 @@ fn what_was_acknowledged_survives_power_losses_and_nothing_is_there_in_part() {
     for seed in 0..30 {
         simulate(Settings::seed(seed), move |world| async move {
             let (machine, quorum): (Machine, Quorum) = (world.machine("broker"), Quorum::default());
-            let (mut acknowledged, mut asked) = (Vec::new(), Vec::new());
+            let (mut acknowledged, mut requested) = (Vec::new(), Vec::new());
             for start_number in 0..4 {
                 let env = if start_number == 0 { machine.env() } else { machine.boot() };
                 let (handle, _) = start(&env, &quorum).await;
-                assert_kept(&handle, &acknowledged, &asked);
+                assert_kept(&handle, &acknowledged, &requested);
                 machine.power_loss_in(20 + seed * 7 % 50);
                 // The client outlives the broker, since it does not run on the broker's machine.
                 let (kept, tried) = create_until_power_fails(handle, format!("t{start_number}")).await;
                 acknowledged.extend(kept);
-                asked.extend(tried);
+                requested.extend(tried);
                 machine.down().await;
             }
             assert!(acknowledged.len() > 10, "{} were acknowledged", acknowledged.len());
@@ -179,17 +179,17 @@ fn a_snapshot_is_what_the_log_was() {
 }
 
 #[test]
-fn an_answer_that_rests_on_what_is_not_committed_waits_for_it() {
+fn a_response_that_depends_on_uncommitted_records_waits_for_them() {
     for seed in 0..20 {
         simulate(Settings::seed(seed), |world| async move {
             let (handle, _) = start(&world.machine("broker").env(), &Quorum::default()).await;
             let first = async {
-                let answer = handle.create_topics(create("flights", 1)).await.topics.remove(0);
-                assert_eq!(answer.error_code, 0);
+                let response = handle.create_topics(create("flights", 1)).await.topics.remove(0);
+                assert_eq!(response.error_code, 0);
             };
             let second = async {
-                let answer = handle.create_topics(create("flights", 1)).await.topics.remove(0);
-                assert_eq!(answer.error_code, ErrorCode::TopicAlreadyExists.code());
+                let response = handle.create_topics(create("flights", 1)).await.topics.remove(0);
+                assert_eq!(response.error_code, ErrorCode::TopicAlreadyExists.code());
                 assert!(handle.image().topics.by_name("flights").is_some(), "it was told of, so it is there");
             };
             tokio::join!(first, second);
@@ -202,13 +202,13 @@ fn a_disk_that_fails_ends_the_controller_and_nobody_waits_for_ever() {
     simulate(Settings::seed(5), |world| async move {
         let (env, quorum) = (world.machine("broker").env(), Quorum::default());
         let (handle, _) = start(&env, &quorum).await;
-        quorum.hold_up(true);
+        quorum.pause_commits(true);
         let fail = async {
             env.clock.sleep_until(env.clock.now() + Duration::from_millis(20)).await;
             quorum.fail(NODE);
         };
-        let (answer, ()) = tokio::join!(handle.create_topics(create("flights", 1)), fail);
-        assert_eq!(answer.topics[0].error_code, ErrorCode::NotController.code());
+        let (response, ()) = tokio::join!(handle.create_topics(create("flights", 1)), fail);
+        assert_eq!(response.topics[0].error_code, ErrorCode::NotController.code());
         handle.ended().await;
         assert_eq!(support::allocate(&handle).await.error_code, ErrorCode::NotController.code());
         assert!(handle.image().topics.by_name("flights").is_none(), "what nobody can know is not published");
@@ -222,8 +222,8 @@ fn topics_may_not_be_deleted_where_that_is_switched_off() {
         options.defaults.delete_enabled = false;
         let (handle, _) = support::start(&world.machine("broker").env(), &Quorum::default(), options).await;
         handle.create_topics(create("flights", 1)).await;
-        let answer = handle.delete_topics(delete("flights")).await.responses.remove(0);
-        assert_eq!(answer.error_code, ErrorCode::TopicDeletionDisabled.code());
+        let response = handle.delete_topics(delete("flights")).await.responses.remove(0);
+        assert_eq!(response.error_code, ErrorCode::TopicDeletionDisabled.code());
         assert_eq!(handle.image().topics.len(), 1);
     });
 }
@@ -237,8 +237,8 @@ fn a_new_controller_lets_a_restarted_broker_take_the_place_of_its_old_process() 
         let register = async |incarnation: u8, directory: Uuid| {
             let mut request = support::registration(broker, [incarnation; 16], -1);
             request.log_dirs = vec![directory];
-            let answer = handle.register_broker(request, OldProcess::MayLive).await;
-            (ErrorCode::from_code(answer.error_code).unwrap(), answer.broker_epoch)
+            let response = handle.register_broker(request, OldProcess::MaybeAlive).await;
+            (ErrorCode::from_code(response.error_code).unwrap(), response.broker_epoch)
         };
         let (its_own, another) = (support::directory(broker), Uuid([77; 16]));
         let (_, epoch) = register(1, its_own).await;

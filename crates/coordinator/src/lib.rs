@@ -10,7 +10,7 @@ pub mod share_state;
 pub mod transaction;
 
 pub use group::{
-    Answers, Caller, DeletedTopic, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard, ReplayError,
+    Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, ReplayError, Responses,
     TransactionalProducer, partition_for,
 };
 #[cfg(feature = "mutants")]

@@ -8,24 +8,24 @@ mod client_actions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator::{Answers, GroupAnswer, GroupConfig, GroupRecord, GroupRequest};
+use coordinator::{GroupConfig, GroupRecord, GroupRequest, GroupResponse, Responses};
 use machine::AppendError;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use record::Offset;
 
-use crate::support::{World, caller, error_code, log_model};
+use crate::support::{TestShard, caller, error_code, log_model};
 
-const LIVES: u64 = 200;
-const EVENTS_PER_LIFE: usize = 500;
+const SCENARIOS: u64 = 200;
+const EVENTS_PER_SCENARIO: usize = 500;
 const GROUPS: [&str; 2] = ["g", "h"];
 
 #[test]
-fn whatever_happens() {
+fn invariants_hold_in_random_scenarios() {
     let mut counts = BTreeMap::new();
-    for seed in 0..LIVES {
-        Life::new(seed).live(&mut counts);
+    for seed in 0..SCENARIOS {
+        Scenario::new(seed).run(&mut counts);
     }
     println!("{counts:?}");
     for what in [
@@ -57,10 +57,10 @@ struct Client {
     /// The members that the client leads.
     members: Vec<String>,
     /// The ticket of the answer that the client waits for.
-    ticket: Option<String>,
+    handle: Option<String>,
 }
 
-struct Asked {
+struct SentRequest {
     /// None if the request is a producer's, or about its transaction.
     client: Option<usize>,
     /// The end of the log once the request was decided.
@@ -70,24 +70,24 @@ struct Asked {
     deleted: usize,
 }
 
-struct Life {
+struct Scenario {
     seed: u64,
     state: u64,
-    world: World,
+    world: TestShard,
     clients: Vec<Client>,
-    tickets: usize,
-    waiting: BTreeMap<String, Asked>,
+    request_count: usize,
+    waiting: BTreeMap<String, SentRequest>,
     /// The newest generation of each group that a member was told, and the leader of that generation.
     generations: BTreeMap<&'static str, (i32, String)>,
     deleted: BTreeMap<String, usize>,
 }
 
-impl Life {
-    fn new(seed: u64) -> Life {
-        let mut life = Life {
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
+        let mut scenario = Scenario {
             seed,
             state: seed,
-            world: World::new(GroupConfig {
+            world: TestShard::new(GroupConfig {
                 initial_rebalance_delay: Duration::from_millis(if seed.is_multiple_of(2) { 0 } else { 500 }),
                 members_max: if seed.is_multiple_of(5) { 3 } else { 100 },
                 retention: Duration::from_secs(40),
@@ -95,25 +95,30 @@ impl Life {
                 ..GroupConfig::default()
             }),
             clients: Vec::new(),
-            tickets: 0,
+            request_count: 0,
             waiting: BTreeMap::new(),
             generations: BTreeMap::new(),
             deleted: BTreeMap::new(),
         };
-        life.world.held = true; // This test moves the high watermark itself.
+        scenario.world.held = true; // This test moves the high watermark itself.
         for index in 0..7 {
             let instance_id = (index % 3 == 0).then(|| format!("i{index}"));
-            life.clients.push(Client { group: GROUPS[index % 2], instance_id, generation: -1, ..Client::default() });
+            scenario.clients.push(Client {
+                group: GROUPS[index % 2],
+                instance_id,
+                generation: -1,
+                ..Client::default()
+            });
         }
-        life
+        scenario
     }
 
-    fn live(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
-        for _ in 0..EVENTS_PER_LIFE {
+    fn run(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
+        for _ in 0..EVENTS_PER_SCENARIO {
             self.event(counts);
             let waiting = self.waiting.len();
-            assert_eq!(self.world.shard.tickets(), waiting, "life {}: tickets are lost or made up", self.seed);
-            if self.world.shard.is_lost() {
+            assert_eq!(self.world.shard.pending_requests(), waiting, "life {}: tickets are lost or made up", self.seed);
+            if self.world.shard.is_unloaded() {
                 assert_eq!(waiting, 0, "life {}: a loss answers everyone", self.seed);
                 *counts.entry("losses").or_default() += 1;
                 self.restart(counts);
@@ -165,7 +170,7 @@ impl Life {
 
     fn restart(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
         *counts.entry("restarts").or_default() += 1;
-        let unused = World::new(GroupConfig::default()).shard;
+        let unused = TestShard::new(GroupConfig::default()).shard;
         let answers = std::mem::replace(&mut self.world.shard, unused).resign();
         self.take(answers, counts);
         assert!(self.waiting.is_empty(), "life {}: who resigns answers everyone", self.seed);
@@ -176,37 +181,37 @@ impl Life {
             GROUPS.map(|group| (group, (log_model::generation(&self.world.log.records, group), String::new()))).into();
     }
 
-    fn take(&mut self, answers: Answers<String>, counts: &mut BTreeMap<&'static str, usize>) {
+    fn take(&mut self, answers: Responses<String>, counts: &mut BTreeMap<&'static str, usize>) {
         for record in self.world.log.appended.drain(..) {
             if let GroupRecord::GroupMetadata { group_id, value: None } = record {
                 self.generations.retain(|group, _| *group != group_id); // The next group of this name begins anew.
                 *self.deleted.entry(group_id).or_default() += 1;
             }
         }
-        for (ticket, answer) in answers {
-            let asked = self.waiting.remove(&ticket);
-            let asked = asked.unwrap_or_else(|| panic!("life {}: {ticket} is answered again: {answer:?}", self.seed));
+        for (handle, answer) in answers {
+            let asked = self.waiting.remove(&handle);
+            let asked = asked.unwrap_or_else(|| panic!("life {}: {handle} is answered again: {answer:?}", self.seed));
             let Some(client) = asked.client else {
                 if error_code(&answer) == 0 {
-                    let ends = matches!(answer, GroupAnswer::EndTransaction(_));
+                    let ends = matches!(answer, GroupResponse::EndTransaction(_));
                     let what = if ends { "ended transactions" } else { "committed in transactions" };
                     *counts.entry(what).or_default() += 1;
                     self.check_acknowledged(&asked);
                 }
                 continue;
             };
-            if self.clients[client].ticket.as_ref() != Some(&ticket) {
+            if self.clients[client].handle.as_ref() != Some(&handle) {
                 continue; // The client that asked is gone.
             }
-            self.clients[client].ticket = None;
+            self.clients[client].handle = None;
             if error_code(&answer) != 0 {
                 *counts.entry("failed").or_default() += 1;
                 self.failed(client, &answer);
                 continue;
             }
             match answer {
-                GroupAnswer::JoinGroup(join) => self.joined(client, &asked, join, counts),
-                GroupAnswer::SyncGroup(sync) => {
+                GroupResponse::JoinGroup(join) => self.joined(client, &asked, join, counts),
+                GroupResponse::SyncGroup(sync) => {
                     *counts.entry("synced").or_default() += 1;
                     self.clients[client].synced = true;
                     self.check_acknowledged(&asked);
@@ -218,11 +223,11 @@ impl Life {
                         assert!(client.instance_id.is_some() || member_id == client.member_id, "life {}", self.seed);
                     }
                 }
-                GroupAnswer::OffsetCommit(_) => {
+                GroupResponse::OffsetCommit(_) => {
                     *counts.entry("committed").or_default() += 1;
                     self.check_acknowledged(&asked);
                 }
-                GroupAnswer::LeaveGroup(_) => {
+                GroupResponse::LeaveGroup(_) => {
                     let client = &mut self.clients[client];
                     (client.member_id, client.generation) = (String::new(), -1);
                 }
@@ -238,7 +243,7 @@ impl Life {
     fn joined(
         &mut self,
         index: usize,
-        asked: &Asked,
+        asked: &SentRequest,
         join: JoinGroupResponse,
         counts: &mut BTreeMap<&'static str, usize>,
     ) {
@@ -269,12 +274,12 @@ impl Life {
         (*generation, *leader) = (join.generation_id, join.leader);
     }
 
-    fn failed(&mut self, index: usize, answer: &GroupAnswer) {
+    fn failed(&mut self, index: usize, answer: &GroupResponse) {
         use protocol::ErrorCode::{IllegalGeneration, MemberIdRequired, RebalanceInProgress, UnknownMemberId};
         let code = error_code(answer);
         let client = &mut self.clients[index];
         match answer {
-            GroupAnswer::JoinGroup(join) if code == MemberIdRequired.code() => {
+            GroupResponse::JoinGroup(join) if code == MemberIdRequired.code() => {
                 client.member_id.clone_from(&join.member_id)
             }
             _ if code == RebalanceInProgress.code() || code == IllegalGeneration.code() => client.generation = -1,
@@ -284,7 +289,7 @@ impl Life {
     }
 
     /// Nothing is acknowledged whose records are not committed.
-    fn check_acknowledged(&self, asked: &Asked) {
+    fn check_acknowledged(&self, asked: &SentRequest) {
         let (high_watermark, log_end) = (self.world.high_watermark, asked.log_end);
         assert!(high_watermark >= log_end, "life {}: acknowledged at {high_watermark}, needs {log_end}", self.seed);
     }
@@ -313,7 +318,7 @@ impl Life {
         let group =
             OffsetFetchRequestGroup { group_id: group.to_owned(), topics: Some(vec![topic]), ..Default::default() };
         let answers = self.world.request(&caller(9), GroupRequest::OffsetFetch { group, require_stable }, "check");
-        let (_, answer) = answers.into_iter().find(|(ticket, _)| ticket == "check").expect("all is committed");
+        let (_, answer) = answers.into_iter().find(|(handle, _)| handle == "check").expect("all is committed");
         let found = &answer.into_offset_fetch(9).topics[0].partitions[0];
         (found.committed_offset, found.error_code)
     }

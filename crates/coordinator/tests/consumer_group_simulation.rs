@@ -8,15 +8,15 @@ mod consumer_client;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coordinator::{Answers, GroupAnswer, GroupConfig, GroupRequest};
+use coordinator::{GroupConfig, GroupRequest, GroupResponse, Responses};
 use protocol::Uuid;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
 use crate::support::consumer::topic_id;
-use crate::support::{World, caller, error_code};
+use crate::support::{TestShard, caller, error_code};
 
-const EVENTS_PER_LIFE: usize = 400;
+const EVENTS_PER_SCENARIO: usize = 400;
 const CLIENTS: usize = 6;
 const TOPICS: [&str; 3] = ["t", "u", "v"];
 const SESSION: Duration = Duration::from_secs(45);
@@ -28,7 +28,7 @@ type Counts = BTreeMap<&'static str, usize>;
 fn nobody_owns_what_another_owns() {
     let mut counts = Counts::new();
     for seed in 0..60 {
-        Life::new(seed, false).live(&mut counts);
+        Scenario::new(seed, false).run(&mut counts);
     }
     println!("{counts:?}");
     for what in ["assigned", "fenced", "given up", "lost answers", "restarts", "returned", "silent", "topics grown"] {
@@ -40,7 +40,7 @@ fn nobody_owns_what_another_owns() {
 fn nobody_owns_what_another_owns_in_the_other_protocol() {
     let mut counts = Counts::new();
     for seed in 0..60 {
-        Life::new(seed, true).live(&mut counts);
+        Scenario::new(seed, true).run(&mut counts);
     }
     println!("{counts:?}");
     for what in ["committed", "downgraded", "joined", "led", "refused commits", "switched", "synced", "upgraded"] {
@@ -53,7 +53,7 @@ fn nobody_owns_what_another_owns_in_the_other_protocol() {
 fn every_planted_bug_that_clients_can_see_is_found() {
     use coordinator::{Mutant, plant};
     /// These bugs change when something happens, or what is written. The transcripts tell of them.
-    const UNSEEN: [Mutant; 5] = [
+    const INVISIBLE: [Mutant; 5] = [
         Mutant::AssignorForgetsTarget,
         Mutant::AwayRestartsSession,
         Mutant::EpochPrecedesRevocation,
@@ -61,10 +61,10 @@ fn every_planted_bug_that_clients_can_see_is_found() {
         Mutant::RevocationUntimedAfterLoad,
     ];
     let is_found = |seed| {
-        let live = || (0..2).for_each(|mixed| Life::new(seed, mixed == 1).live(&mut Counts::new()));
-        std::panic::catch_unwind(live).is_err()
+        let run = || (0..2).for_each(|mixed| Scenario::new(seed, mixed == 1).run(&mut Counts::new()));
+        std::panic::catch_unwind(run).is_err()
     };
-    let seen = Mutant::OF_CONSUMER_GROUPS.into_iter().filter(|mutant| !UNSEEN.contains(mutant));
+    let seen = Mutant::OF_CONSUMER_GROUPS.into_iter().filter(|mutant| !INVISIBLE.contains(mutant));
     let lost = seen.filter(|mutant| {
         plant(Some(*mutant));
         let found = (0..200).find(|seed| is_found(*seed));
@@ -93,28 +93,28 @@ struct Client {
     /// The next heartbeat has to name the topics.
     says_topics: bool,
     heard_at: Duration,
-    classic: classic_client::Progress,
+    classic: classic_client::ClassicClientState,
 }
 
-struct Life {
+struct Scenario {
     seed: u64,
     state: u64,
     /// Some clients speak the classic protocol.
     is_mixed: bool,
     /// No answer is lost any more.
     is_quiet: bool,
-    world: World,
+    world: TestShard,
     clock: Duration,
     clients: Vec<Client>,
     partitions: BTreeMap<&'static str, i32>,
     committed: BTreeMap<Partition, i64>,
     is_consumer_group: bool,
     ids: usize,
-    tickets: usize,
+    request_count: usize,
 }
 
-impl Life {
-    fn new(seed: u64, is_mixed: bool) -> Life {
+impl Scenario {
+    fn new(seed: u64, is_mixed: bool) -> Scenario {
         let clients = (0..CLIENTS).map(|index| Client {
             instance_id: (index % 3 == 0).then(|| format!("i{index}")),
             speaks_classic: is_mixed && index % 2 == 0,
@@ -122,31 +122,31 @@ impl Life {
             ..Client::default()
         });
         let config = GroupConfig { initial_rebalance_delay: Duration::ZERO, ..GroupConfig::default() };
-        let mut life = Life {
+        let mut scenario = Scenario {
             seed,
             state: seed,
             is_mixed,
             is_quiet: false,
-            world: World::new(config),
+            world: TestShard::new(config),
             clock: Duration::ZERO,
             clients: clients.collect(),
             partitions: BTreeMap::from([("t", 5), ("u", 3)]),
             committed: BTreeMap::new(),
             is_consumer_group: false,
             ids: 0,
-            tickets: 0,
+            request_count: 0,
         };
-        life.tell_topics();
-        life
+        scenario.publish_topics();
+        scenario
     }
 
-    fn live(mut self, counts: &mut Counts) {
-        for _ in 0..EVENTS_PER_LIFE {
+    fn run(mut self, counts: &mut Counts) {
+        for _ in 0..EVENTS_PER_SCENARIO {
             self.event(counts);
             self.check_owners();
             self.note_kind(counts);
         }
-        self.quiet(counts);
+        self.settle(counts);
     }
 
     fn event(&mut self, counts: &mut Counts) {
@@ -174,7 +174,7 @@ impl Life {
             94..96 => {
                 let topic = TOPICS[self.below(TOPICS.len())];
                 *self.partitions.entry(topic).or_default() += 1;
-                self.tell_topics();
+                self.publish_topics();
                 *counts.entry("topics grown").or_default() += 1;
             }
             96..98 => {
@@ -183,7 +183,7 @@ impl Life {
                 self.world.log.refuse_next = None;
             }
             _ => {
-                let unused = World::new(GroupConfig::default()).shard;
+                let unused = TestShard::new(GroupConfig::default()).shard;
                 let waiting = std::mem::replace(&mut self.world.shard, unused).resign();
                 self.take(waiting, counts);
                 assert!(self.world.restart().is_empty());
@@ -203,14 +203,15 @@ impl Life {
     fn act(&mut self, index: usize, counts: &mut Counts) {
         // A client that has not reached its coordinator for a session gives everything up by itself.
         let client = &mut self.clients[index];
-        let waits = matches!(client.classic, classic_client::Progress::Waits(_));
+        let waits = matches!(client.classic, classic_client::ClassicClientState::Waits(_));
         if client.is_member && !waits && self.clock - client.heard_at >= SESSION {
-            (client.epoch, client.says_owned, client.classic) = (0, false, classic_client::Progress::default());
+            (client.epoch, client.says_owned, client.classic) =
+                (0, false, classic_client::ClassicClientState::default());
             client.owned.clear();
         }
         match self.clients[index].speaks_classic {
             true => self.act_as_classic(index, counts),
-            false => self.beat(index, counts),
+            false => self.send_heartbeat(index, counts),
         }
         if !self.clients[index].owned.is_empty() && self.below(3) == 0 {
             self.commit(index, counts);
@@ -224,7 +225,7 @@ impl Life {
         }
     }
 
-    fn tell_topics(&mut self) {
+    fn publish_topics(&mut self) {
         let topics: Vec<(&str, i32)> = self.partitions.iter().map(|(name, count)| (*name, *count)).collect();
         self.world.set_topics(&topics);
     }
@@ -236,17 +237,17 @@ impl Life {
     }
 
     /// The answer, or the ticket if there is none yet. Answers that other clients have waited for go to them.
-    fn ask(&mut self, version: i16, request: GroupRequest, counts: &mut Counts) -> Result<GroupAnswer, String> {
-        self.tickets += 1;
-        let ticket = self.tickets.to_string();
-        let mut answers: Answers<String> = self.world.request(&caller(version), request, &ticket);
-        let own = answers.iter().position(|(answered, _)| *answered == ticket).map(|at| answers.remove(at).1);
+    fn send(&mut self, version: i16, request: GroupRequest, counts: &mut Counts) -> Result<GroupResponse, String> {
+        self.request_count += 1;
+        let handle = self.request_count.to_string();
+        let mut answers: Responses<String> = self.world.request(&caller(version), request, &handle);
+        let own = answers.iter().position(|(answered, _)| *answered == handle).map(|at| answers.remove(at).1);
         self.take(answers, counts);
-        own.ok_or(ticket)
+        own.ok_or(handle)
     }
 
-    fn ask_at_once(&mut self, version: i16, request: GroupRequest, counts: &mut Counts) -> GroupAnswer {
-        self.ask(version, request, counts).expect("everything is committed at once")
+    fn send_sync(&mut self, version: i16, request: GroupRequest, counts: &mut Counts) -> GroupResponse {
+        self.send(version, request, counts).expect("everything is committed at once")
     }
 
     /// Commits one more record of each partition. If a committed offset went back, a record would be consumed twice.
@@ -272,7 +273,7 @@ impl Life {
             ..Default::default()
         };
         let owned = client.owned.clone();
-        let answer = self.ask_at_once(9, GroupRequest::OffsetCommit(request), counts);
+        let answer = self.send_sync(9, GroupRequest::OffsetCommit(request), counts);
         if error_code(&answer) != 0 {
             *counts.entry("refused commits").or_default() += 1;
             return;
@@ -342,7 +343,7 @@ impl Life {
     }
 
     /// All clients act, and nothing else happens.
-    fn quiet(&mut self, counts: &mut Counts) {
+    fn settle(&mut self, counts: &mut Counts) {
         self.is_quiet = true;
         for _ in 0..60 {
             self.pass(Duration::from_secs(3), counts);
@@ -386,7 +387,7 @@ impl Life {
 impl Client {
     /// The process is gone, and with it what only it knew.
     fn forget(&mut self) {
-        (self.is_member, self.epoch, self.classic) = (false, 0, classic_client::Progress::default());
+        (self.is_member, self.epoch, self.classic) = (false, 0, classic_client::ClassicClientState::default());
         self.owned.clear();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupAnswer, GroupConfig, GroupRequest, GroupShard};
+use coordinator::{GroupConfig, GroupRequest, GroupResponse, GroupShard};
 use machine::{AppendError, Now};
 use protocol::ErrorCode;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -18,22 +18,22 @@ use crate::support::{self, MemoryLog, caller, error_code};
 const NOW: Now = Now { at: env::Instant(0), wall_ms: 1000, expiry_ms: 1000 };
 
 #[test]
-fn while_loading_everyone_is_told_so_but_the_heartbeat() {
+fn while_loading_every_request_but_heartbeat_gets_load_in_progress() {
     let mut shard = shard();
     for request in requests() {
         let is_heartbeat = matches!(request, GroupRequest::Heartbeat(_));
         let expected = if is_heartbeat { ErrorCode::None } else { ErrorCode::CoordinatorLoadInProgress };
-        let answer = ask(&mut shard, request);
+        let answer = send(&mut shard, request);
         assert_eq!(error_code(&answer), expected.code(), "{answer:?}");
     }
-    assert_eq!((shard.tickets(), shard.next_deadline()), (0, None));
+    assert_eq!((shard.pending_requests(), shard.next_deadline()), (0, None));
 }
 
 #[test]
-fn old_producers_are_not_told_that_the_coordinator_loads() {
+fn old_producers_do_not_get_load_in_progress() {
     let commit = || requests().into_iter().find(|request| matches!(request, GroupRequest::TxnOffsetCommit { .. }));
     for (version, expected) in [(1, ErrorCode::CoordinatorNotAvailable), (2, ErrorCode::CoordinatorLoadInProgress)] {
-        let answer = ask_at(version, &mut shard(), commit().expect("one of every kind"));
+        let answer = send_at(version, &mut shard(), commit().expect("one of every kind"));
         assert_eq!(error_code(&answer), expected.code(), "version {version}");
     }
 }
@@ -42,24 +42,24 @@ fn old_producers_are_not_told_that_the_coordinator_loads() {
 fn what_is_wrong_with_a_request_is_said_even_while_loading() {
     let mut shard = shard();
     let join = JoinGroupRequest { session_timeout_ms: 10_000, member_id: "m".into(), ..Default::default() };
-    let GroupAnswer::JoinGroup(answer) = ask(&mut shard, GroupRequest::JoinGroup(join.clone())) else { panic!() };
+    let GroupResponse::JoinGroup(answer) = send(&mut shard, GroupRequest::JoinGroup(join.clone())) else { panic!() };
     assert_eq!((answer.error_code, answer.member_id.as_str()), (ErrorCode::InvalidGroupId.code(), "m"));
     let join = JoinGroupRequest { group_id: "g".into(), session_timeout_ms: 1, ..join };
-    let GroupAnswer::JoinGroup(answer) = ask(&mut shard, GroupRequest::JoinGroup(join)) else { panic!() };
+    let GroupResponse::JoinGroup(answer) = send(&mut shard, GroupRequest::JoinGroup(join)) else { panic!() };
     assert_eq!((answer.error_code, answer.member_id.as_str()), (ErrorCode::InvalidSessionTimeout.code(), "m"));
 }
 
 #[test]
-fn once_the_log_is_lost_there_is_no_coordinator_here() {
+fn after_a_storage_error_every_request_gets_not_coordinator() {
     let mut shard = shard();
     let mut log = MemoryLog { refuse_next: Some(AppendError::Storage), ..MemoryLog::default() };
     assert!(shard.loaded(&mut log, record::Offset(0), record::Offset(0), NOW).is_empty());
     let answers = shard.request(&mut log, &caller(9), requests().remove(0), "first".to_owned(), NOW);
     let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
     assert_eq!(error_code(&answer), ErrorCode::NotCoordinator.code());
-    assert!(shard.is_lost());
+    assert!(shard.is_unloaded());
     for request in requests() {
-        let answer = ask(&mut shard, request);
+        let answer = send(&mut shard, request);
         assert_eq!(error_code(&answer), ErrorCode::NotCoordinator.code(), "{answer:?}");
     }
 }
@@ -68,7 +68,7 @@ fn once_the_log_is_lost_there_is_no_coordinator_here() {
 fn an_error_of_the_group_stands_where_the_version_has_a_place_for_it() {
     let refused = |index: usize| requests()[index].refused(ErrorCode::NotCoordinator);
     let code = ErrorCode::NotCoordinator.code();
-    let of_partitions = |answer: GroupAnswer, version| {
+    let of_partitions = |answer: GroupResponse, version| {
         let fetch = answer.into_offset_fetch(version);
         let partitions = fetch.topics.iter().flat_map(|topic| &topic.partitions);
         (
@@ -144,11 +144,11 @@ fn shard() -> GroupShard<String> {
     GroupShard::new(Arc::new(GroupConfig::default()), Arc::new(support::CountingRng::default()), Arc::default())
 }
 
-fn ask(shard: &mut GroupShard<String>, request: GroupRequest) -> GroupAnswer {
-    ask_at(9, shard, request)
+fn send(shard: &mut GroupShard<String>, request: GroupRequest) -> GroupResponse {
+    send_at(9, shard, request)
 }
 
-fn ask_at(version: i16, shard: &mut GroupShard<String>, request: GroupRequest) -> GroupAnswer {
+fn send_at(version: i16, shard: &mut GroupShard<String>, request: GroupRequest) -> GroupResponse {
     let mut log = MemoryLog::default();
     let answers = shard.request(&mut log, &caller(version), request, "t".to_owned(), NOW);
     let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer, at once");

@@ -2,14 +2,14 @@
 
 use coordinator::group::Replayed;
 use coordinator::{
-    GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard, ReplayError, TransactionalProducer,
+    GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, ReplayError, TransactionalProducer,
 };
 use protocol::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{ErrorCode, Uuid};
 
-use crate::support::{self, World, Written};
+use crate::support::{self, LogEntry, TestShard};
 
 const LEGACY_OFFSET_KEY: &str = "000000076772c3bc70706500017400000007";
 const OFFSET_KEY: &str = "000100076772c3bc70706500017400000007";
@@ -175,11 +175,11 @@ fn a_topic_that_is_deleted_during_the_load_takes_its_offsets_along() {
 
 #[test]
 fn a_transaction_ends_for_a_group_that_is_gone() {
-    let mut world = World::new(GroupConfig::default());
+    let mut world = TestShard::new(GroupConfig::default());
     let (key, value) = (bytes(OFFSET_KEY), Some(bytes(OFFSET_VALUES[4])));
     world.log.records = vec![
-        Written::InTransaction { producer_id: 7.into(), key, value },
-        Written::Plain { key: bytes(GROUP_KEY), value: None },
+        LogEntry::InTransaction { producer_id: 7.into(), key, value },
+        LogEntry::Plain { key: bytes(GROUP_KEY), value: None },
     ];
     world.restart();
     assert_eq!(fetch(&mut world), (-1, ErrorCode::UnstableOffsetCommit.code()));
@@ -192,7 +192,7 @@ fn a_transaction_ends_for_a_group_that_is_gone() {
     };
     assert_eq!(
         world.request(&support::caller(1), end, "e"),
-        [("e".to_owned(), GroupAnswer::EndTransaction(ErrorCode::None))]
+        [("e".to_owned(), GroupResponse::EndTransaction(ErrorCode::None))]
     );
     assert_eq!(fetch(&mut world), (42, 0));
 }
@@ -232,7 +232,7 @@ fn shard() -> GroupShard<String> {
 }
 
 /// The stable offset of the one partition, and its error.
-fn fetch(world: &mut World) -> (i64, i16) {
+fn fetch(world: &mut TestShard) -> (i64, i16) {
     let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![7], ..Default::default() };
     let group = OffsetFetchRequestGroup { group_id: "grüppe".into(), topics: Some(vec![topic]), ..Default::default() };
     let request = GroupRequest::OffsetFetch { group, require_stable: true };

@@ -12,32 +12,32 @@ mod requests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator::{DeletedTopic, GroupAnswer, GroupConfig, GroupRequest};
+use coordinator::{DeletedTopic, GroupConfig, GroupRequest, GroupResponse};
 use protocol::ErrorCode;
 
-use crate::coordinator_pair::{Both, Seen};
+use crate::coordinator_pair::{CoordinatorPair, Coverage};
 use crate::kafka_process::Kafka;
 use crate::support::caller;
 
-const LIVES: u64 = 40;
-const EVENTS_PER_LIFE: usize = 400;
+const SCENARIOS: u64 = 40;
+const EVENTS_PER_SCENARIO: usize = 400;
 const GROUPS: [&str; 3] = ["g", "h", ""];
 const TOPICS: [&str; 3] = ["t", "u", "v"];
 const MEMBERS_MAX: usize = 2;
 const PRODUCERS: usize = 3;
 
 #[test]
-fn groups_live_in_kafka_as_they_live_here() {
+fn classic_groups_behave_as_in_kafka() {
     let Some(mut kafka) = Kafka::start("KafkaGroups.java") else { return };
-    let mut seen = Seen::default();
-    for seed in 0..LIVES {
-        let mut life = Life::begin(seed, &mut kafka);
-        for _ in 0..EVENTS_PER_LIFE {
-            life.event(&mut kafka, &mut seen);
+    let mut coverage = Coverage::default();
+    for seed in 0..SCENARIOS {
+        let mut scenario = Scenario::begin(seed, &mut kafka);
+        for _ in 0..EVENTS_PER_SCENARIO {
+            scenario.event(&mut kafka, &mut coverage);
         }
     }
     // Each of these outcomes must have been compared.
-    seen.check(&[
+    coverage.check(&[
         ("JoinGroup", "NONE"),
         ("JoinGroup", "NONE, leads another"),
         ("JoinGroup", "skip_assignment"),
@@ -89,16 +89,16 @@ fn groups_live_in_kafka_as_they_live_here() {
     ]);
 }
 
-struct Life {
+struct Scenario {
     rng: Dice,
-    both: Both,
+    pair: CoordinatorPair,
     /// Ids that were given out, with their instance id.
     ids: Vec<(String, Option<String>)>,
     generations: BTreeMap<&'static str, i32>,
 }
 
-impl Life {
-    fn begin(seed: u64, kafka: &mut Kafka) -> Life {
+impl Scenario {
+    fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
         let mut rng = Dice(seed);
         let config = GroupConfig {
             initial_rebalance_delay: Duration::from_millis(*rng.pick(&[0, 0, 3000])),
@@ -112,39 +112,39 @@ impl Life {
             config.initial_rebalance_delay.as_millis(),
             config.members_max
         );
-        let both = Both::begin(seed, config, &properties, kafka);
-        Life { rng, both, ids: Vec::new(), generations: BTreeMap::new() }
+        let pair = CoordinatorPair::begin(seed, config, &properties, kafka);
+        Scenario { rng, pair, ids: Vec::new(), generations: BTreeMap::new() }
     }
 
-    fn event(&mut self, kafka: &mut Kafka, seen: &mut Seen) {
+    fn event(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) {
         let die = self.rng.below(100);
         let answers = match die {
             0..10 => {
                 // Times are not round, so that two deadlines hardly ever fall together.
                 let milliseconds = if self.rng.one_in(6) { 70_001 } else { 1 + self.rng.below(9001) as i64 };
-                self.both.advance(milliseconds, kafka, seen)
+                self.pair.advance(milliseconds, kafka, coverage)
             }
-            10 => self.both.restart(kafka, seen),
+            10 => self.pair.restart(kafka, coverage),
             11 => {
                 let (name, id) = (self.topic(), self.topic_id());
-                self.both.tell(format!("topic {name} {id} deleted"));
-                let (topics, ours) = ([DeletedTopic { name: name.to_owned(), id }], &mut self.both.ours);
+                self.pair.log_event(format!("topic {name} {id} deleted"));
+                let (topics, ours) = ([DeletedTopic { name: name.to_owned(), id }], &mut self.pair.ours);
                 let mut answers = ours.shard.topics_deleted(&mut ours.log, &topics, ours.now);
                 answers.extend(ours.commit());
-                self.both.compare(answers, kafka.topic_deleted(name, id.0), seen)
+                self.pair.compare(answers, kafka.topic_deleted(name, id.0), coverage)
             }
-            62..65 => self.end_transaction(kafka, seen),
+            62..65 => self.end_transaction(kafka, coverage),
             _ => match self.request(die) {
-                Some(asked) => self.both.request(asked, kafka, seen),
+                Some(asked) => self.pair.request(asked, kafka, coverage),
                 None => return,
             },
         };
         answers.iter().for_each(|answer| self.learn(answer));
     }
 
-    fn end_transaction(&mut self, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
+    fn end_transaction(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) -> Vec<GroupResponse> {
         let (producer_id, committed) = (self.rng.below(PRODUCERS) as i64, !self.rng.one_in(3));
-        self.both.tell(format!("transaction of {producer_id} ends, committed: {committed}"));
+        self.pair.log_event(format!("transaction of {producer_id} ends, committed: {committed}"));
         let request = GroupRequest::EndTransaction {
             producer_id: producer_id.into(),
             producer_epoch: 0.into(),
@@ -152,14 +152,14 @@ impl Life {
             committed,
             version: 0,
         };
-        let mut answers = self.both.ours.request(&caller(0), request, "end");
-        let of_end = answers.iter().position(|(ticket, _)| ticket == "end").expect("all is committed");
+        let mut answers = self.pair.ours.request(&caller(0), request, "end");
+        let of_end = answers.iter().position(|(handle, _)| handle == "end").expect("all is committed");
         assert_eq!(answers.remove(of_end).1.into_end_transaction(), ErrorCode::None);
-        self.both.compare(answers, kafka.end_transaction(producer_id, committed), seen)
+        self.pair.compare(answers, kafka.end_transaction(producer_id, committed), coverage)
     }
 
-    fn learn(&mut self, answer: &GroupAnswer) {
-        let GroupAnswer::JoinGroup(join) = answer else { return };
+    fn learn(&mut self, answer: &GroupResponse) {
+        let GroupResponse::JoinGroup(join) = answer else { return };
         if !join.member_id.is_empty()
             && join.member_id != "nobody"
             && !self.ids.iter().any(|(id, _)| *id == join.member_id)

@@ -9,37 +9,41 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator::group::{Assignor, MigrationPolicy};
-use coordinator::{GroupAnswer, GroupConfig, GroupRequest};
+use coordinator::{GroupConfig, GroupRequest, GroupResponse};
 
-use crate::coordinator_pair::{Both, Seen};
+use crate::coordinator_pair::{CoordinatorPair, Coverage};
 use crate::kafka_process::Kafka;
 use crate::support::caller;
 use crate::support::consumer::topic_id;
 
-const LIVES: u64 = 15;
-const EVENTS_PER_LIFE: usize = 400;
+const SCENARIOS: u64 = 15;
+const EVENTS_PER_SCENARIO: usize = 400;
 const GROUP: &str = "g";
 
 #[test]
 fn groups_change_their_protocol_as_in_kafka() {
     let Some(mut kafka) = Kafka::start("KafkaGroups.java") else { return };
-    let (mut seen, mut changes) = (Seen::default(), BTreeMap::new());
-    for seed in 0..LIVES {
-        let mut life = Life::begin(seed, &mut kafka);
-        for _ in 0..EVENTS_PER_LIFE {
-            let before = life.kind();
-            life.event(&mut kafka, &mut seen);
-            *changes.entry((before, life.kind())).or_insert(0) += 1;
-            if life.both.is_over {
+    let (mut coverage, mut changes) = (Coverage::default(), BTreeMap::new());
+    for seed in 0..SCENARIOS {
+        let mut scenario = Scenario::begin(seed, &mut kafka);
+        for _ in 0..EVENTS_PER_SCENARIO {
+            let before = scenario.kind();
+            scenario.event(&mut kafka, &mut coverage);
+            *changes.entry((before, scenario.kind())).or_insert(0) += 1;
+            if scenario.pair.is_over {
                 break;
             }
         }
     }
     println!("{changes:?}");
-    for change in [(Kind::Classic, Kind::Mixed), (Kind::Mixed, Kind::Classic), (Kind::Mixed, Kind::Consumer)] {
+    for change in [
+        (GroupKind::Classic, GroupKind::Mixed),
+        (GroupKind::Mixed, GroupKind::Classic),
+        (GroupKind::Mixed, GroupKind::Consumer),
+    ] {
         assert!(changes.get(&change).is_some_and(|count| *count >= 20), "hardly any {change:?}: {changes:?}");
     }
-    seen.check(&[
+    coverage.check(&[
         ("ConsumerGroupHeartbeat", "NONE"),
         ("ConsumerGroupHeartbeat", "FENCED_MEMBER_EPOCH"),
         ("ConsumerGroupHeartbeat", "GROUP_ID_NOT_FOUND"),
@@ -63,7 +67,7 @@ fn groups_change_their_protocol_as_in_kafka() {
 }
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-enum Kind {
+enum GroupKind {
     Classic,
     /// All members speak the consumer protocol.
     Consumer,
@@ -82,16 +86,16 @@ struct Member {
     owned: Vec<i32>,
 }
 
-struct Life {
+struct Scenario {
     rng: Dice,
-    both: Both,
+    pair: CoordinatorPair,
     generations: BTreeMap<String, i32>,
     partitions: i32,
     ids: usize,
 }
 
-impl Life {
-    fn begin(seed: u64, kafka: &mut Kafka) -> Life {
+impl Scenario {
+    fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
         let mut rng = Dice(seed);
         let policies = [
             ("bidirectional", MigrationPolicy::Bidirectional),
@@ -110,35 +114,35 @@ impl Life {
             "group.initial.rebalance.delay.ms=0\ngroup.consumer.assignors=range\n\
              group.consumer.migration.policy={policy}\ngroup.consumer.assignment.interval.ms={interval}\n"
         );
-        let mut both = Both::begin(seed, config, &properties, kafka);
-        both.any_leader = true;
-        let mut life = Life { rng, both, generations: BTreeMap::new(), partitions: 4, ids: 0 };
-        life.tell_topics(kafka);
-        life
+        let mut pair = CoordinatorPair::begin(seed, config, &properties, kafka);
+        pair.any_leader = true;
+        let mut scenario = Scenario { rng, pair, generations: BTreeMap::new(), partitions: 4, ids: 0 };
+        scenario.publish_topics(kafka);
+        scenario
     }
 
-    fn event(&mut self, kafka: &mut Kafka, seen: &mut Seen) {
+    fn event(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) {
         let answers = match self.rng.below(100) {
             0..12 => {
                 // Odd, so that hardly two deadlines fall together.
                 let milliseconds = if self.rng.one_in(12) { 46_001 } else { 1 + self.rng.below(4001) as i64 };
-                self.both.advance(milliseconds, kafka, seen)
+                self.pair.advance(milliseconds, kafka, coverage)
             }
             // The two logs name different leaders for a classic group that was a consumer group, so such a group is not
             // loaded again.
-            12 if self.kind() != Kind::Classic => self.both.restart(kafka, seen),
+            12 if self.kind() != GroupKind::Classic => self.pair.restart(kafka, coverage),
             13 if self.partitions < 9 => {
                 self.partitions += 1;
-                return self.tell_topics(kafka);
+                return self.publish_topics(kafka);
             }
             die => match self.request(die) {
-                Some(asked) => self.both.request(asked, kafka, seen),
+                Some(asked) => self.pair.request(asked, kafka, coverage),
                 None => return,
             },
         };
         for answer in answers {
             match answer {
-                GroupAnswer::JoinGroup(join) if join.error_code == 0 => {
+                GroupResponse::JoinGroup(join) if join.error_code == 0 => {
                     self.generations.insert(join.member_id, join.generation_id);
                 }
                 _ => {}
@@ -146,25 +150,25 @@ impl Life {
         }
     }
 
-    fn tell_topics(&mut self, kafka: &mut Kafka) {
+    fn publish_topics(&mut self, kafka: &mut Kafka) {
         let topics = [("t", self.partitions), ("u", 2)];
-        self.both.tell(format!("topics {topics:?}"));
-        self.both.ours.set_topics(&topics);
+        self.pair.log_event(format!("topics {topics:?}"));
+        self.pair.ours.set_topics(&topics);
         kafka.set_topics(&topics.map(|(name, partitions)| (name, topic_id(name).0, partitions)));
     }
 
-    fn kind(&mut self) -> Kind {
+    fn kind(&mut self) -> GroupKind {
         let members = self.members();
         match members.iter().filter(|member| member.is_classic).count() {
-            _ if members.is_empty() => Kind::Empty,
-            0 => Kind::Consumer,
-            _ if self.is_consumer_group() => Kind::Mixed,
-            _ => Kind::Classic,
+            _ if members.is_empty() => GroupKind::Empty,
+            0 => GroupKind::Consumer,
+            _ if self.is_consumer_group() => GroupKind::Mixed,
+            _ => GroupKind::Classic,
         }
     }
 
-    fn peek(&mut self, request: GroupRequest) -> GroupAnswer {
-        let answers = self.both.ours.request(&caller(5), request, "peek");
+    fn peek(&mut self, request: GroupRequest) -> GroupResponse {
+        let answers = self.pair.ours.request(&caller(5), request, "peek");
         let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
         answer
     }

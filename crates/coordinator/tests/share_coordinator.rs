@@ -1,15 +1,17 @@
 //! The share coordinator's machine, step by step, as the leaders of partitions and its log see it.
 
-use coordinator::share_state::{Operation, ShareKey, ShareStateRecord, Snapshot, StateChange, Summary, Update};
+use coordinator::share_state::{
+    ShareKey, ShareStateRecord, Snapshot, StateChange, StateOperation, StateSummary, Update,
+};
 use machine::AppendError;
 use protocol::ErrorCode;
 use record::Offset;
 
-use crate::support::share_coordinator::{INTERVAL, TOPIC, World, batch, done, parts, request, write};
+use crate::support::share_coordinator::{INTERVAL, TOPIC, TestShard, batch, done, parts, request, write};
 
 #[test]
 fn a_new_leader_goes_on_where_the_last_one_has_written() {
-    let mut world = World::new(500);
+    let mut world = TestShard::new(500);
     assert_eq!(world.read(0), Err(ErrorCode::InvalidRequest), "nobody has said that the group is to have it");
     assert_eq!(world.write((0, 0), 0, &[]), Err(ErrorCode::InvalidRequest));
     world.initialize(2, -1).unwrap();
@@ -18,14 +20,14 @@ fn a_new_leader_goes_on_where_the_last_one_has_written() {
     world.write((2, 0), 15, &[(15, 16, 2, 2)]).unwrap();
     let expected = (2, Some(15), vec![(15, 16, 2, 2), (17, 19, 0, 1)]);
     assert_eq!(parts(&world.read(1).unwrap()), expected);
-    world.moves();
+    world.fail_over();
     assert_eq!(parts(&world.read(1).unwrap()), expected);
 }
 
 /// The old leader writes after the new one has read.
 #[test]
 fn whoever_reads_fences_the_leaders_before_also_across_a_move() {
-    let mut world = World::new(500);
+    let mut world = TestShard::new(500);
     world.initialize(2, 0).unwrap();
     world.read(3).unwrap();
     world.write((2, 3), 1, &[]).unwrap();
@@ -34,7 +36,7 @@ fn whoever_reads_fences_the_leaders_before_also_across_a_move() {
         assert_eq!(world.write((2, 3), 9, &[]), Err(ErrorCode::FencedLeaderEpoch));
         assert_eq!(world.read(3), Err(ErrorCode::FencedLeaderEpoch));
         assert_eq!(parts(&world.read(4).unwrap()).1, Some(1));
-        world.moves();
+        world.fail_over();
     }
     // A write of a later leader counts and fences nobody.
     world.write((2, 7), 2, &[]).unwrap();
@@ -43,8 +45,8 @@ fn whoever_reads_fences_the_leaders_before_also_across_a_move() {
 }
 
 #[test]
-fn a_group_that_begins_anew_fences_whoever_knows_it_from_before() {
-    let mut world = World::new(500);
+fn initializing_again_fences_older_state_epochs() {
+    let mut world = TestShard::new(500);
     world.initialize(2, -1).unwrap();
     world.read(5).unwrap();
     world.write((2, 5), 10, &[(10, 19, 2, 1)]).unwrap();
@@ -57,12 +59,12 @@ fn a_group_that_begins_anew_fences_whoever_knows_it_from_before() {
 
 #[test]
 fn the_start_never_goes_back_and_its_count_stays_with_it() {
-    let mut world = World::new(500);
+    let mut world = TestShard::new(500);
     world.initialize(1, 0).unwrap();
-    let summary = |world: &mut World| (world.summary(0).start_offset, world.summary(0).delivery_complete_count);
+    let summary = |world: &mut TestShard| (world.summary(0).start_offset, world.summary(0).delivery_complete_count);
     assert_eq!(summary(&mut world), (Some(Offset(0)), 0), "it is known where the group begins, so nothing is done");
-    let counted = |world: &mut World, start, count| {
-        done(world.ask(0, Operation::Write(write((1, 0), start, count, &[])))).unwrap();
+    let counted = |world: &mut TestShard, start, count| {
+        done(world.send(0, StateOperation::Write(write((1, 0), start, count, &[])))).unwrap();
     };
     counted(&mut world, 10, 4);
     counted(&mut world, 10, 2);
@@ -75,48 +77,48 @@ fn the_start_never_goes_back_and_its_count_stays_with_it() {
 
 #[test]
 fn what_there_is_no_state_of_has_a_summary_and_may_be_deleted() {
-    let mut world = World::new(500);
-    let nothing = Summary { delivery_complete_count: -1, ..Summary::default() };
+    let mut world = TestShard::new(500);
+    let nothing = StateSummary { delivery_complete_count: -1, ..StateSummary::default() };
     assert_eq!(world.summary(0), nothing);
-    done(world.ask(0, Operation::Delete)).unwrap();
+    done(world.send(0, StateOperation::Delete)).unwrap();
     assert_eq!(world.log.records.len(), 0, "nothing is written of what is not there");
     world.initialize(1, 5).unwrap();
-    done(world.ask(0, Operation::Delete)).unwrap();
-    world.moves();
+    done(world.send(0, StateOperation::Delete)).unwrap();
+    world.fail_over();
     assert_eq!(world.summary(0), nothing);
     assert_eq!(world.read(0), Err(ErrorCode::InvalidRequest));
 }
 
 #[test]
 fn requests_that_cannot_be_are_refused_in_kafkas_order() {
-    let mut world = World::new(500);
-    let mut unknown = request(0, Operation::Initialize { state_epoch: 1, start_offset: None });
+    let mut world = TestShard::new(500);
+    let mut unknown = request(0, StateOperation::Initialize { state_epoch: 1, start_offset: None });
     unknown.is_known = false;
     assert_eq!(done(world.request(&unknown)), Err(ErrorCode::UnknownTopicOrPartition));
     for operation in [
-        Operation::Initialize { state_epoch: -1, start_offset: None },
-        Operation::Write(write((0, -1), 0, 0, &[])),
-        Operation::Write(write((-1, 0), 0, 0, &[])),
+        StateOperation::Initialize { state_epoch: -1, start_offset: None },
+        StateOperation::Write(write((0, -1), 0, 0, &[])),
+        StateOperation::Write(write((-1, 0), 0, 0, &[])),
     ] {
-        assert_eq!(done(world.ask(0, operation)), Err(ErrorCode::InvalidRequest));
+        assert_eq!(done(world.send(0, operation)), Err(ErrorCode::InvalidRequest));
     }
     assert_eq!(world.read(-1), Err(ErrorCode::InvalidRequest));
-    for operation in [Operation::Delete, Operation::Initialize { state_epoch: 1, start_offset: None }] {
-        assert_eq!(done(world.ask(-1, operation)), Err(ErrorCode::InvalidRequest));
+    for operation in [StateOperation::Delete, StateOperation::Initialize { state_epoch: 1, start_offset: None }] {
+        assert_eq!(done(world.send(-1, operation)), Err(ErrorCode::InvalidRequest));
     }
 }
 
 #[test]
-fn nothing_is_told_before_it_is_committed() {
-    let mut world = World::new(500);
+fn no_response_is_sent_before_the_commit() {
+    let mut world = TestShard::new(500);
     world.initialize(1, 0).unwrap();
     world.is_committing = false;
-    let asked = request(0, Operation::Write(write((1, 0), 5, 0, &[])));
+    let asked = request(0, StateOperation::Write(write((1, 0), 5, 0, &[])));
     assert!(world.shard.request(&mut world.log, &asked, 100, world.now).is_empty());
     // A read sees the write, so it waits as long.
-    assert!(world.shard.request(&mut world.log, &request(0, Operation::ReadSummary), 101, world.now).is_empty());
+    assert!(world.shard.request(&mut world.log, &request(0, StateOperation::ReadSummary), 101, world.now).is_empty());
     world.is_committing = true;
-    let answered: Vec<u32> = world.commit().into_iter().map(|(ticket, _)| ticket).collect();
+    let answered: Vec<u32> = world.commit().into_iter().map(|(handle, _)| handle).collect();
     assert_eq!(answered, [100, 101]);
     // A change that the log refuses has not happened.
     world.log.refuse_next = Some(AppendError::NotEnoughReplicas);
@@ -126,7 +128,7 @@ fn nothing_is_told_before_it_is_committed() {
 
 #[test]
 fn a_snapshot_after_some_updates_holds_all_of_them() {
-    let mut world = World::new(3);
+    let mut world = TestShard::new(3);
     world.initialize(1, 0).unwrap();
     for first in 0..10 {
         world.write((1, 0), 0, &[(first * 2, first * 2, 2, 1)]).unwrap();
@@ -135,45 +137,45 @@ fn a_snapshot_after_some_updates_holds_all_of_them() {
     assert_eq!(snapshots, 3, "the first, and one after each three updates");
     let all = (0..10).map(|first| (first * 2, first * 2, 2, 1)).collect::<Vec<_>>();
     assert_eq!(parts(&world.read(0).unwrap()).2, all);
-    world.moves();
+    world.fail_over();
     assert_eq!(parts(&world.read(0).unwrap()).2, all);
 }
 
 #[test]
 fn what_is_pruned_was_needed_by_nobody() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     for partition in 0..3 {
-        done(world.ask(partition, Operation::Initialize { state_epoch: 1, start_offset: None })).unwrap();
+        done(world.send(partition, StateOperation::Initialize { state_epoch: 1, start_offset: None })).unwrap();
     }
     for round in 0..7 {
         for partition in 0..2 {
             let state = write((1, 0), round, 0, &[(round, round + 3, 0, 1)]);
-            done(world.ask(partition, Operation::Write(state))).unwrap();
+            done(world.send(partition, StateOperation::Write(state))).unwrap();
         }
     }
-    assert_eq!(world.passes(INTERVAL), Some(Offset(2)), "partition 2 rests, and its only snapshot is needed");
+    assert_eq!(world.advance(INTERVAL), Some(Offset(2)), "partition 2 rests, and its only snapshot is needed");
     // By then partition 2 has been written once more.
-    let needed_from = world.passes(INTERVAL).expect("the next pruning");
+    let needed_from = world.advance(INTERVAL).expect("the next pruning");
     assert!(needed_from > Offset(10), "{needed_from}");
-    let before: Vec<Summary> = (0..3).map(|partition| world.summary(partition)).collect();
+    let before: Vec<StateSummary> = (0..3).map(|partition| world.summary(partition)).collect();
     let state = parts(&world.read(0).unwrap());
     world.prune(needed_from);
-    world.moves();
+    world.fail_over();
     assert_eq!((0..3).map(|partition| world.summary(partition)).collect::<Vec<_>>(), before);
     assert_eq!(parts(&world.read(0).unwrap()), state);
     world.prune(Offset(needed_from.0 + 1));
-    world.moves();
+    world.fail_over();
     assert_ne!((0..3).map(|partition| world.summary(partition)).collect::<Vec<_>>(), before, "not one record more");
 }
 
 #[test]
 fn nothing_is_pruned_before_what_replaces_it_is_committed() {
-    let mut world = World::new(0);
+    let mut world = TestShard::new(0);
     world.initialize(1, 0).unwrap();
     world.is_committing = false;
-    let asked = request(0, Operation::Write(write((1, 0), 5, 0, &[])));
+    let asked = request(0, StateOperation::Write(write((1, 0), 5, 0, &[])));
     world.shard.request(&mut world.log, &asked, 100, world.now);
-    assert_eq!(world.passes(INTERVAL), None);
+    assert_eq!(world.advance(INTERVAL), None);
     world.is_committing = true;
     world.commit();
     assert_eq!(world.shard.take_prunable(), Some(Offset(1)));
@@ -182,13 +184,13 @@ fn nothing_is_pruned_before_what_replaces_it_is_committed() {
 
 #[test]
 fn topics_take_their_states_with_them() {
-    let mut world = World::new(500);
+    let mut world = TestShard::new(500);
     world.initialize(1, 0).unwrap();
     world.shard.topics_deleted(&mut world.log, &[protocol::Uuid([8; 16])], world.now);
     assert_eq!(world.shard.len(), 1);
     world.shard.topics_deleted(&mut world.log, &[TOPIC], world.now);
     assert!(world.shard.is_empty());
-    world.moves();
+    world.fail_over();
     assert!(world.shard.is_empty());
 }
 
@@ -213,7 +215,7 @@ fn records_are_written_and_read_as_kafka_does_it() {
     for (change, key, value) in [
         (StateChange::Snapshot(snapshot), SNAPSHOT_KEY, Some(SNAPSHOT)),
         (StateChange::Update(update), UPDATE_KEY, Some(UPDATE)),
-        (StateChange::Forget, SNAPSHOT_KEY, None),
+        (StateChange::Tombstone, SNAPSHOT_KEY, None),
     ] {
         let record = ShareStateRecord { share: share.clone(), change };
         assert_eq!(hex(&record.key()), key, "{record:?}");

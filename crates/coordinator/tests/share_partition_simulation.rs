@@ -9,16 +9,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use coordinator::share_partition::{
-    AcknowledgeType, Acknowledgement, AcquireMode, Fetched, LogBatch, MemberId, RecordState, Rules, SharePartition,
-    StateBatch, Wanted, Write,
+    AcknowledgeType, Acknowledgement, AcquireMode, AcquireRequest, FetchedBatches, LogBatch, MemberId, RecordState,
+    SharePartition, SharePartitionConfig, StateBatch, StateWrite,
 };
 use env::Instant;
 use record::Offset;
 
-const LIVES: u64 = 60;
-const EVENTS_PER_LIFE: usize = 400;
+const SCENARIOS: u64 = 60;
+const EVENTS_PER_SCENARIO: usize = 400;
 const MEMBERS: usize = 4;
-const RULES: Rules = Rules {
+const RULES: SharePartitionConfig = SharePartitionConfig {
     allows_renewal: true,
     deliveries_max: 5,
     has_dead_letters: false,
@@ -29,7 +29,7 @@ const RULES: Rules = Rules {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Bug {
     /// A member hears that its acknowledgement counts before it is written.
-    AnswersBeforeItIsWritten,
+    RespondsBeforeTheWrite,
     /// A release takes the delivery back.
     ReleaseLowersTheCount,
     /// A new leader takes records without a written state for done.
@@ -41,8 +41,8 @@ enum Bug {
 #[test]
 fn each_record_is_delivered_until_it_is_acknowledged() {
     let mut counts = BTreeMap::new();
-    for seed in 0..LIVES {
-        if let Err(violation) = Life::new(seed, None).live(&mut counts) {
+    for seed in 0..SCENARIOS {
+        if let Err(violation) = Scenario::new(seed, None).run(&mut counts) {
             panic!("seed {seed}: {violation}");
         }
     }
@@ -55,8 +55,8 @@ fn each_record_is_delivered_until_it_is_acknowledged() {
 }
 
 #[test]
-fn an_answer_before_the_write_is_noticed() {
-    assert_noticed(Bug::AnswersBeforeItIsWritten, "came back");
+fn a_response_before_the_write_is_noticed() {
+    assert_noticed(Bug::RespondsBeforeTheWrite, "came back");
 }
 
 #[test]
@@ -76,21 +76,21 @@ fn two_owners_are_noticed() {
 
 fn assert_noticed(bug: Bug, expected: &str) {
     let mut counts = BTreeMap::new();
-    let found = (0..LIVES).find_map(|seed| Life::new(seed, Some(bug)).live(&mut counts).err());
+    let found = (0..SCENARIOS).find_map(|seed| Scenario::new(seed, Some(bug)).run(&mut counts).err());
     let violation = found.unwrap_or_else(|| panic!("{bug:?} goes unnoticed"));
     assert!(violation.contains(expected), "{bug:?}: {violation}");
 }
 
 /// The state that the share coordinator keeps: the fold of all writes, one state for each offset.
 #[derive(Clone, Default)]
-struct Kept {
+struct PersistedState {
     start: i64,
     states: BTreeMap<i64, (i16, RecordState)>,
 }
 
-impl Kept {
+impl PersistedState {
     /// The higher count wins, then the state that comes later in a record's life.
-    fn write(&mut self, write: &Write) {
+    fn write(&mut self, write: &StateWrite) {
         self.start = self.start.max(write.start.0);
         for batch in &write.batches {
             for offset in batch.offsets.start.0..batch.offsets.end.0 {
@@ -127,42 +127,42 @@ struct Record {
     is_done: bool,
     /// Nobody has to get the record: it was given up, lost with the log's beginning, cleaned away, or is of an aborted
     /// transaction.
-    is_excused: bool,
+    is_exempt: bool,
 }
 
-struct OnItsWay {
-    write: Write,
+struct PendingWrite {
+    write: StateWrite,
     /// Offsets that are done once the member hears of the write.
     done: Vec<i64>,
     /// The write is of locks that have run out: the records are free already.
-    is_of_time: bool,
+    is_lock_expiry: bool,
 }
 
-struct Life {
+struct Scenario {
     state: u64,
     bug: Option<Bug>,
     partition: SharePartition,
     now: Instant,
     log: Vec<LogBatch>,
     log_start: i64,
-    kept: Kept,
-    writes: Vec<OnItsWay>,
+    persisted: PersistedState,
+    writes: Vec<PendingWrite>,
     records: BTreeMap<i64, Record>,
     leaders: i32,
 }
 
 type Counts = BTreeMap<&'static str, usize>;
 
-impl Life {
-    fn new(seed: u64, bug: Option<Bug>) -> Life {
-        Life {
+impl Scenario {
+    fn new(seed: u64, bug: Option<Bug>) -> Scenario {
+        Scenario {
             state: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1,
             bug,
             partition: SharePartition::load(0, Offset(0), &[]).unwrap(),
             now: Instant(0),
             log: Vec::new(),
             log_start: 0,
-            kept: Kept::default(),
+            persisted: PersistedState::default(),
             writes: Vec::new(),
             records: BTreeMap::new(),
             leaders: 1,
@@ -177,12 +177,12 @@ impl Life {
         (self.state >> 11) as usize % limit
     }
 
-    fn live(mut self, counts: &mut Counts) -> Result<(), String> {
-        for _ in 0..EVENTS_PER_LIFE {
+    fn run(mut self, counts: &mut Counts) -> Result<(), String> {
+        for _ in 0..EVENTS_PER_SCENARIO {
             self.step(counts)?;
             self.check_start()?;
         }
-        self.quieten()
+        self.settle()
     }
 
     fn step(&mut self, counts: &mut Counts) -> Result<(), String> {
@@ -219,7 +219,7 @@ impl Life {
                 count("left");
             }
             96 => {
-                self.lose_the_beginning();
+                self.advance_log_start();
                 count("lost");
             }
             97 => {
@@ -244,7 +244,7 @@ impl Life {
         let is_aborted = self.below(8) == 0;
         self.log.push(LogBatch { offsets: Offset(start)..Offset(end), is_aborted });
         for offset in start..end {
-            self.records.insert(offset, Record { is_excused: is_aborted, ..Record::default() });
+            self.records.insert(offset, Record { is_exempt: is_aborted, ..Record::default() });
         }
     }
 
@@ -282,8 +282,8 @@ impl Life {
         let name: MemberId = member.to_string().into();
         let mode = if self.below(2) == 0 { AcquireMode::BatchOptimized } else { AcquireMode::RecordLimit };
         let records_max = 1 + self.below(20) as i64;
-        let wanted = Wanted { member: &name, mode, batch_records: 1 + self.below(10) as i32, records_max };
-        let fetched = Fetched { from: *from, batches };
+        let wanted = AcquireRequest { member: &name, mode, batch_records: 1 + self.below(10) as i32, records_max };
+        let fetched = FetchedBatches { from: *from, batches };
         let acquired = self.partition.acquire(&wanted, &fetched, &RULES, self.now);
         let count: i64 = acquired.iter().map(|one| one.offsets.end.0 - one.offsets.start.0).sum();
         if mode == AcquireMode::RecordLimit && count > records_max {
@@ -319,9 +319,9 @@ impl Life {
     }
 
     fn acknowledge(&mut self, member: usize, count: &mut impl FnMut(&'static str)) -> Result<(), String> {
-        let on_its_way = self.on_its_way();
+        let being_written = self.being_written();
         let is_own = |offset: &i64, record: &Record| {
-            record.owner.is_some_and(|(owner, _)| owner == member) && !on_its_way.contains(offset)
+            record.owner.is_some_and(|(owner, _)| owner == member) && !being_written.contains(offset)
         };
         let own = self.records.iter().filter(|(offset, record)| is_own(offset, record)).map(|(offset, _)| *offset);
         let own: Vec<i64> = own.collect();
@@ -362,10 +362,10 @@ impl Life {
             }
         }
         if let Some(write) = write {
-            if self.bug == Some(Bug::AnswersBeforeItIsWritten) {
+            if self.bug == Some(Bug::RespondsBeforeTheWrite) {
                 self.finish(&done);
             }
-            self.writes.push(OnItsWay { write, done, is_of_time: false });
+            self.writes.push(PendingWrite { write, done, is_lock_expiry: false });
         }
         Ok(())
     }
@@ -393,59 +393,59 @@ impl Life {
     }
 
     fn end_write(&mut self, index: usize, is_written: bool) {
-        let OnItsWay { write, done, is_of_time } = self.writes.swap_remove(index);
+        let PendingWrite { write, done, is_lock_expiry } = self.writes.swap_remove(index);
         if is_written {
-            self.kept.write(&write);
+            self.persisted.write(&write);
             self.finish(&done);
-            for batch in write.batches.iter().filter(|_| !is_of_time) {
+            for batch in write.batches.iter().filter(|_| !is_lock_expiry) {
                 for (_, record) in self.records.range_mut(batch.offsets.start.0..batch.offsets.end.0) {
                     record.owner = None;
-                    record.is_excused |= batch.state == RecordState::Archived;
+                    record.is_exempt |= batch.state == RecordState::Archived;
                 }
             }
         }
         self.partition.written(&write, is_written, &RULES, self.now);
-        self.free_what_ran_out();
+        self.release_expired();
     }
 
     /// Offsets whose acknowledgement is being written.
-    fn on_its_way(&self) -> BTreeSet<i64> {
-        let batches = self.writes.iter().filter(|way| !way.is_of_time).flat_map(|way| &way.write.batches);
+    fn being_written(&self) -> BTreeSet<i64> {
+        let batches = self.writes.iter().filter(|way| !way.is_lock_expiry).flat_map(|way| &way.write.batches);
         batches.flat_map(|batch| batch.offsets.start.0..batch.offsets.end.0).collect()
     }
 
     /// Frees the records whose lock has run out, unless an acknowledgement is being written.
-    fn free_what_ran_out(&mut self) {
-        let on_its_way = self.on_its_way();
+    fn release_expired(&mut self) {
+        let being_written = self.being_written();
         for (offset, record) in &mut self.records {
             let is_over = record.owner.is_some_and(|(_, until)| until <= self.now);
-            if is_over && !on_its_way.contains(offset) {
+            if is_over && !being_written.contains(offset) {
                 record.owner = None;
-                record.is_excused |= record.deliveries >= RULES.deliveries_max;
+                record.is_exempt |= record.deliveries >= RULES.deliveries_max;
             }
         }
     }
 
     fn advance(&mut self, seconds: u64) -> bool {
         self.now = self.now + Duration::from_secs(seconds);
-        self.free_what_ran_out();
+        self.release_expired();
         let write = self.partition.expire(&RULES, self.now);
         let has_expired = write.is_some();
-        self.writes.extend(write.map(|write| OnItsWay { write, done: Vec::new(), is_of_time: true }));
+        self.writes.extend(write.map(|write| PendingWrite { write, done: Vec::new(), is_lock_expiry: true }));
         has_expired
     }
 
     fn leave(&mut self, member: usize) {
         if let Some(write) = self.partition.release(&member.to_string(), &RULES) {
-            self.writes.push(OnItsWay { write, done: Vec::new(), is_of_time: false });
+            self.writes.push(PendingWrite { write, done: Vec::new(), is_lock_expiry: false });
         }
     }
 
-    fn lose_the_beginning(&mut self) {
+    fn advance_log_start(&mut self) {
         if self.log.len() > 3 {
             let lost = self.log.remove(0);
             self.log_start = lost.offsets.end.0;
-            self.excuse(lost.offsets.start.0..lost.offsets.end.0);
+            self.exempt(lost.offsets.start.0..lost.offsets.end.0);
         }
     }
 
@@ -454,25 +454,25 @@ impl Life {
         if self.log.len() > 4 {
             let index = 1 + self.below(self.log.len() - 2);
             let cleaned = self.log.remove(index);
-            self.excuse(cleaned.offsets.start.0..cleaned.offsets.end.0);
+            self.exempt(cleaned.offsets.start.0..cleaned.offsets.end.0);
         }
     }
 
-    fn excuse(&mut self, offsets: Range<i64>) {
-        self.records.range_mut(offsets).for_each(|(_, record)| record.is_excused = true);
+    fn exempt(&mut self, offsets: Range<i64>) {
+        self.records.range_mut(offsets).for_each(|(_, record)| record.is_exempt = true);
     }
 
     fn change_leader(&mut self) {
         // A write that is on its way arrives before the new leader reads, or is fenced.
         while !self.writes.is_empty() {
-            let OnItsWay { write, done, .. } = self.writes.remove(0);
+            let PendingWrite { write, done, .. } = self.writes.remove(0);
             if self.below(2) == 0 {
-                self.kept.write(&write);
+                self.persisted.write(&write);
                 self.finish(&done);
             }
         }
         self.leaders += 1;
-        let (mut start, mut batches) = (Offset(self.kept.start), self.kept.batches());
+        let (mut start, mut batches) = (Offset(self.persisted.start), self.persisted.batches());
         match self.bug {
             Some(Bug::StartPassesHoles) => start = batches.first().map_or(start, |batch| batch.offsets.start),
             Some(Bug::ReleaseLowersTheCount) => batches.iter_mut().for_each(|batch| batch.deliveries -= 1),
@@ -481,15 +481,15 @@ impl Life {
         self.partition = SharePartition::load(0, start, &batches).expect("what was written can be read");
         for (offset, record) in &mut self.records {
             record.owner = None;
-            let kept = self.kept.states.get(offset);
-            record.deliveries = kept.map_or(0, |(deliveries, _)| *deliveries);
-            record.is_excused |= kept.is_some_and(|(_, state)| *state == RecordState::Archived);
+            let persisted = self.persisted.states.get(offset);
+            record.deliveries = persisted.map_or(0, |(deliveries, _)| *deliveries);
+            record.is_exempt |= persisted.is_some_and(|(_, state)| *state == RecordState::Archived);
         }
     }
 
     fn check_start(&self) -> Result<(), String> {
         let start = self.partition.start().0;
-        let is_done = |record: &Record| record.is_done || record.is_excused;
+        let is_done = |record: &Record| record.is_done || record.is_exempt;
         match self.records.range(..start).find(|(_, record)| !is_done(record)) {
             Some((offset, record)) => Err(format!("the start {start} has passed {offset}: {record:?}")),
             None => Ok(()),
@@ -497,7 +497,7 @@ impl Life {
     }
 
     /// Everything is written, and members accept whatever they get.
-    fn quieten(mut self) -> Result<(), String> {
+    fn settle(mut self) -> Result<(), String> {
         for _ in 0..2000 {
             while !self.writes.is_empty() {
                 self.end_write(0, true);
@@ -514,15 +514,19 @@ impl Life {
                 let accepted = Acknowledgement { offsets, kinds: vec![AcknowledgeType::Accept] };
                 let write = self.partition.acknowledge("0", &[accepted], &RULES, self.now);
                 let write = write.map_err(|error| format!("{offset}: {error:?}"))?;
-                self.writes.extend(write.map(|write| OnItsWay { write, done: vec![offset], is_of_time: false }));
+                self.writes.extend(write.map(|write| PendingWrite {
+                    write,
+                    done: vec![offset],
+                    is_lock_expiry: false,
+                }));
             }
             self.check_start()?;
-            let is_over = |record: &Record| record.is_done || record.is_excused;
+            let is_over = |record: &Record| record.is_done || record.is_exempt;
             if self.writes.is_empty() && self.records.values().all(is_over) {
                 return Ok(());
             }
         }
-        let left = self.records.iter().find(|(_, record)| !record.is_done && !record.is_excused);
+        let left = self.records.iter().find(|(_, record)| !record.is_done && !record.is_exempt);
         Err(format!("{left:?} is left over, start {}", self.partition.start()))
     }
 }

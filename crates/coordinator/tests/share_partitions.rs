@@ -7,14 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use coordinator::share_partition::{
-    AcknowledgeType, Acknowledgement, AcquireMode, DeadLetters, Fetched, LogBatch, MemberId, RecordState, Rules,
-    SharePartition, StateBatch, Wanted, Write,
+    AcknowledgeType, Acknowledgement, AcquireMode, AcquireRequest, DeadLetters, FetchedBatches, LogBatch, MemberId,
+    RecordState, SharePartition, SharePartitionConfig, StateBatch, StateWrite,
 };
 use env::Instant;
 use record::Offset;
 
 #[test]
-fn share_partitions_live_as_told() {
+fn share_partitions_match_the_transcripts() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/share_partitions");
     let mut paths: Vec<_> =
         std::fs::read_dir(directory).expect("transcripts").map(|entry| entry.unwrap().path()).collect();
@@ -22,24 +22,24 @@ fn share_partitions_live_as_told() {
     assert!(!paths.is_empty());
     let rewrite = std::env::var("OTTLA_TRANSCRIPTS").as_deref() == Ok("rewrite");
     for path in paths {
-        let told = std::fs::read_to_string(&path).expect("a transcript");
-        let seen = play(&told);
+        let expected = std::fs::read_to_string(&path).expect("a transcript");
+        let actual = play(&expected);
         if rewrite {
-            std::fs::write(&path, seen).expect("a transcript can be written");
+            std::fs::write(&path, actual).expect("a transcript can be written");
         } else {
-            assert_eq!(told, seen, "{}", path.display());
+            assert_eq!(expected, actual, "{}", path.display());
         }
     }
 }
 
 /// The transcript as it turns out.
-fn play(told: &str) -> String {
+fn play(expected: &str) -> String {
     let (mut out, mut outcome) = (String::new(), String::new());
-    let (mut stage, mut is_outcome) = (Stage::new(), false);
-    for line in told.lines().chain([""]) {
+    let (mut transcript, mut is_outcome) = (Transcript::new(), false);
+    for line in expected.lines().chain([""]) {
         match line {
             "----" => {
-                let _ = write!(out, "----\n{outcome}{}", stage.standing());
+                let _ = write!(out, "----\n{outcome}{}", transcript.summary());
                 outcome.clear();
                 is_outcome = true;
             }
@@ -52,7 +52,7 @@ fn play(told: &str) -> String {
             _ => {
                 let _ = writeln!(out, "{line}");
                 if !line.starts_with("//") {
-                    stage.play(line, &mut outcome);
+                    transcript.play(line, &mut outcome);
                 }
             }
         }
@@ -60,11 +60,11 @@ fn play(told: &str) -> String {
     format!("{}\n", out.trim_end())
 }
 
-struct Stage {
+struct Transcript {
     partition: SharePartition,
-    rules: Rules,
+    rules: SharePartitionConfig,
     now: Instant,
-    writes: BTreeMap<String, Write>,
+    writes: BTreeMap<String, StateWrite>,
     letters: Vec<DeadLetters>,
     written: usize,
 }
@@ -93,11 +93,11 @@ fn kind(text: &str) -> AcknowledgeType {
     }
 }
 
-impl Stage {
-    fn new() -> Stage {
-        Stage {
+impl Transcript {
+    fn new() -> Transcript {
+        Transcript {
             partition: SharePartition::load(1, Offset(0), &[]).expect("nothing is in order"),
-            rules: Rules {
+            rules: SharePartitionConfig {
                 allows_renewal: true,
                 deliveries_max: 5,
                 has_dead_letters: false,
@@ -111,7 +111,7 @@ impl Stage {
         }
     }
 
-    fn standing(&self) -> String {
+    fn summary(&self) -> String {
         let SharePartition { .. } = &self.partition;
         let (start, next) = (self.partition.start(), self.partition.next_fetch_offset());
         let more = if self.partition.can_acquire(&self.rules) { "" } else { ", and is full" };
@@ -129,12 +129,12 @@ impl Stage {
             "ack" => self.acknowledge(&words, out),
             "leave" => {
                 let write = self.partition.release(words[0], &self.rules);
-                self.tell(write, out);
+                self.print(write, out);
             }
             "advance" => {
                 self.now = self.now + Duration::from_secs(words[0].parse().expect("seconds"));
                 let write = self.partition.expire(&self.rules, self.now);
-                self.tell(write, out);
+                self.print(write, out);
             }
             "written" | "failed" => {
                 let write = self.writes.remove(words[0]).expect("a write that is on its way");
@@ -147,8 +147,8 @@ impl Stage {
             }
             "bury" => {
                 for letter in std::mem::take(&mut self.letters) {
-                    let write = self.partition.buried(&letter);
-                    self.tell(write, out);
+                    let write = self.partition.dead_letters_written(&letter);
+                    self.print(write, out);
                 }
             }
             "log-start" => self.partition.log_start_moved(offsets(words[0]).start),
@@ -189,7 +189,7 @@ impl Stage {
                 let _ = writeln!(out, "{error:?}");
             }
         }
-        self.letters = self.partition.unburied(&self.rules);
+        self.letters = self.partition.pending_dead_letters(&self.rules);
         self.writes.clear();
     }
 
@@ -211,8 +211,8 @@ impl Stage {
                 }
             }
         }
-        let fetched = Fetched { from: self.partition.next_fetch_offset(), batches: &batches };
-        let wanted = Wanted { member: &member, mode, batch_records, records_max };
+        let fetched = FetchedBatches { from: self.partition.next_fetch_offset(), batches: &batches };
+        let wanted = AcquireRequest { member: &member, mode, batch_records, records_max };
         let acquired = self.partition.acquire(&wanted, &fetched, &self.rules, self.now);
         let acquired = acquired.iter().map(|one| format!(" {} ({})", shown(&one.offsets), one.deliveries));
         let _ = writeln!(out, "{member} has{}", acquired.collect::<String>());
@@ -226,14 +226,14 @@ impl Stage {
         };
         let acknowledgements: Vec<Acknowledgement> = words[1..].iter().map(acknowledgement).collect();
         match self.partition.acknowledge(words[0], &acknowledgements, &self.rules, self.now) {
-            Ok(write) => self.tell(write, out),
+            Ok(write) => self.print(write, out),
             Err(error) => {
                 let _ = writeln!(out, "refused: {error:?}");
             }
         }
     }
 
-    fn tell(&mut self, write: Option<Write>, out: &mut String) {
+    fn print(&mut self, write: Option<StateWrite>, out: &mut String) {
         let Some(write) = write else {
             let _ = writeln!(out, "nothing to write");
             return;

@@ -5,28 +5,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator::share_state::{Operation, ShareKey, ShareStateAnswer, ShareStateRequest};
+use coordinator::share_state::{ShareKey, ShareStateRequest, ShareStateResponse, StateOperation};
 use protocol::{ErrorCode, Message, Uuid};
 use record::Offset;
 
 use crate::kafka_process::Kafka;
-use crate::support::share_coordinator::{self, INTERVAL, World, write};
+use crate::support::share_coordinator::{self, INTERVAL, TestShard, write};
 
-const LIVES: u64 = 60;
-const EVENTS_PER_LIFE: usize = 300;
+const SCENARIOS: u64 = 60;
+const EVENTS_PER_SCENARIO: usize = 300;
 const GROUPS: [&str; 2] = ["g", "h:1"];
 
 #[test]
-fn share_states_live_in_kafka_as_they_live_here() {
+fn share_states_behave_as_in_kafka() {
     let Some(mut kafka) = Kafka::start("KafkaShareStates.java") else { return };
-    let mut seen: BTreeMap<(&str, &str), usize> = BTreeMap::new();
-    for seed in 0..LIVES {
-        let mut life = Life::begin(seed, &mut kafka);
-        for _ in 0..EVENTS_PER_LIFE {
-            life.event(&mut kafka, &mut seen);
+    let mut coverage: BTreeMap<(&str, &str), usize> = BTreeMap::new();
+    for seed in 0..SCENARIOS {
+        let mut scenario = Scenario::begin(seed, &mut kafka);
+        for _ in 0..EVENTS_PER_SCENARIO {
+            scenario.event(&mut kafka, &mut coverage);
         }
     }
-    println!("{seen:?}");
+    println!("{coverage:?}");
     for expected in [
         ("Initialize", "FENCED_STATE_EPOCH"),
         ("Initialize", "INVALID_REQUEST"),
@@ -42,39 +42,39 @@ fn share_states_live_in_kafka_as_they_live_here() {
         ("Delete", "NONE"),
         ("Delete", "UNKNOWN_TOPIC_OR_PARTITION"),
     ] {
-        assert!(seen.get(&expected).is_some_and(|count| *count >= 10), "hardly any {expected:?}");
+        assert!(coverage.get(&expected).is_some_and(|count| *count >= 10), "hardly any {expected:?}");
     }
 }
 
-struct Life {
+struct Scenario {
     seed: u64,
     dice: u64,
-    ours: World,
-    told: usize,
+    ours: TestShard,
+    compared: usize,
     events: Vec<String>,
 }
 
-impl Life {
-    fn begin(seed: u64, kafka: &mut Kafka) -> Life {
+impl Scenario {
+    fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
         let updates_per_snapshot = [0, 1, 3, 500][seed as usize % 4];
         kafka.begin(&format!("share.coordinator.snapshot.update.records.per.snapshot={updates_per_snapshot}\n"));
-        Life { seed, dice: seed, ours: World::new(updates_per_snapshot), told: 0, events: Vec::new() }
+        Scenario { seed, dice: seed, ours: TestShard::new(updates_per_snapshot), compared: 0, events: Vec::new() }
     }
 
-    fn event(&mut self, kafka: &mut Kafka, seen: &mut BTreeMap<(&'static str, &'static str), usize>) {
+    fn event(&mut self, kafka: &mut Kafka, coverage: &mut BTreeMap<(&'static str, &'static str), usize>) {
         match self.below(40) {
             0 => {
                 self.events.push("restart".to_owned());
-                self.ours.moves();
+                self.ours.fail_over();
                 kafka.load();
             }
             1 => {
                 self.events.push("an interval passes".to_owned());
-                let ours = self.ours.passes(INTERVAL).expect("pruning is due");
+                let ours = self.ours.advance(INTERVAL).expect("pruning is due");
                 let theirs = kafka.advance(INTERVAL.as_millis() as i64);
                 let needed_from = i64::from_be_bytes(theirs.answers[0].1[..].try_into().expect("a number"));
                 // After a deletion Kafka looks again only with the next snapshot.
-                assert!(ours.0 >= needed_from, "{}\nKafka prunes to {needed_from}, we to {ours}", self.tell());
+                assert!(ours.0 >= needed_from, "{}\nKafka prunes to {needed_from}, we to {ours}", self.history());
                 self.compare_records(theirs.records);
             }
             2 => {
@@ -85,11 +85,11 @@ impl Life {
                 let theirs = kafka.topic_deleted("", topic.0);
                 self.compare_records(theirs.records);
             }
-            _ => self.request(kafka, seen),
+            _ => self.request(kafka, coverage),
         }
     }
 
-    fn request(&mut self, kafka: &mut Kafka, seen: &mut BTreeMap<(&'static str, &'static str), usize>) {
+    fn request(&mut self, kafka: &mut Kafka, coverage: &mut BTreeMap<(&'static str, &'static str), usize>) {
         let share = ShareKey {
             group_id: GROUPS[self.below(2)].into(),
             topic_id: self.topic(),
@@ -104,22 +104,22 @@ impl Life {
         let theirs = kafka.request(key.code(), version, "", &body);
         let theirs_said = requests::decode(&request, version, &theirs.answers[0].1);
         let ours_said = requests::parts(answer);
-        assert!(ours_said == theirs_said, "{}\nKafka says {theirs_said:?}\nand we say {ours_said:?}", self.tell());
+        assert!(ours_said == theirs_said, "{}\nKafka says {theirs_said:?}\nand we say {ours_said:?}", self.history());
         let error = ErrorCode::from_code(ours_said.0).expect("a code of Kafka's").name();
-        *seen.entry((name, error)).or_default() += 1;
+        *coverage.entry((name, error)).or_default() += 1;
         self.compare_records(theirs.records);
     }
 
-    fn operation(&mut self) -> (&'static str, Operation) {
-        let epoch = |life: &mut Life| life.below(9) as i32 / 2 - i32::from(life.below(30) == 0);
+    fn operation(&mut self) -> (&'static str, StateOperation) {
+        let epoch = |scenario: &mut Scenario| scenario.below(9) as i32 / 2 - i32::from(scenario.below(30) == 0);
         match self.below(20) {
             0..3 => {
                 let start_offset = Some(Offset(self.below(9) as i64 - 1));
-                ("Initialize", Operation::Initialize { state_epoch: epoch(self), start_offset })
+                ("Initialize", StateOperation::Initialize { state_epoch: epoch(self), start_offset })
             }
-            3..6 => ("Read", Operation::Read { leader_epoch: epoch(self) }),
-            6..8 => ("ReadSummary", Operation::ReadSummary),
-            8 => ("Delete", Operation::Delete),
+            3..6 => ("Read", StateOperation::Read { leader_epoch: epoch(self) }),
+            6..8 => ("ReadSummary", StateOperation::ReadSummary),
+            8 => ("Delete", StateOperation::Delete),
             _ => {
                 let count = self.below(4);
                 let batches: Vec<_> = (0..count)
@@ -131,7 +131,7 @@ impl Life {
                     .collect();
                 let (start, complete) = (self.below(20) as i64 - 1, self.below(6) as i32 - 1);
                 let epochs = (epoch(self) + 1, epoch(self) + 1);
-                ("Write", Operation::Write(write(epochs, start, complete, &batches)))
+                ("Write", StateOperation::Write(write(epochs, start, complete, &batches)))
             }
         }
     }
@@ -143,13 +143,13 @@ impl Life {
 
     fn compare_records(&mut self, theirs: Vec<(Vec<u8>, Option<Vec<u8>>)>) {
         // Kafka goes through its states in the order of a hash map.
-        let ours: BTreeSet<_> = self.ours.log.records[self.told..].iter().cloned().collect();
-        self.told = self.ours.log.records.len();
+        let ours: BTreeSet<_> = self.ours.log.records[self.compared..].iter().cloned().collect();
+        self.compared = self.ours.log.records.len();
         let theirs: BTreeSet<_> = theirs.into_iter().collect();
-        assert!(ours == theirs, "{}\nKafka writes {theirs:02x?}\nand we write {ours:02x?}", self.tell());
+        assert!(ours == theirs, "{}\nKafka writes {theirs:02x?}\nand we write {ours:02x?}", self.history());
     }
 
-    fn tell(&self) -> String {
+    fn history(&self) -> String {
         let from = self.events.len().saturating_sub(30);
         format!("life {}\n{}", self.seed, self.events[from..].join("\n"))
     }
@@ -185,7 +185,7 @@ mod requests {
     use super::*;
 
     /// Error code, numbers of the state, and its batches.
-    pub type Parts = (i16, Vec<i64>, Vec<(i64, i64, i8, i16)>);
+    pub type ResponseTuple = (i16, Vec<i64>, Vec<(i64, i64, i8, i16)>);
 
     macro_rules! body {
         ($request:expr, $message:ident, $topic:ident, $partition:expr) => {{
@@ -202,13 +202,13 @@ mod requests {
     pub fn encode(request: &ShareStateRequest) -> (ApiKey, i16, Vec<u8>) {
         let partition = request.share.partition;
         match &request.operation {
-            Operation::Delete => body!(
+            StateOperation::Delete => body!(
                 request,
                 DeleteShareGroupStateRequest,
                 DeleteStateData,
                 delete::PartitionData { partition, ..Default::default() }
             ),
-            Operation::Initialize { state_epoch, start_offset } => body!(
+            StateOperation::Initialize { state_epoch, start_offset } => body!(
                 request,
                 InitializeShareGroupStateRequest,
                 InitializeStateData,
@@ -219,19 +219,19 @@ mod requests {
                     ..Default::default()
                 }
             ),
-            Operation::Read { leader_epoch } => body!(
+            StateOperation::Read { leader_epoch } => body!(
                 request,
                 ReadShareGroupStateRequest,
                 ReadStateData,
                 read::PartitionData { partition, leader_epoch: *leader_epoch, ..Default::default() }
             ),
-            Operation::ReadSummary => body!(
+            StateOperation::ReadSummary => body!(
                 request,
                 ReadShareGroupStateSummaryRequest,
                 ReadStateSummaryData,
                 summary::PartitionData { partition, ..Default::default() }
             ),
-            Operation::Write(state) => {
+            StateOperation::Write(state) => {
                 let batch = |batch: &coordinator::share_state::StateBatch| write::StateBatch {
                     first_offset: batch.first_offset.0,
                     last_offset: batch.last_offset.0,
@@ -264,15 +264,15 @@ mod requests {
         }};
     }
 
-    pub fn decode(request: &ShareStateRequest, version: i16, bytes: &[u8]) -> Parts {
+    pub fn decode(request: &ShareStateRequest, version: i16, bytes: &[u8]) -> ResponseTuple {
         let nothing = |error_code| (error_code, Vec::new(), Vec::new());
         match &request.operation {
-            Operation::Delete => nothing(result!(DeleteShareGroupStateResponse, version, bytes).error_code),
-            Operation::Initialize { .. } => {
+            StateOperation::Delete => nothing(result!(DeleteShareGroupStateResponse, version, bytes).error_code),
+            StateOperation::Initialize { .. } => {
                 nothing(result!(InitializeShareGroupStateResponse, version, bytes).error_code)
             }
-            Operation::Write(_) => nothing(result!(WriteShareGroupStateResponse, version, bytes).error_code),
-            Operation::Read { .. } => {
+            StateOperation::Write(_) => nothing(result!(WriteShareGroupStateResponse, version, bytes).error_code),
+            StateOperation::Read { .. } => {
                 let result = result!(ReadShareGroupStateResponse, version, bytes);
                 if result.error_code != 0 {
                     return nothing(result.error_code);
@@ -283,7 +283,7 @@ mod requests {
                     .map(|batch| (batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count));
                 (0, vec![result.state_epoch.into(), result.start_offset], batches.collect())
             }
-            Operation::ReadSummary => {
+            StateOperation::ReadSummary => {
                 let result = result!(ReadShareGroupStateSummaryResponse, version, bytes);
                 if result.error_code != 0 {
                     return nothing(result.error_code);
@@ -296,20 +296,20 @@ mod requests {
         }
     }
 
-    pub fn parts(answer: ShareStateAnswer) -> Parts {
+    pub fn parts(answer: ShareStateResponse) -> ResponseTuple {
         let error_code = answer.error().map_or(0, |error| error.error_code().code());
         let start = |offset: Option<Offset>| offset.map_or(-1, |offset| offset.0);
         match answer {
-            ShareStateAnswer::Read(Ok(state)) => {
+            ShareStateResponse::Read(Ok(state)) => {
                 let (state_epoch, _, batches) = share_coordinator::parts(&state);
                 (0, vec![state_epoch.into(), start(state.start_offset)], batches)
             }
-            ShareStateAnswer::Summary(Ok(summary)) => {
+            ShareStateResponse::Summary(Ok(summary)) => {
                 let (state_epoch, leader_epoch) = (summary.state_epoch.into(), summary.leader_epoch.into());
                 let complete = summary.delivery_complete_count.into();
                 (0, vec![state_epoch, leader_epoch, start(summary.start_offset), complete], Vec::new())
             }
-            ShareStateAnswer::Done(_) | ShareStateAnswer::Read(Err(_)) | ShareStateAnswer::Summary(Err(_)) => {
+            ShareStateResponse::Done(_) | ShareStateResponse::Read(Err(_)) | ShareStateResponse::Summary(Err(_)) => {
                 (error_code, Vec::new(), Vec::new())
             }
         }

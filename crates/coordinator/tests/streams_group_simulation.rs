@@ -8,16 +8,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use coordinator::group::{Replayed, StreamsChange};
-use coordinator::{GroupAnswer, GroupConfig, GroupRecord, GroupRequest};
+use coordinator::{GroupConfig, GroupRecord, GroupRequest, GroupResponse};
 use protocol::ErrorCode;
 use protocol::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskIds};
 use protocol::streams_group_heartbeat_response::{StreamsGroupHeartbeatResponse, TaskIds as Told};
 
-use crate::support::rng::Chance;
-use crate::support::{World, Written, caller, streams};
+use crate::support::rng::SplitMix64;
+use crate::support::{LogEntry, TestShard, caller, streams};
 
-const LIVES: u64 = 40;
-const EVENTS_PER_LIFE: usize = 300;
+const SCENARIOS: u64 = 40;
+const EVENTS_PER_SCENARIO: usize = 300;
 const CLIENTS: usize = 6;
 const PROCESSES: usize = 4;
 const SESSION: Duration = Duration::from_secs(45);
@@ -28,8 +28,8 @@ type Task = (String, i32);
 #[test]
 fn no_task_runs_twice() {
     let mut counts = BTreeMap::new();
-    for seed in 0..LIVES {
-        Life::new(seed, None).live(&mut counts);
+    for seed in 0..SCENARIOS {
+        Scenario::new(seed, None).run(&mut counts);
     }
     println!("{counts:?}");
     for what in ["assigned", "fenced", "given up", "lost answers", "restarts", "returned", "silent", "topics grown"] {
@@ -53,7 +53,7 @@ enum Bug {
 fn planted_bugs_are_found() {
     for bug in [Bug::NoProofOfRelease, Bug::NoTargetEpoch, Bug::MemberGoesFirst, Bug::NoProcesses] {
         let finds = |seed: &u64| {
-            catch_unwind(AssertUnwindSafe(|| Life::new(*seed, Some(bug)).live(&mut BTreeMap::new()))).is_err()
+            catch_unwind(AssertUnwindSafe(|| Scenario::new(*seed, Some(bug)).run(&mut BTreeMap::new()))).is_err()
         };
         assert!((0..10).any(|seed| finds(&seed)), "nothing finds {bug:?}");
     }
@@ -76,20 +76,20 @@ struct Client {
     heard_at: Duration,
 }
 
-struct Life {
+struct Scenario {
     seed: u64,
     bug: Option<Bug>,
-    chance: Chance,
-    world: World,
+    rng: SplitMix64,
+    world: TestShard,
     clock: Duration,
     clients: Vec<Client>,
     partitions: i32,
     ids: usize,
-    tickets: usize,
+    request_count: usize,
 }
 
-impl Life {
-    fn new(seed: u64, bug: Option<Bug>) -> Life {
+impl Scenario {
+    fn new(seed: u64, bug: Option<Bug>) -> Scenario {
         let clients = (0..CLIENTS).map(|index| Client {
             instance_id: (index % 3 == 0).then(|| format!("i{index}")),
             process: index % PROCESSES,
@@ -97,35 +97,35 @@ impl Life {
         });
         let mut config = GroupConfig::default();
         config.streams.standby_replicas = (seed % 3) as i32;
-        let mut life = Life {
+        let mut scenario = Scenario {
             seed,
             bug,
-            chance: Chance(seed),
-            world: World::new(config),
+            rng: SplitMix64(seed),
+            world: TestShard::new(config),
             clock: Duration::ZERO,
             clients: clients.collect(),
             partitions: 4,
             ids: 0,
-            tickets: 0,
+            request_count: 0,
         };
-        life.tell_topics();
-        life
+        scenario.publish_topics();
+        scenario
     }
 
-    fn live(mut self, counts: &mut BTreeMap<&'static str, usize>) {
-        for _ in 0..EVENTS_PER_LIFE {
+    fn run(mut self, counts: &mut BTreeMap<&'static str, usize>) {
+        for _ in 0..EVENTS_PER_SCENARIO {
             self.event(counts);
         }
-        self.quiet(counts);
+        self.settle(counts);
         self.check_log();
     }
 
     fn event(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
-        let index = self.chance.below(CLIENTS);
-        match self.chance.below(100) {
-            0..60 => self.beat(index, counts),
+        let index = self.rng.below(CLIENTS);
+        match self.rng.below(100) {
+            0..60 => self.send_heartbeat(index, counts),
             60..85 => {
-                let span = if self.chance.below(10) == 0 { 20_000 } else { self.chance.below(2_000) as u64 };
+                let span = if self.rng.below(10) == 0 { 20_000 } else { self.rng.below(2_000) as u64 };
                 self.pass(Duration::from_millis(span));
             }
             85..89 => self.leave(index, counts),
@@ -136,12 +136,12 @@ impl Life {
             }
             92..93 => {
                 self.partitions += 1;
-                self.tell_topics();
+                self.publish_topics();
                 *counts.entry("topics grown").or_default() += 1;
             }
             93..96 => {
                 self.world.log.refuse_next = Some(machine::AppendError::NotEnoughReplicas);
-                self.beat(index, counts);
+                self.send_heartbeat(index, counts);
                 self.world.log.refuse_next = None;
             }
             _ => {
@@ -152,14 +152,14 @@ impl Life {
     }
 
     /// The changelog topic grows with the source topic, as operators see to it.
-    fn tell_topics(&mut self) {
+    fn publish_topics(&mut self) {
         let count = self.partitions;
         self.world.set_topics(&[("t", count), ("s", count)]);
     }
 
     fn restart(&mut self) {
         if self.bug == Some(Bug::NoTargetEpoch) {
-            let is_epoch = |written: &Written| matches!(change(written), Some(StreamsChange::TargetEpoch(Some(value))) if value.assignment_timestamp > 0);
+            let is_epoch = |written: &LogEntry| matches!(change(written), Some(StreamsChange::TargetEpoch(Some(value))) if value.assignment_timestamp > 0);
             if let Some(at) = self.world.log.records.iter().rposition(is_epoch) {
                 self.world.log.records.remove(at);
             }
@@ -171,7 +171,7 @@ impl Life {
 
     /// The described group without its soft state: offsets, and how the topology fits its topics.
     fn described(&mut self) -> String {
-        let answer = self.ask(GroupRequest::StreamsGroupDescribe(vec!["g".to_owned()]));
+        let answer = self.send(GroupRequest::StreamsGroupDescribe(vec!["g".to_owned()]));
         let mut groups = answer.into_streams_group_describe();
         groups.iter_mut().for_each(|group| group.topology = None);
         streams::described(&groups)
@@ -183,14 +183,14 @@ impl Life {
     }
 
     /// A client that has not reached its coordinator for a session gives everything up by itself.
-    fn beat(&mut self, index: usize, counts: &mut BTreeMap<&'static str, usize>) {
+    fn send_heartbeat(&mut self, index: usize, counts: &mut BTreeMap<&'static str, usize>) {
         if self.clients[index].is_member && self.clock - self.clients[index].heard_at >= SESSION {
             self.clients[index].rejoin();
         }
-        let loses_answer = self.chance.below(12) == 0;
+        let loses_answer = self.rng.below(12) == 0;
         let request = self.request(index);
         let (joins, said_tasks) = (request.member_epoch == 0, request.active_tasks.is_some());
-        let answer = self.ask(GroupRequest::StreamsGroupHeartbeat(Box::new(request)));
+        let answer = self.send(GroupRequest::StreamsGroupHeartbeat(Box::new(request)));
         let answer = answer.into_streams_group_heartbeat().response;
         let client = &mut self.clients[index];
         if loses_answer {
@@ -222,7 +222,7 @@ impl Life {
             let client = &mut self.clients[index];
             (client.member_id, client.is_member, client.epoch, client.heard_at) = (member_id, true, 0, self.clock);
         }
-        let has_stopped = self.chance.below(2) == 0;
+        let has_stopped = self.rng.below(2) == 0;
         let client = &mut self.clients[index];
         if client.stopping.iter().any(|tasks| !tasks.is_empty()) {
             client.says_tasks = true;
@@ -271,19 +271,19 @@ impl Life {
             ..Default::default()
         };
         client.stop();
-        self.ask(GroupRequest::StreamsGroupHeartbeat(Box::new(request)));
+        self.send(GroupRequest::StreamsGroupHeartbeat(Box::new(request)));
         if for_a_while {
             *counts.entry("returned").or_default() += 1;
-            self.beat(index, counts);
+            self.send_heartbeat(index, counts);
         }
     }
 
-    fn ask(&mut self, request: GroupRequest) -> GroupAnswer {
-        self.tickets += 1;
-        let ticket = self.tickets.to_string();
-        let mut answers = self.world.request(&caller(1), request, &ticket);
+    fn send(&mut self, request: GroupRequest) -> GroupResponse {
+        self.request_count += 1;
+        let handle = self.request_count.to_string();
+        let mut answers = self.world.request(&caller(1), request, &handle);
         let (answered, answer) = answers.pop().expect("everything is committed at once");
-        assert_eq!((answered, answers.len()), (ticket, 0), "life {}", self.seed);
+        assert_eq!((answered, answers.len()), (handle, 0), "life {}", self.seed);
         answer
     }
 
@@ -304,11 +304,11 @@ impl Life {
     }
 
     /// Everybody does what a client does, and nothing else happens.
-    fn quiet(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
+    fn settle(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
         for _ in 0..40 {
             self.pass(Duration::from_secs(5));
             for index in 0..CLIENTS {
-                self.beat(index, counts);
+                self.send_heartbeat(index, counts);
             }
         }
         let tasks: BTreeSet<Task> = (0..self.partitions).map(|partition| ("0".to_owned(), partition)).collect();
@@ -340,7 +340,7 @@ impl Life {
                     assert!(!targets.contains(&member_id), "{member_id} goes before its target");
                     assert_ne!(members.remove(&member_id), Some(true), "{member_id} goes before what it has");
                 }
-                StreamsChange::Progress { member_id, value } => _ = members.insert(member_id, value.is_some()),
+                StreamsChange::CurrentAssignment { member_id, value } => _ = members.insert(member_id, value.is_some()),
                 StreamsChange::Target { member_id, value: Some(_) } => _ = targets.insert(member_id),
                 StreamsChange::Target { member_id, value: None } => _ = targets.remove(&member_id),
                 StreamsChange::TargetEpoch(value) => {
@@ -395,8 +395,8 @@ fn task_ids(tasks: &BTreeSet<Task>) -> Vec<TaskIds> {
     tasks.iter().map(ids).collect()
 }
 
-fn change(written: &Written) -> Option<StreamsChange> {
-    let Written::Plain { key, value } = written else { return None };
+fn change(written: &LogEntry) -> Option<StreamsChange> {
+    let LogEntry::Plain { key, value } = written else { return None };
     match GroupRecord::replay(Some(key), value.as_deref()) {
         Ok(Replayed::Record(GroupRecord::Streams { change, .. })) => Some(*change),
         _ => None,

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::transaction::{
-    Markers, Partitions, Producer, TransactionAnswer, TransactionConfig, TransactionRecord, TransactionRequest,
-    TransactionShard, TransactionState,
+    Partitions, Producer, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
+    TransactionShard, TransactionState, TxnMarkers,
 };
 use env::Instant;
-use machine::{AppendError, MachineLog, Now};
+use machine::{AppendError, Now, PartitionWriter};
 use protocol::ErrorCode;
 use record::{Offset, ProducerEpoch, ProducerId};
 
@@ -18,7 +18,7 @@ struct MemoryLog {
     refuse_next: Option<AppendError>,
 }
 
-impl MachineLog<TransactionRecord> for MemoryLog {
+impl PartitionWriter<TransactionRecord> for MemoryLog {
     fn append(&mut self, records: &[TransactionRecord], _atomic: bool) -> Result<Offset, AppendError> {
         if let Some(error) = self.refuse_next.take() {
             return Err(error);
@@ -29,7 +29,7 @@ impl MachineLog<TransactionRecord> for MemoryLog {
 }
 
 /// One partition of `__transaction_state`, and time in the hand of the test.
-struct World {
+struct TestShard {
     log: MemoryLog,
     shard: TransactionShard<u32>,
     now: Now,
@@ -37,23 +37,24 @@ struct World {
     next_producer_id: i64,
     /// The high watermark follows the log's end.
     is_committing: bool,
-    tickets: u32,
+    request_count: u32,
 }
 
 const ID: &str = "transfers";
 
-impl World {
-    fn new(version: i16) -> World {
+impl TestShard {
+    fn new(version: i16) -> TestShard {
         let now = Now { at: Instant(1_000_000_000), wall_ms: 1_000_000, expiry_ms: 1_000_000 };
         let shard = TransactionShard::new(Arc::new(TransactionConfig::default()), version);
         let log = MemoryLog::default();
-        let mut world = World { log, shard, now, version, next_producer_id: 100, is_committing: true, tickets: 0 };
+        let mut world =
+            TestShard { log, shard, now, version, next_producer_id: 100, is_committing: true, request_count: 0 };
         world.shard.loaded(Offset(0), Offset(0), now);
         world
     }
 
     /// Another broker takes the partition over, with all that its log holds.
-    fn moves(&mut self) {
+    fn fail_over(&mut self) {
         self.shard = TransactionShard::new(Arc::new(TransactionConfig::default()), self.version);
         for (offset, (key, value)) in self.log.records.iter().enumerate() {
             self.shard.replay(Offset(offset as i64), Some(key), value.as_deref()).unwrap();
@@ -62,16 +63,16 @@ impl World {
         self.shard.loaded(end, end, self.now);
     }
 
-    fn ask(&mut self, request: TransactionRequest) -> TransactionAnswer {
+    fn send(&mut self, request: TransactionRequest) -> TransactionResponse {
         loop {
-            self.tickets += 1;
-            let ticket = self.tickets;
-            let mut answers = self.shard.request(&mut self.log, request.clone(), ticket, self.now);
+            self.request_count += 1;
+            let handle = self.request_count;
+            let mut answers = self.shard.request(&mut self.log, request.clone(), handle, self.now);
             if self.is_committing {
                 answers.extend(self.commit());
             }
-            let (_, answer) = answers.into_iter().find(|(to, _)| *to == ticket).expect("it is answered");
-            if answer != TransactionAnswer::NeedsProducerId {
+            let (_, answer) = answers.into_iter().find(|(to, _)| *to == handle).expect("it is answered");
+            if answer != TransactionResponse::NeedsProducerId {
                 return answer;
             }
             self.next_producer_id += 1;
@@ -79,31 +80,31 @@ impl World {
         }
     }
 
-    fn commit(&mut self) -> Vec<(u32, TransactionAnswer)> {
+    fn commit(&mut self) -> Vec<(u32, TransactionResponse)> {
         self.shard.committed(Offset(self.log.records.len() as i64))
     }
 
     fn init(&mut self, known: Option<(i64, i16)>) -> Result<(i64, i16), ErrorCode> {
         let known = known.map(producer);
         let request = TransactionRequest::InitProducerId { transactional_id: ID.to_owned(), timeout_ms: 60_000, known };
-        self.ask(request).into_producer().map(pair)
+        self.send(request).into_producer().map(pair)
     }
 
     fn add(&mut self, who: (i64, i16), partitions: &[(&str, i32)]) -> Result<(), ErrorCode> {
         let (transactional_id, version) = (ID.to_owned(), self.version);
         let (producer, partitions) = (producer(who), set(partitions));
-        self.ask(TransactionRequest::AddPartitions { transactional_id, producer, partitions, version }).into_added()
+        self.send(TransactionRequest::AddPartitions { transactional_id, producer, partitions, version }).into_added()
     }
 
     fn end(&mut self, who: (i64, i16), commits: bool) -> Result<(i64, i16), ErrorCode> {
         let (transactional_id, version) = (ID.to_owned(), self.version);
         let request =
             TransactionRequest::EndTransaction { transactional_id, producer: producer(who), commits, version };
-        self.ask(request).into_producer().map(pair)
+        self.send(request).into_producer().map(pair)
     }
 
     /// All markers are written.
-    fn complete(&mut self) -> Vec<Markers> {
+    fn complete(&mut self) -> Vec<TxnMarkers> {
         let markers = self.shard.take_markers();
         for markers in &markers {
             assert!(self.shard.complete(&mut self.log, markers, self.now).0);
@@ -112,7 +113,7 @@ impl World {
         markers
     }
 
-    fn passes(&mut self, seconds: u64) {
+    fn advance(&mut self, seconds: u64) {
         self.now.at = self.now.at + Duration::from_secs(seconds);
         self.now.wall_ms += seconds as i64 * 1000;
         self.now.expiry_ms = self.now.wall_ms;
@@ -158,7 +159,7 @@ const P0: &[(&str, i32)] = &[("a", 0)];
 
 #[test]
 fn each_transaction_has_an_epoch_of_its_own() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let first = world.init(None).unwrap();
     assert_eq!(first, (101, 0));
     world.add(first, P0).unwrap();
@@ -180,7 +181,7 @@ fn each_transaction_has_an_epoch_of_its_own() {
 
 #[test]
 fn before_version_2_the_epoch_stays() {
-    let mut world = World::new(0);
+    let mut world = TestShard::new(0);
     let who = world.init(None).unwrap();
     assert_eq!(world.end(who, false), Err(ErrorCode::InvalidTxnState), "nothing was begun");
     world.add(who, P0).unwrap();
@@ -193,7 +194,7 @@ fn before_version_2_the_epoch_stays() {
 
 #[test]
 fn an_abort_of_nothing_raises_the_epoch_and_a_commit_of_nothing_is_refused() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let who = world.init(None).unwrap();
     assert_eq!(world.end(who, true), Err(ErrorCode::InvalidTxnState));
     assert_eq!(world.end(who, false), Ok((101, 1)));
@@ -206,7 +207,7 @@ fn an_abort_of_nothing_raises_the_epoch_and_a_commit_of_nothing_is_refused() {
 #[test]
 fn another_producer_takes_over_and_the_first_is_fenced() {
     for version in [0, 2] {
-        let mut world = World::new(version);
+        let mut world = TestShard::new(version);
         let first = world.init(None).unwrap();
         world.add(first, P0).unwrap();
         assert_eq!(world.init(None), Err(ErrorCode::ConcurrentTransactions));
@@ -221,8 +222,8 @@ fn another_producer_takes_over_and_the_first_is_fenced() {
 }
 
 #[test]
-fn a_producer_that_begins_anew_amid_its_own_transaction_goes_on_with_the_next_epoch() {
-    let mut world = World::new(2);
+fn init_producer_id_during_an_own_transaction_gives_the_next_epoch() {
+    let mut world = TestShard::new(2);
     let first = world.init(None).unwrap();
     world.add(first, &[("letters", 0)]).unwrap();
     assert_eq!(world.init(Some(first)), Err(ErrorCode::ConcurrentTransactions), "the transaction is aborted first");
@@ -233,7 +234,7 @@ fn a_producer_that_begins_anew_amid_its_own_transaction_goes_on_with_the_next_ep
 /// A client of the old protocol has the epoch that one of the new protocol would get for its transaction.
 #[test]
 fn who_was_replaced_does_not_get_the_epoch_of_its_successor() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let first = world.init(None).unwrap();
     let second = world.init(None).unwrap();
     world.version = 0;
@@ -247,50 +248,50 @@ fn who_was_replaced_does_not_get_the_epoch_of_its_successor() {
 
 #[test]
 fn what_takes_too_long_is_aborted() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let who = world.init(None).unwrap();
     world.add(who, P0).unwrap();
-    world.passes(59);
+    world.advance(59);
     assert_eq!(world.state(), TransactionState::Ongoing);
-    world.passes(12);
+    world.advance(12);
     assert_eq!(world.state(), TransactionState::PrepareAbort);
     world.complete();
     assert_eq!(world.end(who, true), Err(ErrorCode::InvalidTxnState));
     assert_eq!(world.end(who, false), Ok((101, 1)), "its producer goes on");
     world.add((101, 1), P0).unwrap();
 
-    let mut world = World::new(0);
+    let mut world = TestShard::new(0);
     let who = world.init(None).unwrap();
     world.add(who, P0).unwrap();
-    world.passes(71);
+    world.advance(71);
     world.complete();
     assert_eq!(world.end(who, true), Err(ErrorCode::ProducerFenced));
 }
 
 #[test]
 fn a_transaction_that_was_stamped_by_a_clock_that_was_ahead_still_times_out() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     world.now.wall_ms += 86_400_000;
     let who = world.init(None).unwrap();
     world.add(who, P0).unwrap();
     world.now.wall_ms -= 86_400_000;
-    world.passes(10);
-    world.passes(59);
+    world.advance(10);
+    world.advance(59);
     assert_eq!(world.state(), TransactionState::Ongoing);
-    world.passes(12);
+    world.advance(12);
     assert_eq!(world.state(), TransactionState::PrepareAbort);
 }
 
 #[test]
 fn the_last_epoch_gives_way_to_another_producer_id_also_across_a_move() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let who = world.at_epoch(i16::MAX - 1);
     world.add(who, P0).unwrap();
     let next = world.end(who, true).unwrap();
     assert_eq!((next.0 != who.0, next.1), (true, 0));
     assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions), "it goes on with the answer at once");
     assert_eq!(world.init(Some(next)), Err(ErrorCode::ConcurrentTransactions));
-    world.moves();
+    world.fail_over();
     let markers = world.complete();
     assert_eq!(pair(markers[0].producer), (who.0, i16::MAX));
     assert_eq!(world.end(who, true), Ok(next), "a repetition has the same answer");
@@ -298,27 +299,27 @@ fn the_last_epoch_gives_way_to_another_producer_id_also_across_a_move() {
     assert_eq!(world.end(who, true), Err(ErrorCode::InvalidProducerIdMapping));
 
     // The broker's own abort uses the last epoch up as well.
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let who = world.at_epoch(i16::MAX - 1);
     world.add(who, P0).unwrap();
-    world.passes(71);
-    world.passes(11);
+    world.advance(71);
+    world.advance(11);
     assert_eq!(pair(world.complete()[0].producer), (who.0, i16::MAX));
     let next = world.init(None).unwrap();
     assert_eq!((next.0 != who.0, next.1), (true, 1));
 
-    let mut world = World::new(0);
+    let mut world = TestShard::new(0);
     let who = world.at_epoch(i16::MAX - 1);
     world.add(who, P0).unwrap();
-    world.passes(71);
+    world.advance(71);
     assert_eq!(pair(world.complete()[0].producer), (who.0, i16::MAX));
     let next = world.init(None).unwrap();
     assert_eq!((next.0 != who.0, next.1), (true, 0));
 }
 
 #[test]
-fn nothing_is_told_before_it_is_committed() {
-    let mut world = World::new(2);
+fn no_response_is_sent_before_the_commit() {
+    let mut world = TestShard::new(2);
     let who = world.init(None).unwrap();
     world.add(who, P0).unwrap();
     world.is_committing = false;
@@ -331,19 +332,19 @@ fn nothing_is_told_before_it_is_committed() {
     assert_eq!(world.shard.request(&mut world.log, request, 0, world.now), []);
     assert_eq!(world.shard.take_markers(), []);
     let answers = world.commit();
-    assert_eq!(answers, [(0, TransactionAnswer::Producer(Ok(producer((101, 1)))))]);
+    assert_eq!(answers, [(0, TransactionResponse::Producer(Ok(producer((101, 1)))))]);
     assert_eq!(world.shard.take_markers().len(), 1);
     assert_eq!(world.shard.take_markers(), [], "once");
 }
 
 #[test]
-fn a_new_coordinator_tells_the_partitions_once_more() {
-    let mut world = World::new(2);
+fn a_new_coordinator_sends_the_markers_again() {
+    let mut world = TestShard::new(2);
     let who = world.init(None).unwrap();
     world.add(who, P0).unwrap();
     world.end(who, true).unwrap();
     assert_eq!(world.shard.take_markers().len(), 1);
-    world.moves();
+    world.fail_over();
     let markers = world.shard.take_markers();
     assert_eq!((markers.len(), pair(markers[0].producer), markers[0].commits), (1, (101, 1), true));
     // The log does not take the completion: it is asked for again.
@@ -358,21 +359,21 @@ fn a_new_coordinator_tells_the_partitions_once_more() {
 
 #[test]
 fn a_producer_that_did_not_hear_its_epoch_gets_it_again() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let first = world.init(None).unwrap();
     assert_eq!(world.init(Some(first)), Ok((101, 1)));
     assert_eq!(world.init(Some(first)), Ok((101, 1)));
-    world.moves();
+    world.fail_over();
     assert_eq!(world.init(Some(first)), Err(ErrorCode::ProducerFenced), "the log does not say what it had before");
 }
 
 #[test]
 fn partitions_are_verified_without_being_added() {
-    let mut world = World::new(0);
+    let mut world = TestShard::new(0);
     let who = world.init(None).unwrap();
-    let verify = |world: &mut World, who, partitions| {
+    let verify = |world: &mut TestShard, who, partitions| {
         let (transactional_id, producer, partitions) = (ID.to_owned(), producer(who), set(partitions));
-        world.ask(TransactionRequest::VerifyPartitions { transactional_id, producer, partitions }).into_verified()
+        world.send(TransactionRequest::VerifyPartitions { transactional_id, producer, partitions }).into_verified()
     };
     assert_eq!(verify(&mut world, who, P0), Ok(set(P0)));
     world.add(who, P0).unwrap();
@@ -383,20 +384,20 @@ fn partitions_are_verified_without_being_added() {
 
 #[test]
 fn an_id_that_nobody_uses_is_forgotten() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let who = world.init(None).unwrap();
-    world.passes(7 * 24 * 3600 - 10);
+    world.advance(7 * 24 * 3600 - 10);
     assert!(world.shard.find(ID).is_some());
-    world.passes(3601);
+    world.advance(3601);
     assert!(world.shard.find(ID).is_none());
     assert_eq!(world.add(who, P0), Err(ErrorCode::InvalidProducerIdMapping));
-    world.moves();
+    world.fail_over();
     assert!(world.shard.find(ID).is_none());
 }
 
 #[test]
 fn requests_that_say_nothing_are_refused() {
-    let mut world = World::new(2);
+    let mut world = TestShard::new(2);
     let init = |transactional_id: &str, timeout_ms| TransactionRequest::InitProducerId {
         transactional_id: transactional_id.to_owned(),
         timeout_ms,
@@ -407,7 +408,7 @@ fn requests_that_say_nothing_are_refused() {
         (init(ID, 0), ErrorCode::InvalidTransactionTimeout),
         (init(ID, 900_001), ErrorCode::InvalidTransactionTimeout),
     ] {
-        assert_eq!(world.ask(request).into_producer(), Err(error));
+        assert_eq!(world.send(request).into_producer(), Err(error));
     }
     let ids: BTreeSet<_> = world.shard.all().map(|(id, _)| id.clone()).collect();
     assert!(ids.is_empty());

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use coordinator::group::MigrationPolicy;
-use coordinator::{Answers, DeletedTopic, GroupConfig, GroupRequest};
+use coordinator::{DeletedTopic, GroupConfig, GroupRequest, Responses};
 use machine::AppendError;
 use protocol::Uuid;
 use protocol::consumer_protocol_subscription::{ConsumerProtocolSubscription, TopicPartition};
@@ -25,10 +25,10 @@ use protocol::txn_offset_commit_request::{
 };
 
 use crate::support::formatting::{self, lengthen};
-use crate::support::{self, World, caller};
+use crate::support::{self, TestShard, caller};
 
 #[test]
-fn groups_live_as_told() {
+fn groups_match_the_transcripts() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
     let mut paths: Vec<_> =
         std::fs::read_dir(directory).expect("transcripts").map(|entry| entry.unwrap().path()).collect();
@@ -36,12 +36,12 @@ fn groups_live_as_told() {
     assert!(!paths.is_empty());
     let rewrite = std::env::var("OTTLA_TRANSCRIPTS").as_deref() == Ok("rewrite");
     for path in paths {
-        let told = std::fs::read_to_string(&path).expect("a transcript");
-        let seen = play(&told);
+        let expected = std::fs::read_to_string(&path).expect("a transcript");
+        let actual = play(&expected);
         if rewrite {
-            std::fs::write(&path, seen).expect("a transcript can be written");
+            std::fs::write(&path, actual).expect("a transcript can be written");
         } else {
-            assert_eq!(told, seen, "{}", path.display());
+            assert_eq!(expected, actual, "{}", path.display());
         }
     }
 }
@@ -49,14 +49,15 @@ fn groups_live_as_told() {
 /// Rules that no story depends on could be broken without a word.
 #[cfg(feature = "mutants")]
 #[test]
-fn every_planted_bug_changes_a_story() {
+fn every_planted_bug_changes_a_transcript() {
     use coordinator::{Mutant, plant};
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
     let paths = std::fs::read_dir(directory).expect("transcripts").map(|entry| entry.unwrap().path());
     let stories: Vec<String> = paths.map(|path| std::fs::read_to_string(path).expect("a transcript")).collect();
     let is_told = |mutant: &Mutant| {
         plant(Some(*mutant));
-        let changes = |told: &String| std::panic::catch_unwind(|| play(told)).map_or(true, |seen| seen != *told);
+        let changes =
+            |expected: &String| std::panic::catch_unwind(|| play(expected)).map_or(true, |actual| actual != *expected);
         let is_told = stories.iter().any(changes);
         plant(None);
         is_told
@@ -66,12 +67,12 @@ fn every_planted_bug_changes_a_story() {
 }
 
 /// The transcript as it turns out.
-fn play(told: &str) -> String {
+fn play(expected: &str) -> String {
     let mut out = String::new();
-    let mut stage = Stage { world: World::new(GroupConfig::default()), answered: Vec::new() };
+    let mut transcript = Transcript { world: TestShard::new(GroupConfig::default()), answered: Vec::new() };
     let mut outcome = String::new();
     let mut in_outcome = false;
-    for line in told.lines().chain([""]) {
+    for line in expected.lines().chain([""]) {
         match line {
             "----" => {
                 let _ = write!(out, "----\n{outcome}");
@@ -87,7 +88,7 @@ fn play(told: &str) -> String {
             _ => {
                 let _ = writeln!(out, "{line}");
                 if !line.starts_with("//") {
-                    stage.play(line, &mut outcome);
+                    transcript.play(line, &mut outcome);
                 }
             }
         }
@@ -95,14 +96,14 @@ fn play(told: &str) -> String {
     format!("{}\n", out.trim_end())
 }
 
-struct Stage {
-    world: World,
+struct Transcript {
+    world: TestShard,
     /// Tickets, to see that none is answered twice.
     answered: Vec<String>,
 }
 
 struct Command<'a> {
-    ticket: &'a str,
+    handle: &'a str,
     fields: BTreeMap<&'a str, &'a str>,
     words: Vec<&'a str>,
 }
@@ -110,10 +111,10 @@ struct Command<'a> {
 impl<'a> Command<'a> {
     fn parse(line: &'a str) -> Command<'a> {
         let mut words: Vec<&str> = line.split_whitespace().skip(1).collect();
-        let ticket = if words.is_empty() { "" } else { words.remove(0) };
+        let handle = if words.is_empty() { "" } else { words.remove(0) };
         let fields = words.iter().filter_map(|word| word.split_once('=')).collect();
         words.retain(|word| !word.contains('='));
-        Command { ticket, fields, words }
+        Command { handle, fields, words }
     }
 
     fn text(&self, name: &str, default: &str) -> String {
@@ -142,25 +143,25 @@ impl<'a> Command<'a> {
     }
 }
 
-impl Stage {
+impl Transcript {
     fn play(&mut self, line: &str, outcome: &mut String) {
         let verb = line.split_whitespace().next().expect("not empty");
         let command = Command::parse(line);
         let version = command.number("version", if verb == "sync" { 3 } else { 9 }) as i16;
         let answers = match verb {
             "config" => self.configure(line),
-            "advance" => self.world.advance(Duration::from_millis(command.ticket.parse().expect("milliseconds"))),
+            "advance" => self.world.advance(Duration::from_millis(command.handle.parse().expect("milliseconds"))),
             "hold" => {
                 self.world.held = true;
                 Vec::new()
             }
             "release" => self.world.release(),
             "refuse" => {
-                self.world.log.refuse_next = Some(match command.ticket {
+                self.world.log.refuse_next = Some(match command.handle {
                     "too_large" => AppendError::TooLarge,
                     "not_enough_replicas" => AppendError::NotEnoughReplicas,
                     "not_leader" => AppendError::NotLeader,
-                    "producer" => AppendError::ProducerRefused,
+                    "producer" => AppendError::ProducerFenced,
                     "storage" => AppendError::Storage,
                     other => panic!("{other}"),
                 });
@@ -179,7 +180,7 @@ impl Stage {
             }
             "initialize" => {
                 let begun = self.world.shard.take_initializations();
-                let is_done = match command.ticket {
+                let is_done = match command.handle {
                     "done" => true,
                     "failed" => false,
                     other => panic!("{other}"),
@@ -202,7 +203,7 @@ impl Stage {
                 Vec::new()
             }
             "topic_deleted" => {
-                let name = command.ticket.to_owned();
+                let name = command.handle.to_owned();
                 // Without `id` the topic has the id that the cluster knows.
                 let id = match command.fields.contains_key("id") {
                     true => id(command.number("id", 0)),
@@ -216,16 +217,16 @@ impl Stage {
             }
             _ => {
                 let request = request(verb, &command);
-                self.world.request(&caller(version), request, command.ticket)
+                self.world.request(&caller(version), request, command.handle)
             }
         };
-        self.tell(answers, outcome);
-        if self.world.shard.is_lost() {
+        self.print(answers, outcome);
+        if self.world.shard.is_unloaded() {
             let _ = writeln!(outcome, "lost");
         }
     }
 
-    fn configure(&mut self, line: &str) -> Answers<String> {
+    fn configure(&mut self, line: &str) -> Responses<String> {
         let mut config = GroupConfig::default();
         for word in line.split_whitespace().skip(1) {
             let (name, value) = word.split_once('=').expect("name=value");
@@ -243,22 +244,22 @@ impl Stage {
                 "streams_members_max" => config.streams.members_max = value as usize,
                 "retention_ms" => config.retention = Duration::from_millis(value),
                 "retention_check_interval_ms" => config.retention_check_interval = Duration::from_millis(value),
-                "tickets_max" => config.tickets_max = value as usize,
+                "pending_requests_max" => config.pending_requests_max = value as usize,
                 other => panic!("{other}"),
             }
         }
-        self.world = World::new(config);
+        self.world = TestShard::new(config);
         Vec::new()
     }
 
-    fn tell(&mut self, answers: Answers<String>, outcome: &mut String) {
+    fn print(&mut self, answers: Responses<String>, outcome: &mut String) {
         for record in self.world.log.appended.drain(..) {
             let _ = writeln!(outcome, "{}", formatting::record(&record));
         }
-        for (ticket, answer) in answers {
-            assert!(!self.answered.contains(&ticket), "{ticket} was answered before");
-            let _ = writeln!(outcome, "{}", formatting::answer(&ticket, &answer));
-            self.answered.push(ticket);
+        for (handle, answer) in answers {
+            assert!(!self.answered.contains(&handle), "{handle} was answered before");
+            let _ = writeln!(outcome, "{}", formatting::response(&handle, &answer));
+            self.answered.push(handle);
         }
     }
 }

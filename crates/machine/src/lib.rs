@@ -9,8 +9,8 @@ mod state_machine;
 mod time;
 mod timers;
 
-pub use partition_writer::{AppendError, MachineLog};
-pub use runtime::{Full, Limits, Runner};
-pub use state_machine::{Answer, Answers, Failure, Machine, Step};
+pub use partition_writer::{AppendError, PartitionWriter};
+pub use runtime::{CoordinatorRuntime, RuntimeLimits, TooManyRequests};
+pub use state_machine::{Response, Responses, StateMachine, Step, WriteFailure};
 pub use time::Now;
 pub use timers::Timers;

@@ -3,7 +3,7 @@
 use record::Offset;
 
 /// The partition that a machine writes to. Only that machine appends to it.
-pub trait MachineLog<R> {
+pub trait PartitionWriter<R> {
     /// Appends `records`, at least one of them, as one batch. A batch that would be too large may be split unless it is
     /// `atomic`. Returns the log's end behind the records. After an error none of them was written.
     fn append(&mut self, records: &[R], atomic: bool) -> Result<Offset, AppendError>;
@@ -20,7 +20,7 @@ pub enum AppendError {
     /// The transaction that the records are in was ended, or not begun. The machine lives on.
     NotInTransaction,
     /// The log refuses the producer in whose transaction the records are. The machine lives on.
-    ProducerRefused,
+    ProducerFenced,
     /// The batch exceeds what the topic takes. The machine lives on.
     TooLarge,
 }

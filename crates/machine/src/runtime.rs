@@ -7,50 +7,50 @@ use std::time::Duration;
 use env::Instant;
 use record::Offset;
 
-use crate::{Answer, Answers, AppendError, Failure, Machine, MachineLog, Now, Step};
+use crate::{AppendError, Now, PartitionWriter, Response, Responses, StateMachine, Step, WriteFailure};
 
-pub struct Runner<M: Machine> {
+pub struct CoordinatorRuntime<M: StateMachine> {
     machine: M,
     // committed <= written, unless another machine has appended records behind this one's.
     written: Offset,
     committed: Offset,
     // Ordered by `written` and by `deadline` alike, for neither ever goes back.
-    parked: VecDeque<Parked<M>>,
-    // Counts the tickets in `parked` and inside the machine.
-    tickets: usize,
-    limits: Limits,
-    lost: bool,
+    deferred: VecDeque<DeferredResponse<M>>,
+    // Counts the tickets in `deferred` and inside the machine.
+    pending_requests: usize,
+    limits: RuntimeLimits,
+    unloaded: bool,
 }
 
-struct Parked<M: Machine> {
+struct DeferredResponse<M: StateMachine> {
     written: Offset,
     deadline: Instant,
-    ticket: M::Ticket,
-    answer: M::Answer,
+    handle: M::RequestHandle,
+    response: M::Response,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    pub tickets_max: usize,
+pub struct RuntimeLimits {
+    pub pending_requests_max: usize,
     /// How long an answer waits for its records.
     pub commit_timeout: Duration,
 }
 
-/// The machine has `tickets_max` tickets, and gives this one back.
+/// The machine has `pending_requests_max` tickets, and gives this one back.
 #[derive(Debug)]
-pub struct Full<T>(pub T);
+pub struct TooManyRequests<T>(pub T);
 
-impl<M: Machine> Runner<M> {
+impl<M: StateMachine> CoordinatorRuntime<M> {
     /// `machine` must have applied all records of the log below `log_end`.
-    pub fn new(machine: M, log_end: Offset, high_watermark: Offset, limits: Limits) -> Runner<M> {
-        Runner {
+    pub fn new(machine: M, log_end: Offset, high_watermark: Offset, limits: RuntimeLimits) -> CoordinatorRuntime<M> {
+        CoordinatorRuntime {
             machine,
             written: log_end,
             committed: high_watermark,
-            parked: VecDeque::new(),
-            tickets: 0,
+            deferred: VecDeque::new(),
+            pending_requests: 0,
             limits,
-            lost: false,
+            unloaded: false,
         }
     }
 
@@ -69,45 +69,45 @@ impl<M: Machine> Runner<M> {
     }
 
     /// The high watermark, as far as the machine was told.
-    pub fn committed_end(&self) -> Offset {
+    pub fn high_watermark(&self) -> Offset {
         self.committed
     }
 
     /// Whether the machine is lost: all tickets are answered, and it must be loaded anew.
-    pub fn is_lost(&self) -> bool {
-        self.lost
+    pub fn is_unloaded(&self) -> bool {
+        self.unloaded
     }
 
-    pub fn tickets(&self) -> usize {
-        self.tickets
+    pub fn pending_requests(&self) -> usize {
+        self.pending_requests
     }
 
     /// Takes the step that a request asks for.
     pub fn request(
         &mut self,
-        log: &mut dyn MachineLog<M::Record>,
+        log: &mut dyn PartitionWriter<M::Record>,
         now: Now,
-        ticket: M::Ticket,
-        decide: impl FnOnce(&mut M, M::Ticket, &mut Step<M>),
-    ) -> Result<Answers<M>, Full<M::Ticket>> {
-        if self.tickets >= self.limits.tickets_max {
-            return Err(Full(ticket));
+        handle: M::RequestHandle,
+        decide: impl FnOnce(&mut M, M::RequestHandle, &mut Step<M>),
+    ) -> Result<Responses<M>, TooManyRequests<M::RequestHandle>> {
+        if self.pending_requests >= self.limits.pending_requests_max {
+            return Err(TooManyRequests(handle));
         }
-        self.tickets += 1;
-        Ok(self.step(log, now, |machine, step| decide(machine, ticket, step)))
+        self.pending_requests += 1;
+        Ok(self.step(log, now, |machine, step| decide(machine, handle, step)))
     }
 
     /// Takes a step that no request has asked for, such as that of a timer.
     pub fn step(
         &mut self,
-        log: &mut dyn MachineLog<M::Record>,
+        log: &mut dyn PartitionWriter<M::Record>,
         now: Now,
         decide: impl FnOnce(&mut M, &mut Step<M>),
-    ) -> Answers<M> {
-        assert!(!self.lost, "a lost machine decides nothing; load it anew");
+    ) -> Responses<M> {
+        assert!(!self.unloaded, "a lost machine decides nothing; load it anew");
         let mut step = Step::new();
         decide(&mut self.machine, &mut step);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let appended = match step.records.is_empty() {
             true => Ok(self.written),
             false => log.append(&step.records, step.atomic),
@@ -115,41 +115,42 @@ impl<M: Machine> Runner<M> {
         match appended {
             Ok(end) => {
                 self.applied(&step.records, end);
-                self.park(step.once_committed, now, &mut answers);
+                self.defer(step.once_committed, now, &mut responses);
             }
-            Err(error) => self.failed(error, step, now, &mut answers),
+            Err(error) => self.failed(error, step, now, &mut responses),
         }
-        self.answered(answers)
+        self.count_completed(responses)
     }
 
     /// Returns the answers whose records are committed now.
-    pub fn committed(&mut self, high_watermark: Offset) -> Answers<M> {
+    pub fn committed(&mut self, high_watermark: Offset) -> Responses<M> {
         self.committed = self.committed.max(high_watermark);
-        let ready = self.parked.partition_point(|parked| parked.written <= self.committed);
-        let answers = self.parked.drain(..ready).map(|parked| (parked.ticket, parked.answer)).collect();
-        self.answered(answers)
+        let ready = self.deferred.partition_point(|deferred| deferred.written <= self.committed);
+        let responses = self.deferred.drain(..ready).map(|deferred| (deferred.handle, deferred.response)).collect();
+        self.count_completed(responses)
     }
 
     /// When the first answer has waited too long for its records.
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.parked.front().map(|parked| parked.deadline)
+        self.deferred.front().map(|deferred| deferred.deadline)
     }
 
     /// Fails the answers that have waited too long.
-    pub fn expire(&mut self, now: Instant) -> Answers<M> {
-        let due = self.parked.partition_point(|parked| parked.deadline <= now);
-        let answers = self.parked.drain(..due).map(|parked| (parked.ticket, parked.answer)).collect();
-        self.answered(failed::<M>(answers, Failure::TimedOut))
+    pub fn expire(&mut self, now: Instant) -> Responses<M> {
+        let due = self.deferred.partition_point(|deferred| deferred.deadline <= now);
+        let responses = self.deferred.drain(..due).map(|deferred| (deferred.handle, deferred.response)).collect();
+        self.count_completed(failed::<M>(responses, WriteFailure::TimedOut))
     }
 
     /// Gives the machine up, and fails all its tickets. The records in the log stay valid.
-    pub fn resign(&mut self) -> Answers<M> {
-        self.lost = true;
-        let mut answers: Answers<M> = self.parked.drain(..).map(|parked| (parked.ticket, parked.answer)).collect();
-        answers.extend(self.machine.drain());
-        let answers = self.answered(failed::<M>(answers, Failure::Lost));
-        assert_eq!(self.tickets, 0, "a machine drains all of its tickets");
-        answers
+    pub fn resign(&mut self) -> Responses<M> {
+        self.unloaded = true;
+        let mut responses: Responses<M> =
+            self.deferred.drain(..).map(|deferred| (deferred.handle, deferred.response)).collect();
+        responses.extend(self.machine.drain());
+        let responses = self.count_completed(failed::<M>(responses, WriteFailure::Unloaded));
+        assert_eq!(self.pending_requests, 0, "a machine drains all of its tickets");
+        responses
     }
 
     fn applied(&mut self, records: &[M::Record], end: Offset) {
@@ -158,44 +159,50 @@ impl<M: Machine> Runner<M> {
         records.iter().for_each(|record| self.machine.apply(record));
     }
 
-    fn park(&mut self, waiting: Answers<M>, now: Now, ready: &mut Answers<M>) {
+    fn defer(&mut self, waiting: Responses<M>, now: Now, ready: &mut Responses<M>) {
         if self.committed >= self.written {
             return ready.extend(waiting);
         }
         let (written, deadline) = (self.written, now.at + self.limits.commit_timeout);
-        self.parked.extend(waiting.into_iter().map(|(ticket, answer)| Parked { written, deadline, ticket, answer }));
+        self.deferred.extend(waiting.into_iter().map(|(handle, response)| DeferredResponse {
+            written,
+            deadline,
+            handle,
+            response,
+        }));
     }
 
-    fn failed(&mut self, error: AppendError, step: Step<M>, now: Now, answers: &mut Answers<M>) {
+    fn failed(&mut self, error: AppendError, step: Step<M>, now: Now, responses: &mut Responses<M>) {
         let failure = match error {
-            AppendError::NotEnoughReplicas => Failure::NotEnoughReplicas,
-            AppendError::NotLeader | AppendError::Storage => Failure::Lost,
-            AppendError::NotInTransaction => Failure::NotInTransaction,
-            AppendError::ProducerRefused => Failure::ProducerRefused,
-            AppendError::TooLarge => Failure::TooLarge,
+            AppendError::NotEnoughReplicas => WriteFailure::NotEnoughReplicas,
+            AppendError::NotLeader | AppendError::Storage => WriteFailure::Unloaded,
+            AppendError::NotInTransaction => WriteFailure::NotInTransaction,
+            AppendError::ProducerFenced => WriteFailure::ProducerFenced,
+            AppendError::TooLarge => WriteFailure::TooLarge,
         };
-        answers.extend(failed::<M>(step.once_committed, failure));
-        if failure == Failure::Lost {
-            let mut rest: Answers<M> = self.parked.drain(..).map(|parked| (parked.ticket, parked.answer)).collect();
+        responses.extend(failed::<M>(step.once_committed, failure));
+        if failure == WriteFailure::Unloaded {
+            let mut rest: Responses<M> =
+                self.deferred.drain(..).map(|deferred| (deferred.handle, deferred.response)).collect();
             rest.extend(self.machine.drain());
-            answers.extend(failed::<M>(rest, Failure::Lost));
-            self.lost = true;
+            responses.extend(failed::<M>(rest, WriteFailure::Unloaded));
+            self.unloaded = true;
             return;
         }
         let mut after = Step::new();
-        self.machine.refused(&step.records, failure, now, &mut after);
+        self.machine.append_failed(&step.records, failure, now, &mut after);
         assert!(after.records.is_empty(), "a machine writes nothing after a refusal");
-        self.park(after.once_committed, now, answers);
+        self.defer(after.once_committed, now, responses);
     }
 
-    fn answered(&mut self, answers: Answers<M>) -> Answers<M> {
-        let answered = self.tickets.checked_sub(answers.len());
-        self.tickets = answered.expect("no more answers than tickets came in");
-        answers
+    fn count_completed(&mut self, responses: Responses<M>) -> Responses<M> {
+        let count_completed = self.pending_requests.checked_sub(responses.len());
+        self.pending_requests = count_completed.expect("no more answers than tickets came in");
+        responses
     }
 }
 
-fn failed<M: Machine + ?Sized>(mut answers: Answers<M>, failure: Failure) -> Answers<M> {
-    answers.iter_mut().for_each(|(_, answer)| answer.fail(failure));
-    answers
+fn failed<M: StateMachine + ?Sized>(mut responses: Responses<M>, failure: WriteFailure) -> Responses<M> {
+    responses.iter_mut().for_each(|(_, response)| response.fail(failure));
+    responses
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use env::Instant;
-use machine::{Answer, AppendError, Failure, Full, Limits, Machine, MachineLog, Now, Runner, Step, Timers};
+use machine::{
+    AppendError, CoordinatorRuntime, Now, PartitionWriter, Response, RuntimeLimits, StateMachine, Step, Timers,
+    TooManyRequests, WriteFailure,
+};
 use record::Offset;
 
 #[derive(Default)]
@@ -14,55 +17,55 @@ struct Sum {
 }
 
 #[derive(Debug, PartialEq)]
-struct Said(Result<i64, Failure>);
+struct Outcome(Result<i64, WriteFailure>);
 
-impl Answer for Said {
-    fn fail(&mut self, failure: Failure) {
+impl Response for Outcome {
+    fn fail(&mut self, failure: WriteFailure) {
         self.0 = Err(failure);
     }
 }
 
-impl Machine for Sum {
+impl StateMachine for Sum {
     type Record = i64;
-    type Ticket = &'static str;
-    type Answer = Said;
+    type RequestHandle = &'static str;
+    type Response = Outcome;
 
     fn apply(&mut self, record: &i64) {
         self.sum += record;
     }
 
-    fn refused(&mut self, records: &[i64], _: Failure, _: Now, step: &mut Step<Self>) {
+    fn append_failed(&mut self, records: &[i64], _: WriteFailure, _: Now, step: &mut Step<Self>) {
         self.refused.extend(records);
-        for (_, ticket) in self.waiting.drain(..) {
-            step.answer(ticket, Said(Ok(-1)));
+        for (_, handle) in self.waiting.drain(..) {
+            step.respond(handle, Outcome(Ok(-1)));
         }
     }
 
-    fn drain(&mut self) -> Vec<(&'static str, Said)> {
-        self.waiting.drain(..).map(|(_, ticket)| (ticket, Said(Ok(0)))).collect()
+    fn drain(&mut self) -> Vec<(&'static str, Outcome)> {
+        self.waiting.drain(..).map(|(_, handle)| (handle, Outcome(Ok(0)))).collect()
     }
 }
 
 impl Sum {
-    fn add(&mut self, number: i64, ticket: &'static str, step: &mut Step<Self>) {
+    fn add(&mut self, number: i64, handle: &'static str, step: &mut Step<Self>) {
         step.record(number);
         let sum = self.sum + number;
-        step.answer(ticket, Said(Ok(sum)));
+        step.respond(handle, Outcome(Ok(sum)));
         let (ready, waiting) = self.waiting.drain(..).partition(|(least, _)| sum >= *least);
         self.waiting = waiting;
-        for (_, ticket) in ready {
-            step.answer(ticket, Said(Ok(sum)));
+        for (_, handle) in ready {
+            step.respond(handle, Outcome(Ok(sum)));
         }
     }
 }
 
 #[derive(Default)]
-struct Numbers {
+struct MemoryLog {
     numbers: Vec<i64>,
     fails: Option<AppendError>,
 }
 
-impl MachineLog<i64> for Numbers {
+impl PartitionWriter<i64> for MemoryLog {
     fn append(&mut self, records: &[i64], _: bool) -> Result<Offset, AppendError> {
         if let Some(error) = self.fails.take() {
             return Err(error);
@@ -72,135 +75,139 @@ impl MachineLog<i64> for Numbers {
     }
 }
 
-struct Stage {
-    log: Numbers,
-    runner: Runner<Sum>,
+struct Fixture {
+    log: MemoryLog,
+    runtime: CoordinatorRuntime<Sum>,
     now: Now,
 }
 
-impl Stage {
-    fn new(tickets_max: usize) -> Stage {
-        let limits = Limits { tickets_max, commit_timeout: Duration::from_secs(5) };
-        let runner = Runner::new(Sum::default(), Offset(0), Offset(0), limits);
-        Stage { log: Numbers::default(), runner, now: Now { at: Instant(0), wall_ms: 0, expiry_ms: 0 } }
+impl Fixture {
+    fn new(pending_requests_max: usize) -> Fixture {
+        let limits = RuntimeLimits { pending_requests_max, commit_timeout: Duration::from_secs(5) };
+        let runtime = CoordinatorRuntime::new(Sum::default(), Offset(0), Offset(0), limits);
+        Fixture { log: MemoryLog::default(), runtime, now: Now { at: Instant(0), wall_ms: 0, expiry_ms: 0 } }
     }
 
-    fn add(&mut self, number: i64, ticket: &'static str) -> Vec<(&'static str, Said)> {
-        self.runner.request(&mut self.log, self.now, ticket, |sum, ticket, step| sum.add(number, ticket, step)).unwrap()
+    fn add(&mut self, number: i64, handle: &'static str) -> Vec<(&'static str, Outcome)> {
+        self.runtime
+            .request(&mut self.log, self.now, handle, |sum, handle, step| sum.add(number, handle, step))
+            .unwrap()
     }
 
-    fn await_sum(&mut self, least: i64, ticket: &'static str) -> Vec<(&'static str, Said)> {
+    fn await_sum(&mut self, least: i64, handle: &'static str) -> Vec<(&'static str, Outcome)> {
         let asked =
-            self.runner.request(&mut self.log, self.now, ticket, |sum, ticket, _| sum.waiting.push((least, ticket)));
+            self.runtime.request(&mut self.log, self.now, handle, |sum, handle, _| sum.waiting.push((least, handle)));
         asked.unwrap()
     }
 
-    fn read(&mut self, ticket: &'static str) -> Vec<(&'static str, Said)> {
-        let read = |sum: &mut Sum, ticket, step: &mut Step<Sum>| step.answer(ticket, Said(Ok(sum.sum)));
-        self.runner.request(&mut self.log, self.now, ticket, read).unwrap()
+    fn read(&mut self, handle: &'static str) -> Vec<(&'static str, Outcome)> {
+        let read = |sum: &mut Sum, handle, step: &mut Step<Sum>| step.respond(handle, Outcome(Ok(sum.sum)));
+        self.runtime.request(&mut self.log, self.now, handle, read).unwrap()
     }
 }
 
 #[test]
-fn an_answer_waits_for_all_that_it_saw() {
-    let mut stage = Stage::new(10);
-    assert_eq!(stage.read("r1"), [("r1", Said(Ok(0)))], "nothing is uncommitted");
-    assert_eq!(stage.add(3, "a"), []);
-    assert_eq!(stage.read("r2"), [], "the 3 that it saw may yet be lost");
-    assert_eq!(stage.add(4, "b"), []);
-    assert_eq!(stage.runner.committed(Offset(0)), []);
-    assert_eq!(stage.runner.committed(Offset(1)), [("a", Said(Ok(3))), ("r2", Said(Ok(3)))]);
-    assert_eq!(stage.runner.committed(Offset(2)), [("b", Said(Ok(7)))]);
-    assert_eq!(stage.read("r3"), [("r3", Said(Ok(7)))]);
-    assert_eq!(stage.runner.tickets(), 0);
+fn a_response_waits_for_all_earlier_records() {
+    let mut fixture = Fixture::new(10);
+    assert_eq!(fixture.read("r1"), [("r1", Outcome(Ok(0)))], "nothing is uncommitted");
+    assert_eq!(fixture.add(3, "a"), []);
+    assert_eq!(fixture.read("r2"), [], "the 3 that it saw may yet be lost");
+    assert_eq!(fixture.add(4, "b"), []);
+    assert_eq!(fixture.runtime.committed(Offset(0)), []);
+    assert_eq!(fixture.runtime.committed(Offset(1)), [("a", Outcome(Ok(3))), ("r2", Outcome(Ok(3)))]);
+    assert_eq!(fixture.runtime.committed(Offset(2)), [("b", Outcome(Ok(7)))]);
+    assert_eq!(fixture.read("r3"), [("r3", Outcome(Ok(7)))]);
+    assert_eq!(fixture.runtime.pending_requests(), 0);
 }
 
 #[test]
-fn any_step_may_answer_any_ticket() {
-    let mut stage = Stage::new(10);
-    assert_eq!(stage.await_sum(5, "w"), []);
-    assert_eq!((stage.add(3, "a"), stage.add(4, "b")), (vec![], vec![]));
-    assert_eq!(stage.runner.committed(Offset(1)), [("a", Said(Ok(3)))]);
-    assert_eq!(stage.runner.committed(Offset(2)), [("b", Said(Ok(7))), ("w", Said(Ok(7)))]);
+fn any_step_may_complete_any_request() {
+    let mut fixture = Fixture::new(10);
+    assert_eq!(fixture.await_sum(5, "w"), []);
+    assert_eq!((fixture.add(3, "a"), fixture.add(4, "b")), (vec![], vec![]));
+    assert_eq!(fixture.runtime.committed(Offset(1)), [("a", Outcome(Ok(3)))]);
+    assert_eq!(fixture.runtime.committed(Offset(2)), [("b", Outcome(Ok(7))), ("w", Outcome(Ok(7)))]);
 }
 
 #[test]
-fn tickets_are_limited_whether_they_wait_for_the_log_or_for_others() {
-    let mut stage = Stage::new(2);
-    assert_eq!((stage.await_sum(5, "w"), stage.add(1, "a")), (vec![], vec![]));
-    let full = stage.runner.request(&mut stage.log, stage.now, "b", |sum, ticket, step| sum.add(1, ticket, step));
-    assert!(matches!(full, Err(Full("b"))));
-    assert_eq!(stage.log.numbers, [1], "who is refused has written nothing");
-    assert_eq!(stage.runner.committed(Offset(1)), [("a", Said(Ok(1)))]);
-    assert_eq!(stage.add(1, "b"), []);
+fn pending_requests_are_limited_whether_they_wait_for_the_log_or_for_others() {
+    let mut fixture = Fixture::new(2);
+    assert_eq!((fixture.await_sum(5, "w"), fixture.add(1, "a")), (vec![], vec![]));
+    let full =
+        fixture.runtime.request(&mut fixture.log, fixture.now, "b", |sum, handle, step| sum.add(1, handle, step));
+    assert!(matches!(full, Err(TooManyRequests("b"))));
+    assert_eq!(fixture.log.numbers, [1], "who is refused has written nothing");
+    assert_eq!(fixture.runtime.committed(Offset(1)), [("a", Outcome(Ok(1)))]);
+    assert_eq!(fixture.add(1, "b"), []);
 }
 
 #[test]
-fn an_answer_that_waits_too_long_fails_and_its_records_stay() {
-    let mut stage = Stage::new(10);
-    assert_eq!(stage.add(3, "a"), []);
-    stage.now.at = Instant(1_000_000_000);
-    assert_eq!(stage.add(4, "b"), []);
-    assert_eq!(stage.runner.next_deadline(), Some(Instant(5_000_000_000)));
-    assert_eq!(stage.runner.expire(Instant(4_999_999_999)), []);
-    assert_eq!(stage.runner.expire(Instant(5_000_000_000)), [("a", Said(Err(Failure::TimedOut)))]);
-    assert_eq!(stage.runner.committed(Offset(2)), [("b", Said(Ok(7)))]);
-    assert_eq!(stage.runner.machine().sum, 7);
-    assert_eq!(stage.runner.next_deadline(), None);
+fn a_response_that_times_out_fails_and_its_records_stay() {
+    let mut fixture = Fixture::new(10);
+    assert_eq!(fixture.add(3, "a"), []);
+    fixture.now.at = Instant(1_000_000_000);
+    assert_eq!(fixture.add(4, "b"), []);
+    assert_eq!(fixture.runtime.next_deadline(), Some(Instant(5_000_000_000)));
+    assert_eq!(fixture.runtime.expire(Instant(4_999_999_999)), []);
+    assert_eq!(fixture.runtime.expire(Instant(5_000_000_000)), [("a", Outcome(Err(WriteFailure::TimedOut)))]);
+    assert_eq!(fixture.runtime.committed(Offset(2)), [("b", Outcome(Ok(7)))]);
+    assert_eq!(fixture.runtime.machine().sum, 7);
+    assert_eq!(fixture.runtime.next_deadline(), None);
 }
 
 #[test]
-fn a_batch_that_is_not_taken_changes_nothing_and_the_machine_lives_on() {
-    let mut stage = Stage::new(10);
-    for (error, failure) in
-        [(AppendError::TooLarge, Failure::TooLarge), (AppendError::NotEnoughReplicas, Failure::NotEnoughReplicas)]
-    {
-        assert_eq!(stage.await_sum(100, "w"), []);
-        stage.log.fails = Some(error);
+fn a_rejected_batch_changes_nothing_and_the_state_machine_stays_loaded() {
+    let mut fixture = Fixture::new(10);
+    for (error, failure) in [
+        (AppendError::TooLarge, WriteFailure::TooLarge),
+        (AppendError::NotEnoughReplicas, WriteFailure::NotEnoughReplicas),
+    ] {
+        assert_eq!(fixture.await_sum(100, "w"), []);
+        fixture.log.fails = Some(error);
         assert_eq!(
-            stage.add(3, "a"),
-            [("a", Said(Err(failure))), ("w", Said(Ok(-1)))],
+            fixture.add(3, "a"),
+            [("a", Outcome(Err(failure))), ("w", Outcome(Ok(-1)))],
             "the machine says what follows"
         );
-        assert!(!stage.runner.is_lost());
+        assert!(!fixture.runtime.is_unloaded());
     }
-    assert_eq!((stage.runner.machine().sum, &*stage.runner.machine().refused), (0, &[3, 3][..]));
-    assert_eq!(stage.add(4, "b"), []);
-    assert_eq!(stage.runner.committed(Offset(1)), [("b", Said(Ok(4)))]);
+    assert_eq!((fixture.runtime.machine().sum, &*fixture.runtime.machine().refused), (0, &[3, 3][..]));
+    assert_eq!(fixture.add(4, "b"), []);
+    assert_eq!(fixture.runtime.committed(Offset(1)), [("b", Outcome(Ok(4)))]);
 }
 
 #[test]
-fn a_log_that_is_lost_fails_everyone_once() {
+fn a_fatal_append_error_fails_every_request_once() {
     for error in [AppendError::NotLeader, AppendError::Storage] {
-        let mut stage = Stage::new(10);
-        assert_eq!((stage.add(3, "a"), stage.await_sum(100, "w")), (vec![], vec![]));
-        stage.log.fails = Some(error);
-        let lost = || Said(Err(Failure::Lost));
-        assert_eq!(stage.add(4, "b"), [("b", lost()), ("a", lost()), ("w", lost())]);
-        assert!(stage.runner.is_lost());
-        assert_eq!(stage.runner.committed(Offset(1)), []);
-        assert_eq!(stage.runner.tickets(), 0);
+        let mut fixture = Fixture::new(10);
+        assert_eq!((fixture.add(3, "a"), fixture.await_sum(100, "w")), (vec![], vec![]));
+        fixture.log.fails = Some(error);
+        let unloaded = || Outcome(Err(WriteFailure::Unloaded));
+        assert_eq!(fixture.add(4, "b"), [("b", unloaded()), ("a", unloaded()), ("w", unloaded())]);
+        assert!(fixture.runtime.is_unloaded());
+        assert_eq!(fixture.runtime.committed(Offset(1)), []);
+        assert_eq!(fixture.runtime.pending_requests(), 0);
     }
 }
 
 #[test]
-fn who_resigns_fails_everyone() {
-    let mut stage = Stage::new(10);
-    assert_eq!((stage.add(3, "a"), stage.await_sum(100, "w")), (vec![], vec![]));
-    let lost = || Said(Err(Failure::Lost));
-    assert_eq!(stage.runner.resign(), [("a", lost()), ("w", lost())]);
+fn resigning_fails_every_request() {
+    let mut fixture = Fixture::new(10);
+    assert_eq!((fixture.add(3, "a"), fixture.await_sum(100, "w")), (vec![], vec![]));
+    let unloaded = || Outcome(Err(WriteFailure::Unloaded));
+    assert_eq!(fixture.runtime.resign(), [("a", unloaded()), ("w", unloaded())]);
 }
 
 #[test]
 fn what_was_loaded_but_is_not_committed_is_waited_for() {
-    let limits = Limits { tickets_max: 10, commit_timeout: Duration::from_secs(5) };
+    let limits = RuntimeLimits { pending_requests_max: 10, commit_timeout: Duration::from_secs(5) };
     let machine = Sum { sum: 7, ..Sum::default() };
-    let mut runner = Runner::new(machine, Offset(2), Offset(1), limits);
+    let mut runtime = CoordinatorRuntime::new(machine, Offset(2), Offset(1), limits);
     let (mut log, now) =
-        (Numbers { numbers: vec![3, 4], fails: None }, Now { at: Instant(0), wall_ms: 0, expiry_ms: 0 });
-    let read = |sum: &mut Sum, ticket, step: &mut Step<Sum>| step.answer(ticket, Said(Ok(sum.sum)));
-    assert_eq!(runner.request(&mut log, now, "r", read).unwrap(), []);
-    assert_eq!(runner.committed(Offset(2)), [("r", Said(Ok(7)))]);
+        (MemoryLog { numbers: vec![3, 4], fails: None }, Now { at: Instant(0), wall_ms: 0, expiry_ms: 0 });
+    let read = |sum: &mut Sum, handle, step: &mut Step<Sum>| step.respond(handle, Outcome(Ok(sum.sum)));
+    assert_eq!(runtime.request(&mut log, now, "r", read).unwrap(), []);
+    assert_eq!(runtime.committed(Offset(2)), [("r", Outcome(Ok(7)))]);
 }
 
 #[test]

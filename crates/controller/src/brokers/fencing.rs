@@ -9,16 +9,16 @@ use protocol::unregister_broker_response::UnregisterBrokerResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, Note, RECORDS_MAX, too_many_records};
-use crate::partitions::{Leaving, leave};
-use crate::periodic_tasks::Outcome;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, too_many_records};
+use crate::partitions::{ShutdownKind, leave};
+use crate::periodic_tasks::TaskOutcome;
 
 /// Fences a broker. Others lead its partitions, and it leaves every in-sync set.
-pub fn fence(machine: &Machine, draft: &mut Draft, id: BrokerId) {
-    let Some(broker) = machine.image.brokers.find(id) else { return };
+pub fn fence(state: &ControllerState, draft: &mut ImageDraft, id: BrokerId) {
+    let Some(broker) = state.image.brokers.find(id) else { return };
     // A fenced broker may still be in an in-sync set: as its last member, from before `elr` was kept.
-    leave(machine, draft, id, Leaving::Whole, |_| true);
+    leave(state, draft, id, ShutdownKind::Clean, |_| true);
     if broker.fenced {
         return;
     }
@@ -32,36 +32,36 @@ pub fn fence(machine: &Machine, draft: &mut Draft, id: BrokerId) {
 
 /// Fences one broker whose session is over. It is only one, since the next one's decision must see the new state of the
 /// partitions.
-pub fn sweep(machine: &Machine) -> Decision<Outcome> {
-    match machine.sessions.next_to_end() {
-        None => Decision::nothing(Outcome::Done),
-        Some((_, end)) if machine.now < end => Decision::nothing(Outcome::At(end)),
+pub fn sweep(state: &ControllerState) -> Decision<TaskOutcome> {
+    match state.sessions.next_to_end() {
+        None => Decision::nothing(TaskOutcome::Done),
+        Some((_, end)) if state.now < end => Decision::nothing(TaskOutcome::At(end)),
         Some((broker, _)) => {
-            if machine.image.brokers.find(broker).is_some_and(|known| !known.fenced) {
+            if state.image.brokers.find(broker).is_some_and(|known| !known.fenced) {
                 tracing::warn!(%broker, "the broker is fenced: its session has timed out");
             }
-            end_session(machine, broker)
+            end_session(state, broker)
         }
     }
 }
 
 /// Fences a broker at once, because its process is gone. A false alarm costs the broker its leaderships until its next
 /// heartbeat, and loses no record.
-pub fn suspect(machine: &Machine, broker: BrokerId, epoch: i64) -> Decision<()> {
-    if machine.image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
+pub fn suspect(state: &ControllerState, broker: BrokerId, epoch: i64) -> Decision<()> {
+    if state.image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
         return Decision::nothing(());
     }
-    let Decision { draft, note, .. } = end_session(machine, broker);
+    let Decision { draft, note, .. } = end_session(state, broker);
     if !draft.records().is_empty() {
         tracing::warn!(%broker, "the broker is fenced: its process is gone");
     }
-    Decision { draft, answer: (), note }
+    Decision { draft, response: (), note }
 }
 
-fn end_session(machine: &Machine, broker: BrokerId) -> Decision<Outcome> {
-    let mut draft = Draft::of(&machine.image);
-    fence(machine, &mut draft, broker);
-    Decision { draft, answer: Outcome::Again, note: Some(Note::SessionEnded { broker }) }
+fn end_session(state: &ControllerState, broker: BrokerId) -> Decision<TaskOutcome> {
+    let mut draft = ImageDraft::of(&state.image);
+    fence(state, &mut draft, broker);
+    Decision { draft, response: TaskOutcome::Again, note: Some(SoftStateUpdate::SessionEnded { broker }) }
 }
 
 pub fn unregister_refused(_: &UnregisterBrokerRequest, code: ErrorCode) -> UnregisterBrokerResponse {
@@ -74,17 +74,21 @@ fn refused(error: ApiError) -> UnregisterBrokerResponse {
 
 /// UnregisterBroker removes a broker that will not come back. A partition still waits if only that broker has all its records:
 /// the broker stays eligible until one registers under its id, which then counts as one that may have lost records.
-pub fn unregister(machine: &Machine, request: &UnregisterBrokerRequest) -> Decision<UnregisterBrokerResponse> {
+pub fn unregister(state: &ControllerState, request: &UnregisterBrokerRequest) -> Decision<UnregisterBrokerResponse> {
     let id = BrokerId(request.broker_id);
-    let Some(broker) = machine.image.brokers.find(id) else {
+    let Some(broker) = state.image.brokers.find(id) else {
         let text = format!("Broker ID {id} is not currently registered");
         return Decision::nothing(refused(ApiError::new(ErrorCode::BrokerIdNotRegistered, text)));
     };
-    let mut draft = Draft::of(&machine.image);
-    leave(machine, &mut draft, id, Leaving::ForGood, |_| true);
+    let mut draft = ImageDraft::of(&state.image);
+    leave(state, &mut draft, id, ShutdownKind::Unregistered, |_| true);
     draft.push(UnregisterBrokerRecord { broker_id: id.value(), broker_epoch: broker.epoch, ..Default::default() });
     if draft.records().len() > RECORDS_MAX {
         return Decision::nothing(refused(too_many_records()));
     }
-    Decision { draft, answer: UnregisterBrokerResponse::default(), note: Some(Note::SessionEnded { broker: id }) }
+    Decision {
+        draft,
+        response: UnregisterBrokerResponse::default(),
+        note: Some(SoftStateUpdate::SessionEnded { broker: id }),
+    }
 }

@@ -19,16 +19,16 @@ use crate::options::CheckBroker;
 use crate::scram_decoy_secret;
 
 /// The broker that got the request.
-pub struct AskedBroker<'a> {
+pub struct BrokerValidator<'a> {
     pub node_id: BrokerId,
     pub image: &'a Image,
     pub check_broker: &'a CheckBroker,
 }
 
 /// A config of the request: its name, the code of the operation, and its value.
-type Asked<'r> = (&'r str, i8, Option<&'r str>);
+type RequestedConfig<'r> = (&'r str, i8, Option<&'r str>);
 
-impl AskedBroker<'_> {
+impl BrokerValidator<'_> {
     /// Removes from the request the resources that the controller need not see, and returns their answers.
     pub fn refuse_incremental(&self, request: &mut IncrementalAlterConfigsRequest) -> Vec<IncrementallyAltered> {
         let outcomes = self.outcomes(request.resources.iter().map(|resource| {
@@ -78,22 +78,27 @@ impl AskedBroker<'_> {
 
     fn outcomes<'r>(
         &self,
-        resources: impl Iterator<Item = ((i8, &'r str), Vec<Asked<'r>>)> + Clone,
+        resources: impl Iterator<Item = ((i8, &'r str), Vec<RequestedConfig<'r>>)> + Clone,
     ) -> Vec<Result<(), ApiError>> {
         let repeated = repeated(resources.clone().map(|(key, _)| key));
-        let check = |(key, configs): (_, Vec<Asked<'r>>)| match repeated.contains(&key) {
+        let check = |(key, configs): (_, Vec<RequestedConfig<'r>>)| match repeated.contains(&key) {
             true => Err(invalid("Each resource must appear at most once.")),
             false => self.check(key, &configs),
         };
         resources.map(check).collect()
     }
 
-    fn check(&self, (resource_type, resource_name): (i8, &str), configs: &[Asked<'_>]) -> Result<(), ApiError> {
+    fn check(
+        &self,
+        (resource_type, resource_name): (i8, &str),
+        configs: &[RequestedConfig<'_>],
+    ) -> Result<(), ApiError> {
         let mut names = BTreeSet::new();
         if !configs.iter().all(|(name, ..)| names.insert(*name)) {
             return Err(invalid("Error due to duplicate config keys"));
         }
-        let is_null = |(_, operation, value): &&Asked<'_>| value.is_none() && *operation != Operation::Delete as i8;
+        let is_null =
+            |(_, operation, value): &&RequestedConfig<'_>| value.is_none() && *operation != Operation::Delete as i8;
         let nulls: Vec<&str> = configs.iter().filter(is_null).map(|(name, ..)| *name).collect();
         if !nulls.is_empty() {
             return Err(invalid(format!("Null value not supported for : {}", nulls.join(", "))));
@@ -115,7 +120,7 @@ impl AskedBroker<'_> {
         }
     }
 
-    fn check_broker(&self, resource: &Resource, configs: &[Asked<'_>]) -> Result<(), ApiError> {
+    fn check_broker(&self, resource: &Resource, configs: &[RequestedConfig<'_>]) -> Result<(), ApiError> {
         let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
         for (name, operation, value) in configs {
             scram_decoy_secret::check_config_name(name)?; // A controller of Kafka would accept it.

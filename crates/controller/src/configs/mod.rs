@@ -22,8 +22,8 @@ use record::BrokerId;
 
 use self::operations::{Operation, changed_list};
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
 use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 use crate::topics::check_topic_name;
@@ -34,7 +34,7 @@ const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
 
 /// Who has sent the request, and so whether a broker has checked the configs of brokers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Sender {
+pub enum RequestOrigin {
     /// A broker has checked the request, and passes it on.
     Broker,
     /// A client has asked the controller itself, so no broker has checked the request.
@@ -76,27 +76,27 @@ fn parts(outcome: Result<(), ApiError>) -> (i16, Option<String>) {
 }
 
 pub fn alter_incrementally(
-    machine: &Machine,
+    state: &ControllerState,
     request: &IncrementalAlterConfigsRequest,
-    sender: Sender,
+    sender: RequestOrigin,
 ) -> Decision<IncrementalAlterConfigsResponse> {
     let repeated = repeated(request.resources.iter().map(|r| (r.resource_type, &*r.resource_name)));
-    let mut altering = Altering { machine, draft: Draft::of(&machine.image), sender };
+    let mut updater = ConfigUpdater { state, draft: ImageDraft::of(&state.image), sender };
     let mut responses = Vec::new();
     for wanted in &request.resources {
         let key = (wanted.resource_type, &*wanted.resource_name);
         let outcome = resource_of(key, &repeated).and_then(|resource| {
-            let changes = incremental_changes(machine, &resource, wanted)?;
-            altering.alter(&resource, changes, &[])
+            let changes = incremental_changes(state, &resource, wanted)?;
+            updater.alter(&resource, changes, &[])
         });
         responses.push(incrementally_altered(wanted.resource_type, &wanted.resource_name, outcome));
     }
-    let draft = if request.validate_only { Draft::default() } else { altering.draft };
-    Decision { draft, answer: IncrementalAlterConfigsResponse { responses, ..Default::default() }, note: None }
+    let draft = if request.validate_only { ImageDraft::default() } else { updater.draft };
+    Decision { draft, response: IncrementalAlterConfigsResponse { responses, ..Default::default() }, note: None }
 }
 
 fn incremental_changes(
-    machine: &Machine,
+    state: &ControllerState,
     resource: &Resource,
     wanted: &AlterConfigsResource,
 ) -> Result<Changes, ApiError> {
@@ -113,7 +113,7 @@ fn incremental_changes(
             Operation::Delete => None,
             Operation::Append | Operation::Subtract => {
                 let given = config.value.as_deref().unwrap_or_default();
-                let changed = changed_list(&machine.image, resource, &config.name, operation, given);
+                let changed = changed_list(&state.image, resource, &config.name, operation, given);
                 Some(changed.ok_or_else(|| {
                     let (operation, name) = (operation.name(), &config.name);
                     let text = format!("Can't {operation} to key {name} because its type is not LIST.");
@@ -142,27 +142,27 @@ fn altered(resource_type: i8, name: &str, outcome: Result<(), ApiError>) -> Alte
 }
 
 pub fn alter_legacy(
-    machine: &Machine,
+    state: &ControllerState,
     request: &AlterConfigsRequest,
-    sender: Sender,
+    sender: RequestOrigin,
 ) -> Decision<AlterConfigsResponse> {
     let repeated = repeated(request.resources.iter().map(|r| (r.resource_type, &*r.resource_name)));
-    let mut altering = Altering { machine, draft: Draft::of(&machine.image), sender };
+    let mut updater = ConfigUpdater { state, draft: ImageDraft::of(&state.image), sender };
     let mut responses = Vec::new();
     for wanted in &request.resources {
         let key = (wanted.resource_type, &*wanted.resource_name);
         let outcome = resource_of(key, &repeated).and_then(|resource| {
             let changes: Changes =
                 wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect();
-            let present = machine.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
+            let present = state.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
             let dropped = present.map(|(name, _)| name.to_owned()).filter(|name| !changes.contains_key(name));
             let dropped: Vec<String> = dropped.collect();
-            altering.alter(&resource, changes, &dropped)
+            updater.alter(&resource, changes, &dropped)
         });
         responses.push(altered(wanted.resource_type, &wanted.resource_name, outcome));
     }
-    let draft = if request.validate_only { Draft::default() } else { altering.draft };
-    Decision { draft, answer: AlterConfigsResponse { responses, ..Default::default() }, note: None }
+    let draft = if request.validate_only { ImageDraft::default() } else { updater.draft };
+    Decision { draft, response: AlterConfigsResponse { responses, ..Default::default() }, note: None }
 }
 
 // Both requests share the rest.
@@ -187,15 +187,15 @@ fn resource_of(key: (i8, &str), repeated: &BTreeSet<(i8, &str)>) -> Result<Resou
     }
 }
 
-struct Altering<'m> {
-    machine: &'m Machine,
-    draft: Draft,
-    sender: Sender,
+struct ConfigUpdater<'m> {
+    state: &'m ControllerState,
+    draft: ImageDraft,
+    sender: RequestOrigin,
 }
 
-impl Altering<'_> {
+impl ConfigUpdater<'_> {
     fn alter(&mut self, resource: &Resource, changes: Changes, dropped: &[String]) -> Result<(), ApiError> {
-        let present = self.machine.image.configs.of(resource).cloned().unwrap_or_default();
+        let present = self.state.image.configs.of(resource).cloned().unwrap_or_default();
         // A broker's configs are written even if they stay the same: the broker may have to read a file again (KAFKA-14136).
         let is_broker = matches!(resource, Resource::Broker(_) | Resource::BrokerDefault);
         let changes: Changes =
@@ -207,14 +207,14 @@ impl Altering<'_> {
         let resulting: Overrides = unchanged.chain(all().filter_map(|(name, value)| Some((name, value?)))).collect();
         self.check(resource, &resulting)?;
         // This is needed even if the feature is off: some partition may still have eligible replicas from before.
-        let has_eligible = self.machine.image.metadata_version().has_eligible_leader_replicas();
+        let has_eligible = self.state.image.metadata_version().has_eligible_leader_replicas();
         let clears = has_eligible && all().any(|(name, _)| name == MIN_ISR);
-        if !self.draft.has_room_for(all().count() + usize::from(clears)) {
+        if !self.draft.has_capacity_for(all().count() + usize::from(clears)) {
             let text = "Excessively large number of configs per request.";
             return Err(ApiError::new(ErrorCode::PolicyViolation, text));
         }
         let topic = match resource {
-            Resource::Topic(name) => self.machine.image.topics.by_name(name).map(|topic| topic.id),
+            Resource::Topic(name) => self.state.image.topics.by_name(name).map(|topic| topic.id),
             _ => None,
         };
         for (name, value) in all() {
@@ -238,16 +238,16 @@ impl Altering<'_> {
     ) -> Result<(), ApiError> {
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
         scram_decoy_secret::check_config_name(name)?;
-        let keeps_eligible = self.machine.keeps_eligible();
+        let is_elr_enabled = self.state.is_elr_enabled();
         match (resource, name, value) {
-            (Resource::Broker(_), MIN_ISR, _) if keeps_eligible => {
+            (Resource::Broker(_), MIN_ISR, _) if is_elr_enabled => {
                 invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
             }
-            (Resource::BrokerDefault, MIN_ISR, None) if keeps_eligible => {
+            (Resource::BrokerDefault, MIN_ISR, None) if is_elr_enabled => {
                 invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
             }
             (Resource::Broker(_) | Resource::BrokerDefault, CORDONED_DIRECTORIES, value) => {
-                if !self.machine.image.metadata_version().has_cordoned_directories() {
+                if !self.state.image.metadata_version().has_cordoned_directories() {
                     return invalid(
                         "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= \
                          4.3-IV0",
@@ -258,7 +258,7 @@ impl Altering<'_> {
                     text.into_iter().flat_map(|text| text.split(',')).map(|path| path.trim().to_owned()).collect()
                 };
                 let wanted = paths(value.filter(|value| !value.trim().is_empty()));
-                match self.sender == Sender::Client && !wanted.is_subset(&paths(present.value(name))) {
+                match self.sender == RequestOrigin::Client && !wanted.is_subset(&paths(present.value(name))) {
                     true => invalid(
                         "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current \
                          configuration value.",
@@ -277,14 +277,14 @@ impl Altering<'_> {
     /// Checks that the resource exists, and all configs that it would have (`ControllerConfigurationValidator`).
     fn check(&self, resource: &Resource, resulting: &Overrides) -> Result<(), ApiError> {
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
-        let machine = self.machine;
+        let state = self.state;
         match resource {
             Resource::Topic(topic) if topic.is_empty() => invalid("Default topic resources are not allowed."),
             Resource::Topic(topic) => {
                 check_topic_name(topic)?;
-                let checked = check_topic(resulting, &machine.options.broker_configs);
+                let checked = check_topic(resulting, &state.options.broker_configs);
                 checked.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error))?;
-                match machine.image.topics.by_name(topic) {
+                match state.image.topics.by_name(topic) {
                     Some(_) => Ok(()),
                     None => {
                         let text = format!("The topic '{topic}' does not exist.");
@@ -294,9 +294,9 @@ impl Altering<'_> {
             }
             Resource::BrokerDefault => Ok(()),
             Resource::Broker(id) => {
-                let (brokers, controllers) = (&machine.image.brokers, &machine.image.controllers);
+                let (brokers, controllers) = (&state.image.brokers, &state.image.controllers);
                 let is_known = brokers.find(*id).is_some() || controllers.find(*id).is_some();
-                match is_known || machine.quorum.voters.contains(id) {
+                match is_known || state.quorum.voters.contains(id) {
                     true => Ok(()),
                     false => {
                         let text = format!("No node with id {id} found.");
@@ -310,7 +310,7 @@ impl Altering<'_> {
             }
             Resource::Group(name) if name.is_empty() => invalid("Default group resources are not allowed."),
             Resource::Group(_) => {
-                let checked = check_group(resulting, &machine.layers(""));
+                let checked = check_group(resulting, &state.layers(""));
                 checked.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error))
             }
         }

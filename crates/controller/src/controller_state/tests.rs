@@ -6,16 +6,16 @@ use metadata::configs::BrokerConfigs;
 
 use super::*;
 use crate::delegation_tokens::TokenOptions;
-use crate::options::{Placement, Snapshots, Times, TopicDefaults};
+use crate::options::{ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
 
 /// The generator SplitMix64.
-pub struct Seeded(pub std::sync::atomic::AtomicU64);
+pub struct SeededRng(pub std::sync::atomic::AtomicU64);
 
-impl env::Rng for Seeded {
+impl env::Rng for SeededRng {
     fn fill(&self, bytes: &mut [u8]) {
         for part in bytes.chunks_mut(8) {
-            let state = self.0.fetch_add(0x9e37_79b9_7f4a_7c15, std::sync::atomic::Ordering::Relaxed);
-            let mixed = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            let seed = self.0.fetch_add(0x9e37_79b9_7f4a_7c15, std::sync::atomic::Ordering::Relaxed);
+            let mixed = (seed ^ seed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
             let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
             part.copy_from_slice(&(mixed ^ mixed >> 31).to_le_bytes()[..part.len()]);
         }
@@ -26,28 +26,28 @@ pub const CLUSTER: &str = "Ottla-test-cluster-ids";
 pub const SESSION: Duration = Duration::from_secs(9);
 
 /// A controller that has just begun to lead.
-pub fn machine(image: Image) -> Machine {
-    let options = Options {
+pub fn state(image: Image) -> ControllerState {
+    let options = ControllerOptions {
         node_id: BrokerId(1),
-        may_lead: true,
+        is_controller: true,
         defaults: TopicDefaults { partitions: 1, replication_factor: 1, delete_enabled: true },
         placement: Placement::RackAware,
         broker_configs: BrokerConfigs::default(),
         check_broker: Arc::new(|_, _, _| Ok(())),
         features: vec![(metadata::MetadataVersion::FEATURE, 7..=33), (ELIGIBLE_LEADER_REPLICAS, 0..=1)],
-        first_records: Vec::new(),
-        times: Times::default(),
+        bootstrap_records: Vec::new(),
+        times: ControllerTimeouts::default(),
         tokens: TokenOptions::default(),
-        snapshots: Snapshots::default(),
+        snapshots: SnapshotPolicy::default(),
         requests_max: 1,
     };
-    let sessions = Arc::new(Sessions::new(SESSION));
+    let sessions = Arc::new(BrokerSessions::new(SESSION));
     sessions.begin(&image, Instant(0));
-    Machine {
+    ControllerState {
         image,
         registered_at: Registrations::new(),
         options: Arc::new(options),
-        rng: Arc::new(Seeded(1.into())),
+        rng: Arc::new(SeededRng(1.into())),
         sessions,
         quorum: Quorum { cluster_id: CLUSTER.into(), voters: vec![BrokerId(1)], kraft_version: 1 },
         now: Instant(0),

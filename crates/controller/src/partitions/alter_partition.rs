@@ -7,10 +7,10 @@ use protocol::alter_partition_response::{AlterPartitionResponse, PartitionData, 
 use protocol::{ErrorCode, TaggedField};
 use record::{BrokerId, LeaderEpoch, TopicId};
 
-use super::Changing;
+use super::PartitionUpdater;
 use super::disk_demotion::adds_demoted;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, Note};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
 
 /// The tag under which an Ottla broker sends the number of its attempt. Kafka's controllers skip it.
 const ATTEMPT_TAG: u32 = 0x0774_6c61;
@@ -33,21 +33,21 @@ pub fn alter_refused(_: &AlterPartitionRequest, code: ErrorCode) -> AlterPartiti
     AlterPartitionResponse { error_code: code.code(), ..Default::default() }
 }
 
-pub fn alter(machine: &Machine, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
+pub fn alter(state: &ControllerState, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
     let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
     if request.topics.is_empty() {
         return Decision::nothing(AlterPartitionResponse::default()); // Kafka does not check the sender of an empty request.
     }
-    if let Err(error) = machine.check_broker_epoch(broker, epoch) {
+    if let Err(error) = state.check_broker_epoch(broker, epoch) {
         return Decision::nothing(alter_refused(request, error.code));
     }
     let number = attempt(request);
-    let seen = machine.attempts.get(&broker).filter(|(seen_epoch, _)| *seen_epoch == epoch).map(|(_, number)| *number);
+    let seen = state.attempts.get(&broker).filter(|(seen_epoch, _)| *seen_epoch == epoch).map(|(_, number)| *number);
     if number.is_some_and(|number| seen.is_some_and(|seen| number < seen)) {
         return Decision::nothing(alter_refused(request, ErrorCode::OperationNotAttempted));
     }
-    let mut draft = Draft::of(&machine.image);
-    let mut changing = Changing::new(machine, None);
+    let mut draft = ImageDraft::of(&state.image);
+    let mut updater = PartitionUpdater::new(state, None);
     let topics = request.topics.iter().map(|topic| TopicData {
         topic_id: topic.topic_id,
         partitions: topic
@@ -55,7 +55,7 @@ pub fn alter(machine: &Machine, request: &AlterPartitionRequest) -> Decision<Alt
             .iter()
             .map(|wanted| {
                 let id = (TopicId(topic.topic_id.0), wanted.partition_index);
-                let altered = alter_one(&mut changing, &mut draft, broker, id, wanted);
+                let altered = alter_one(&mut updater, &mut draft, broker, id, wanted);
                 altered.unwrap_or_else(|code| PartitionData {
                     partition_index: wanted.partition_index,
                     error_code: code.code(),
@@ -65,24 +65,24 @@ pub fn alter(machine: &Machine, request: &AlterPartitionRequest) -> Decision<Alt
             .collect(),
         ..Default::default()
     });
-    let answer = AlterPartitionResponse { topics: topics.collect(), ..Default::default() };
-    Decision { draft, answer, note: number.map(|number| Note::Attempt { broker, epoch, number }) }
+    let response = AlterPartitionResponse { topics: topics.collect(), ..Default::default() };
+    Decision { draft, response, note: number.map(|number| SoftStateUpdate::Attempt { broker, epoch, number }) }
 }
 
 fn alter_one(
-    changing: &mut Changing<'_>,
-    draft: &mut Draft,
+    updater: &mut PartitionUpdater<'_>,
+    draft: &mut ImageDraft,
     sender: BrokerId,
     id: PartitionId,
     wanted: &Wanted,
 ) -> Result<PartitionData, ErrorCode> {
     let topic = draft.image().topics.by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
     let before = topic.partitions.find(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?.clone();
-    let isr = check(changing.machine, sender, &before, wanted)?;
-    if adds_demoted(changing, id, &before, &isr) {
+    let isr = check(updater.state, sender, &before, wanted)?;
+    if adds_demoted(updater, id, &before, &isr) {
         return Err(ErrorCode::IneligibleReplica);
     }
-    let record = changing.change(draft, id, |change, rules| {
+    let record = updater.change(draft, id, |change, rules| {
         change.isr = isr;
         change.is_recovering = wanted.leader_recovery_state == 1;
         change.election = rules.election();
@@ -106,7 +106,12 @@ fn alter_one(
 }
 
 /// Returns the wanted in-sync set if the partition may have it (`validateAlterPartitionData`).
-fn check(machine: &Machine, sender: BrokerId, partition: &Partition, wanted: &Wanted) -> Result<Replicas, ErrorCode> {
+fn check(
+    state: &ControllerState,
+    sender: BrokerId,
+    partition: &Partition,
+    wanted: &Wanted,
+) -> Result<Replicas, ErrorCode> {
     let leader_epoch = LeaderEpoch(wanted.leader_epoch);
     // A leader that knows a later epoch than this controller has heard of it from a newer one.
     if leader_epoch > partition.leader_epoch || wanted.partition_epoch > partition.partition_epoch {
@@ -140,7 +145,7 @@ fn check(machine: &Machine, sender: BrokerId, partition: &Partition, wanted: &Wa
         return Err(ErrorCode::InvalidRequest);
     }
     let is_eligible = |(broker, epoch): &(BrokerId, i64)| {
-        let known = machine.image.brokers.find(*broker).filter(|broker| broker.is_active());
+        let known = state.image.brokers.find(*broker).filter(|broker| broker.is_active());
         known.is_some_and(|broker| *epoch == -1 || *epoch == broker.epoch)
     };
     match members.iter().all(is_eligible) {

@@ -6,7 +6,7 @@ use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
-use super::log_comparison::{Comparison, Unclean, Winner};
+use super::log_comparison::{LogComparison, Unclean, Winner};
 
 /// How to find a leader when the present one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -23,12 +23,12 @@ pub enum Election {
 }
 
 /// The rules that a change follows.
-pub struct Rules<'a> {
+pub struct ChangeRules<'a> {
     /// The logs of the replicas, for an election without a running member of the ISR. `None` if they cannot be compared.
-    pub comparison: &'a dyn Fn() -> Option<Comparison<'a>>,
+    pub comparison: &'a dyn Fn() -> Option<LogComparison<'a>>,
     pub version: MetadataVersion,
     /// `eligible.leader.replicas.version` is 1 (KIP-966).
-    pub keeps_eligible: bool,
+    pub is_elr_enabled: bool,
     /// `min.insync.replicas`. A partition with fewer replicas needs all of them.
     pub min_isr: usize,
     /// Whether a broker's replica could lead now: the broker serves, and so does the replica's directory.
@@ -38,7 +38,7 @@ pub struct Rules<'a> {
 }
 
 /// A wanted change of a partition.
-pub struct Change<'a> {
+pub struct ChangeBuilder<'a> {
     before: &'a Partition,
     pub isr: Replicas,
     pub replicas: Replicas,
@@ -54,7 +54,7 @@ pub struct Change<'a> {
     elected_in: Option<(BrokerId, Uuid)>,
 }
 
-impl<'a> Change<'a> {
+impl<'a> ChangeBuilder<'a> {
     /// Begins with an unchanged partition. Even so a record may follow, if an election is due or a reassignment complete.
     pub fn of(before: &'a Partition) -> Self {
         Self {
@@ -72,7 +72,11 @@ impl<'a> Change<'a> {
     }
 
     /// The record of this change, if anything changes.
-    pub fn into_record(mut self, (topic, index): PartitionId, rules: &Rules<'_>) -> Option<PartitionChangeRecord> {
+    pub fn into_record(
+        mut self,
+        (topic, index): PartitionId,
+        rules: &ChangeRules<'_>,
+    ) -> Option<PartitionChangeRecord> {
         let before = self.before;
         self.complete_reassignment();
         let mut elr = self.eligible(rules);
@@ -97,7 +101,7 @@ impl<'a> Change<'a> {
                 }
             }
         }
-        if !rules.keeps_eligible {
+        if !rules.is_elr_enabled {
             if self.isr.is_empty() {
                 // Without the feature only the in-sync set tells who has every record, so its last member stays in it.
                 self.isr = before.isr.clone();
@@ -113,7 +117,7 @@ impl<'a> Change<'a> {
             || loses(&before.replicas, &self.replicas)
             || !rules.version.keeps_leader_epoch_on_shrink() && loses(&before.isr, &self.isr);
         let last_known_elr = match (begins_epoch, leader) {
-            _ if !rules.keeps_eligible => before.last_known_elr.clone(),
+            _ if !rules.is_elr_enabled => before.last_known_elr.clone(),
             (true, None) if before.last_known_elr.is_empty() => before.leader.into_iter().collect(),
             (true, Some(_)) => Replicas::new(),
             _ => before.last_known_elr.clone(),
@@ -158,15 +162,15 @@ impl<'a> Change<'a> {
 
     /// Whether enough replicas are in sync for records to be acknowledged. Leaders use the same rule
     /// (`Partition.effectiveMinIsr`).
-    fn is_safe(&self, rules: &Rules<'_>) -> bool {
+    fn is_safe(&self, rules: &ChangeRules<'_>) -> bool {
         self.isr.len() >= rules.min_isr.min(self.replicas.len())
     }
 
     /// The replicas that have every acknowledged record without being in sync. While the in-sync set is below its
     /// minimum nothing is acknowledged, so replicas that have left it since then have missed nothing.
-    fn eligible(&self, rules: &Rules<'_>) -> Replicas {
+    fn eligible(&self, rules: &ChangeRules<'_>) -> Replicas {
         let may_lack = |broker: &BrokerId| self.lost == Some(*broker) || !self.replicas.contains(broker);
-        if !rules.keeps_eligible {
+        if !rules.is_elr_enabled {
             // The feature was switched off after the partition last changed. Without these replicas, nobody could lead it.
             return self.before.elr.iter().copied().filter(|broker| !may_lack(broker)).collect();
         }
@@ -182,7 +186,7 @@ impl<'a> Change<'a> {
 
     /// Returns the leader that the replicas' logs allow, and whether its election loses no record. Replicas that prove to
     /// be rolled back leave the ELR, since the replica that shows it may stop again.
-    fn elect_by_logs(&mut self, comparison: &Comparison<'_>, elr: &mut Replicas) -> (Option<BrokerId>, bool) {
+    fn elect_by_logs(&mut self, comparison: &LogComparison<'_>, elr: &mut Replicas) -> (Option<BrokerId>, bool) {
         let rolled_back = comparison.rolled_back();
         elr.retain(|eligible| !rolled_back.contains(eligible));
         let winner = comparison.winner(match self.election {
@@ -200,7 +204,7 @@ impl<'a> Change<'a> {
     }
 
     /// Returns the leader by the metadata alone, as Kafka elects it, and whether its election loses no record.
-    fn elect(&self, elr: &Replicas, rules: &Rules<'_>) -> (Option<BrokerId>, bool) {
+    fn elect(&self, elr: &Replicas, rules: &ChangeRules<'_>) -> (Option<BrokerId>, bool) {
         let has_everything = |broker: &BrokerId| match self.isr.is_empty() {
             true => elr.contains(broker),
             false => self.isr.contains(broker),
@@ -213,7 +217,7 @@ impl<'a> Change<'a> {
         }
         // No replica has every record. The last leader has the most.
         if let (true, true, [last]) =
-            (rules.keeps_eligible, self.isr.is_empty() && elr.is_empty(), &self.before.last_known_elr[..])
+            (rules.is_elr_enabled, self.isr.is_empty() && elr.is_empty(), &self.before.last_known_elr[..])
             && (rules.can_lead)(*last)
         {
             return (Some(*last), false);
@@ -222,7 +226,7 @@ impl<'a> Change<'a> {
         (any.filter(|_| matches!(self.election, Election::Unclean | Election::UncleanOnRequest)), false)
     }
 
-    fn directories(&self, rules: &Rules<'_>) -> Directories {
+    fn directories(&self, rules: &ChangeRules<'_>) -> Directories {
         if !rules.version.has_directories() {
             return self.before.directories.clone();
         }

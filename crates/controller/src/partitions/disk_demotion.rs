@@ -6,19 +6,19 @@ use metadata::disks::isr_floor;
 use metadata::{Partition, PartitionId, Replicas, Standing};
 use record::BrokerId;
 
-use super::{Changing, can_lead};
-use crate::controller_state::Machine;
-use crate::decision::Draft;
+use super::{PartitionUpdater, can_lead};
+use crate::controller_state::ControllerState;
+use crate::decision::ImageDraft;
 
 /// Takes what others can take over from the replicas of a broker that are on demoted disks that still fail.
-pub fn demote(machine: &Machine, draft: &mut Draft, broker: BrokerId) {
-    let mut failing = machine.sessions.disks.failing();
+pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId) {
+    let mut failing = state.sessions.disks.failing();
     failing.retain(|disk| disk.broker == broker && disk.is_demoted && disk.state.is_failing());
     if failing.is_empty() {
         return;
     }
     let image = draft.image().clone();
-    let mut changing = Changing::new(machine, None);
+    let mut updater = PartitionUpdater::new(state, None);
     for (id, _) in image.topics.of_broker(broker).filter(|(_, standing)| *standing == Standing::InSync) {
         let Some(partition) = image.topics.partition(id) else { continue };
         let directory = partition.directory_of(broker);
@@ -26,44 +26,45 @@ pub fn demote(machine: &Machine, draft: &mut Draft, broker: BrokerId) {
             continue;
         }
         let is_good = |member: &BrokerId| {
-            let is_on_good_disk = |directory| machine.sessions.disks.is_good(*member, directory);
+            let is_on_good_disk = |directory| state.sessions.disks.is_good(*member, directory);
             can_lead(&image, partition, *member) && partition.directory_of(*member).is_some_and(is_on_good_disk)
         };
         let (good, others): (Replicas, Replicas) = partition.isr.iter().copied().partition(is_good);
-        let leaves = good.len() >= floor(&mut changing, id, partition);
+        let leaves = good.len() >= min_good_replicas(&mut updater, id, partition);
         let resigns = partition.leader == Some(broker) && !good.is_empty();
         if leaves || resigns {
-            changing.passed_over = if resigns { others } else { Replicas::new() };
-            changing.change(draft, id, |change, _| change.isr.retain(|member| !leaves || *member != broker));
+            updater.passed_over = if resigns { others } else { Replicas::new() };
+            updater.change(draft, id, |change, _| change.isr.retain(|member| !leaves || *member != broker));
         }
     }
 }
 
 /// Whether `wanted` adds a demoted replica to an ISR that can do without it.
 pub(super) fn adds_demoted(
-    changing: &mut Changing<'_>,
+    updater: &mut PartitionUpdater<'_>,
     id: PartitionId,
     partition: &Partition,
     wanted: &Replicas,
 ) -> bool {
-    let machine = changing.machine;
-    let is_demoted = |broker: &&BrokerId| is_demoted(machine, partition, **broker);
+    let state = updater.state;
+    let is_demoted = |broker: &&BrokerId| is_demoted(state, partition, **broker);
     wanted.iter().filter(is_demoted).any(|broker| !partition.isr.contains(broker))
-        && partition.isr.iter().filter(|member| !is_demoted(member)).count() >= floor(changing, id, partition)
+        && partition.isr.iter().filter(|member| !is_demoted(member)).count()
+            >= min_good_replicas(updater, id, partition)
 }
 
 /// Whether the preferred leader of a partition is demoted, and so does not get the leadership back by itself.
-pub(super) fn prefers_demoted(machine: &Machine, id: PartitionId) -> bool {
-    let Some(partition) = machine.image.topics.partition(id) else { return false };
-    partition.preferred_leader().is_some_and(|preferred| is_demoted(machine, partition, preferred))
+pub(super) fn prefers_demoted(state: &ControllerState, id: PartitionId) -> bool {
+    let Some(partition) = state.image.topics.partition(id) else { return false };
+    partition.preferred_leader().is_some_and(|preferred| is_demoted(state, partition, preferred))
 }
 
-fn is_demoted(machine: &Machine, partition: &Partition, broker: BrokerId) -> bool {
-    partition.directory_of(broker).is_some_and(|directory| machine.sessions.disks.is_demoted(broker, directory))
+fn is_demoted(state: &ControllerState, partition: &Partition, broker: BrokerId) -> bool {
+    partition.directory_of(broker).is_some_and(|directory| state.sessions.disks.is_demoted(broker, directory))
 }
 
-fn floor(changing: &mut Changing<'_>, id: PartitionId, partition: &Partition) -> usize {
-    let min_isr = changing.rules.of(changing.machine, id).map_or(usize::MAX, |rules| rules.min_isr);
+fn min_good_replicas(updater: &mut PartitionUpdater<'_>, id: PartitionId, partition: &Partition) -> usize {
+    let min_isr = updater.rules.of(updater.state, id).map_or(usize::MAX, |rules| rules.min_isr);
     isr_floor(min_isr.min(partition.replicas.len()))
 }
 

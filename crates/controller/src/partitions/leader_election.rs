@@ -8,11 +8,11 @@ use protocol::ErrorCode;
 use protocol::elect_leaders_request::ElectLeadersRequest;
 use protocol::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
 
-use super::{Changing, Election};
+use super::{Election, PartitionUpdater};
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
-use crate::periodic_tasks::Outcome;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
+use crate::periodic_tasks::TaskOutcome;
 
 /// Most elections of one decision that the controller makes by itself (`MAX_ELECTIONS_PER_IMBALANCE`).
 const ELECTIONS_MAX: usize = 1000;
@@ -44,7 +44,7 @@ fn result(index: i32, error: Option<ApiError>) -> PartitionResult {
     }
 }
 
-pub fn elect(machine: &Machine, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
+pub fn elect(state: &ControllerState, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
     if matches!(&request.topic_partitions, Some(topics) if topics.is_empty()) {
         return Decision::nothing(ElectLeadersResponse::default()); // Kafka does not check the type of an empty request.
     }
@@ -56,7 +56,8 @@ pub fn elect(machine: &Machine, request: &ElectLeadersRequest) -> Decision<Elect
             return Decision::nothing(refused(request, &error));
         }
     };
-    let mut electing = Electing { changing: Changing::new(machine, None), draft: Draft::of(&machine.image), election };
+    let mut elector =
+        LeaderElector { updater: PartitionUpdater::new(state, None), draft: ImageDraft::of(&state.image), election };
     let results = match &request.topic_partitions {
         Some(topics) => topics
             .iter()
@@ -65,24 +66,24 @@ pub fn elect(machine: &Machine, request: &ElectLeadersRequest) -> Decision<Elect
                 partition_result: topic
                     .partitions
                     .iter()
-                    .map(|index| result(*index, electing.named(&topic.topic, *index).err()))
+                    .map(|index| result(*index, elector.named(&topic.topic, *index).err()))
                     .collect(),
                 ..Default::default()
             })
             .collect(),
-        None => machine.image.topics.iter().map(|topic| electing.of_topic(topic)).collect(),
+        None => state.image.topics.iter().map(|topic| elector.of_topic(topic)).collect(),
     };
-    let answer = ElectLeadersResponse { replica_election_results: results, ..Default::default() };
-    Decision { draft: electing.draft, answer, note: None }
+    let response = ElectLeadersResponse { replica_election_results: results, ..Default::default() };
+    Decision { draft: elector.draft, response, note: None }
 }
 
-struct Electing<'m> {
-    changing: Changing<'m>,
-    draft: Draft,
+struct LeaderElector<'m> {
+    updater: PartitionUpdater<'m>,
+    draft: ImageDraft,
     election: Election,
 }
 
-impl Electing<'_> {
+impl LeaderElector<'_> {
     /// Elects in all partitions of a topic. The answer has only the partitions that needed an election.
     fn of_topic(&mut self, topic: &Arc<Topic>) -> ReplicaElectionResult {
         let mut partition_result = Vec::new();
@@ -115,11 +116,11 @@ impl Electing<'_> {
         if has_leader {
             return Err(ApiError::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition."));
         }
-        if !self.draft.has_room_for(1) {
+        if !self.draft.has_capacity_for(1) {
             return Err(ErrorCode::PolicyViolation.into());
         }
         let election = self.election;
-        let changed = self.changing.change(&mut self.draft, id, |change, _| change.election = election);
+        let changed = self.updater.change(&mut self.draft, id, |change, _| change.election = election);
         // A record that only takes a rolled-back replica out of the ELR is no election.
         changed.filter(|record| election == Election::Preferred || record.leader >= 0).map(drop).ok_or_else(|| {
             match election {
@@ -136,36 +137,35 @@ impl Electing<'_> {
 }
 
 /// Leads partitions back to their preferred leaders.
-pub fn lead_as_preferred(machine: &Machine) -> Decision<Outcome> {
-    let due =
-        machine.image.topics.not_led_as_preferred().filter(|id| !super::disk_demotion::prefers_demoted(machine, *id));
-    hold(machine, due, |_| Some(Election::Preferred))
+pub fn elect_preferred(state: &ControllerState) -> Decision<TaskOutcome> {
+    let due = state.image.topics.not_led_as_preferred().filter(|id| !super::disk_demotion::prefers_demoted(state, *id));
+    run_elections(state, due, |_| Some(Election::Preferred))
 }
 
 /// Lets any replica lead a partition without a leader, if its topic allows unclean elections.
-pub fn elect_uncleanly(machine: &Machine) -> Decision<Outcome> {
-    hold(machine, machine.image.topics.leaderless(), |is_unclean_allowed| {
+pub fn elect_uncleanly(state: &ControllerState) -> Decision<TaskOutcome> {
+    run_elections(state, state.image.topics.leaderless(), |is_unclean_allowed| {
         is_unclean_allowed.then_some(Election::Unclean)
     })
 }
 
-fn hold(
-    machine: &Machine,
+fn run_elections(
+    state: &ControllerState,
     partitions: impl Iterator<Item = PartitionId>,
     election: impl Fn(bool) -> Option<Election>,
-) -> Decision<Outcome> {
-    let mut draft = Draft::of(&machine.image);
-    let mut changing = Changing::new(machine, None);
+) -> Decision<TaskOutcome> {
+    let mut draft = ImageDraft::of(&state.image);
+    let mut updater = PartitionUpdater::new(state, None);
     for id in partitions {
         if draft.records().len() == ELECTIONS_MAX {
-            return Decision { draft, answer: Outcome::Again, note: None };
+            return Decision { draft, response: TaskOutcome::Again, note: None };
         }
-        let Some(rules) = changing.rules.of(machine, id) else { continue };
+        let Some(rules) = updater.rules.of(state, id) else { continue };
         if let Some(election) = election(rules.is_unclean_allowed) {
-            changing.change(&mut draft, id, |change, _| change.election = election);
+            updater.change(&mut draft, id, |change, _| change.election = election);
         }
     }
-    Decision { draft, answer: Outcome::Done, note: None }
+    Decision { draft, response: TaskOutcome::Done, note: None }
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub struct Candidate<'a> {
     pub is_in_place: bool,
 }
 
-pub struct Comparison<'a> {
+pub struct LogComparison<'a> {
     /// In the order of the partition's replicas.
     pub candidates: Vec<Candidate<'a>>,
     /// A running broker has not reported yet.
@@ -48,7 +48,7 @@ pub struct Winner<'a> {
     pub is_clean: bool,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> LogComparison<'a> {
     /// The eligible replicas that lack records which a newer log has committed.
     pub fn rolled_back(&self) -> Replicas {
         let eligible = self.candidates.iter().filter(|candidate| candidate.is_eligible);

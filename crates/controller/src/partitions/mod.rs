@@ -17,54 +17,54 @@ use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
 pub use self::alter_partition::{alter, alter_refused, attempt, set_attempt};
-use self::change_builder::{Change, Election, Rules};
-pub use self::demote::demote;
-pub use self::leader_and_isr_updates::{Leaving, elect_leaderless, leave};
-pub use self::leader_election::{elect, elect_refused, elect_uncleanly, lead_as_preferred};
+use self::change_builder::{ChangeBuilder, ChangeRules, Election};
+pub use self::disk_demotion::demote;
+pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
+pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
 pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
 pub use self::replica_directories::{assign, assign_refused};
-pub use self::replica_log_reports::{Leaderless, take_reports};
-use crate::controller_state::{Machine, RulesOnce, TopicRules};
-use crate::decision::Draft;
+pub use self::replica_log_reports::{LeaderlessPartitions, take_reports};
+use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
+use crate::decision::ImageDraft;
 
 /// Changes partitions one after the other, and writes the records into a draft.
-struct Changing<'m> {
-    machine: &'m Machine,
-    rules: RulesOnce,
+struct PartitionUpdater<'m> {
+    state: &'m ControllerState,
+    rules: TopicRulesCache,
     /// This broker leads nothing from now on, whatever the image still says of it.
     gone: Option<BrokerId>,
     /// These replicas of the next partition are not elected, since a better one can be.
     passed_over: Replicas,
 }
 
-impl<'m> Changing<'m> {
-    fn new(machine: &'m Machine, gone: Option<BrokerId>) -> Self {
-        Self { machine, rules: RulesOnce::default(), gone, passed_over: Replicas::new() }
+impl<'m> PartitionUpdater<'m> {
+    fn new(state: &'m ControllerState, gone: Option<BrokerId>) -> Self {
+        Self { state, rules: TopicRulesCache::default(), gone, passed_over: Replicas::new() }
     }
 
     /// Makes the change that `want` asks for, with all that follows from it. Returns the record, which is in the draft
     /// already, or `None` if nothing changes.
     fn change(
         &mut self,
-        draft: &mut Draft,
+        draft: &mut ImageDraft,
         id: PartitionId,
-        want: impl FnOnce(&mut Change<'_>, TopicRules),
+        want: impl FnOnce(&mut ChangeBuilder<'_>, TopicRules),
     ) -> Option<PartitionChangeRecord> {
         let partition = draft.image().topics.partition(id)?.clone();
-        let topic = self.rules.of(self.machine, id)?;
+        let topic = self.rules.of(self.state, id)?;
         let image = draft.image();
-        let leaderless = self.machine.leaderless.borrow();
-        let rules = Rules {
-            comparison: &|| leaderless.comparison(self.machine, image, id, &partition, self.gone),
-            version: self.machine.image.metadata_version(),
-            keeps_eligible: self.machine.keeps_eligible(),
+        let leaderless = self.state.leaderless.borrow();
+        let rules = ChangeRules {
+            comparison: &|| leaderless.comparison(self.state, image, id, &partition, self.gone),
+            version: self.state.image.metadata_version(),
+            is_elr_enabled: self.state.is_elr_enabled(),
             min_isr: topic.min_isr,
             can_lead: &|broker| {
                 self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
             },
             default_directory: &|broker| default_directory(image, broker),
         };
-        let mut change = Change::of(&partition);
+        let mut change = ChangeBuilder::of(&partition);
         want(&mut change, topic);
         let record = change.into_record(id, &rules)?;
         draft.push(record.clone());

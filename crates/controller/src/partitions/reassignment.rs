@@ -16,10 +16,10 @@ use protocol::list_partition_reassignments_response::{
 };
 use record::BrokerId;
 
-use super::{Changing, can_lead};
+use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, too_many_records};
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, too_many_records};
 use crate::topics::check_assignment;
 
 pub fn reassign_refused(
@@ -39,11 +39,12 @@ pub fn reassign_refused(
 }
 
 pub fn reassign(
-    machine: &Machine,
+    state: &ControllerState,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
     let may_change_factor = request.allow_replication_factor_change;
-    let mut reassigning = Reassigning { changing: Changing::new(machine, None), draft: Draft::of(&machine.image) };
+    let mut reassigning =
+        Reassigner { updater: PartitionUpdater::new(state, None), draft: ImageDraft::of(&state.image) };
     let responses = request.topics.iter().map(|topic| ReassignableTopicResponse {
         name: topic.name.clone(),
         partitions: topic
@@ -53,14 +54,14 @@ pub fn reassign(
             .collect(),
         ..Default::default()
     });
-    let answer = AlterPartitionReassignmentsResponse {
+    let response = AlterPartitionReassignmentsResponse {
         // Kafka answers an empty request before it reads the other fields.
         allow_replication_factor_change: may_change_factor || request.topics.is_empty(),
         error_message: request.topics.is_empty().then(String::new),
         responses: responses.collect(),
         ..Default::default()
     };
-    Decision { draft: reassigning.draft, answer, note: None }
+    Decision { draft: reassigning.draft, response, note: None }
 }
 
 fn response(index: i32, outcome: Result<(), ApiError>) -> ReassignablePartitionResponse {
@@ -73,12 +74,12 @@ fn response(index: i32, outcome: Result<(), ApiError>) -> ReassignablePartitionR
     }
 }
 
-struct Reassigning<'m> {
-    changing: Changing<'m>,
-    draft: Draft,
+struct Reassigner<'m> {
+    updater: PartitionUpdater<'m>,
+    draft: ImageDraft,
 }
 
-impl Reassigning<'_> {
+impl Reassigner<'_> {
     fn one(&mut self, name: &str, wanted: &ReassignablePartition, may_change_factor: bool) -> Result<(), ApiError> {
         let index = wanted.partition_index;
         let unknown = |text: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
@@ -86,7 +87,7 @@ impl Reassigning<'_> {
         let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?.clone();
         let partition = topic.partitions.find(index);
         let partition = partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-        if !self.draft.has_room_for(1) {
+        if !self.draft.has_capacity_for(1) {
             return Err(too_many_records());
         }
         match &wanted.replicas {
@@ -102,7 +103,7 @@ impl Reassigning<'_> {
         target: &[i32],
         may_change_factor: bool,
     ) -> Result<(), ApiError> {
-        check_assignment(self.changing.machine, target, None)?;
+        check_assignment(self.updater.state, target, None)?;
         // If a reassignment is under way, the number of replicas that it will lead to counts.
         let present = partition.replicas.iter().filter(|broker| !partition.removing.contains(broker)).count();
         if !may_change_factor && target.len() != present {
@@ -121,7 +122,7 @@ impl Reassigning<'_> {
             // Replicas that an earlier reassignment was adding are still wanted.
             adding = partition.adding.iter().copied().filter(|broker| target.contains(broker)).collect();
         }
-        self.changing.change(&mut self.draft, id, |change, _| {
+        self.updater.change(&mut self.draft, id, |change, _| {
             change.replicas = target.iter().chain(&removing).copied().collect();
             (change.removing, change.adding) = (removing, adding);
         });
@@ -138,7 +139,7 @@ impl Reassigning<'_> {
         let isr: Replicas = partition.isr.iter().copied().filter(stays).collect();
         if isr.is_empty() {
             // Only new replicas are in sync, so an old one would have to lead without being in sync.
-            let rules = self.changing.rules.of(self.changing.machine, (topic.id, index));
+            let rules = self.updater.rules.of(self.updater.state, (topic.id, index));
             let image = self.draft.image();
             let leads = replicas.iter().any(|broker| can_lead(image, partition, *broker));
             if !(leads && rules.is_some_and(|rules| rules.is_unclean_allowed)) {
@@ -150,7 +151,7 @@ impl Reassigning<'_> {
                 return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
             }
         }
-        self.changing.change(&mut self.draft, (topic.id, index), |change, rules| {
+        self.updater.change(&mut self.draft, (topic.id, index), |change, rules| {
             (change.replicas, change.isr) = (replicas, isr);
             change.adding.clear();
             change.removing.clear();
@@ -182,10 +183,10 @@ pub fn list_reassignments_refused(
 }
 
 pub fn list_reassignments(
-    machine: &Machine,
+    state: &ControllerState,
     request: &ListPartitionReassignmentsRequest,
 ) -> Decision<ListPartitionReassignmentsResponse> {
-    let topics = &machine.image.topics;
+    let topics = &state.image.topics;
     let named = |topic: &protocol::list_partition_reassignments_request::ListPartitionReassignmentsTopics| {
         let found = topics.by_name(&topic.name)?;
         let ongoing = topic.partition_indexes.iter().filter_map(|index| ongoing(found, *index));

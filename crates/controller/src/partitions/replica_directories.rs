@@ -9,34 +9,37 @@ use protocol::assign_replicas_to_dirs_response::{
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 
-use super::Changing;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft};
+use super::PartitionUpdater;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft};
 
 pub fn assign_refused(_: &AssignReplicasToDirsRequest, code: ErrorCode) -> AssignReplicasToDirsResponse {
     AssignReplicasToDirsResponse { error_code: code.code(), ..Default::default() }
 }
 
-pub fn assign(machine: &Machine, request: &AssignReplicasToDirsRequest) -> Decision<AssignReplicasToDirsResponse> {
-    if !machine.image.metadata_version().has_directories() {
+pub fn assign(
+    state: &ControllerState,
+    request: &AssignReplicasToDirsRequest,
+) -> Decision<AssignReplicasToDirsResponse> {
+    if !state.image.metadata_version().has_directories() {
         return Decision::nothing(assign_refused(request, ErrorCode::UnsupportedVersion));
     }
     let id = BrokerId(request.broker_id);
-    if let Err(error) = machine.check_broker_epoch(id, request.broker_epoch) {
+    if let Err(error) = state.check_broker_epoch(id, request.broker_epoch) {
         return Decision::nothing(assign_refused(request, error.code));
     }
-    let mut draft = Draft::of(&machine.image);
-    let mut changing = Changing::new(machine, None);
+    let mut draft = ImageDraft::of(&state.image);
+    let mut updater = PartitionUpdater::new(state, None);
     let mut directories = Vec::new();
     for directory in &request.directories {
-        let is_online = machine.image.brokers.find(id).is_some_and(|broker| broker.has_online(directory.id));
-        changing.gone = (!is_online).then_some(id);
+        let is_online = state.image.brokers.find(id).is_some_and(|broker| broker.has_online(directory.id));
+        updater.gone = (!is_online).then_some(id);
         let mut topics = Vec::new();
         for topic in &directory.topics {
             let mut partitions = Vec::new();
             for partition in &topic.partitions {
                 let partition_id = (TopicId(topic.topic_id.0), partition.partition_index);
-                let assigned = assign_one(&mut changing, &mut draft, id, partition_id, directory.id);
+                let assigned = assign_one(&mut updater, &mut draft, id, partition_id, directory.id);
                 partitions.push(PartitionData {
                     partition_index: partition.partition_index,
                     error_code: assigned.err().unwrap_or(ErrorCode::None).code(),
@@ -47,13 +50,13 @@ pub fn assign(machine: &Machine, request: &AssignReplicasToDirsRequest) -> Decis
         }
         directories.push(DirectoryData { id: directory.id, topics, ..Default::default() });
     }
-    let answer = AssignReplicasToDirsResponse { directories, ..Default::default() };
-    Decision { draft, answer, note: None }
+    let response = AssignReplicasToDirsResponse { directories, ..Default::default() };
+    Decision { draft, response, note: None }
 }
 
 fn assign_one(
-    changing: &mut Changing<'_>,
-    draft: &mut Draft,
+    updater: &mut PartitionUpdater<'_>,
+    draft: &mut ImageDraft,
     broker: BrokerId,
     id: PartitionId,
     directory: Uuid,
@@ -63,15 +66,15 @@ fn assign_one(
     if !partition.replicas.contains(&broker) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let gone = changing.gone;
-    changing.change(draft, id, |change, rules| {
+    let gone = updater.gone;
+    updater.change(draft, id, |change, rules| {
         change.moved = Some((broker, directory));
         change.isr.retain(|member| gone != Some(*member));
         change.election = rules.election();
     });
     if draft.image().topics.partition(id).is_some_and(|partition| partition.leader.is_none()) {
         // In its new directory the replica may be able to lead.
-        changing.change(draft, id, |change, rules| change.election = rules.election());
+        updater.change(draft, id, |change, rules| change.election = rules.election());
     }
     Ok(())
 }

@@ -9,14 +9,14 @@ use metadata::replica_log::{LogReport, ReplicaLog};
 use metadata::{Image, Partition, PartitionId};
 use record::{BrokerId, LeaderEpoch};
 
-use super::log_comparison::{Candidate, Comparison};
-use super::{Changing, can_lead};
-use crate::controller_state::Machine;
-use crate::decision::Draft;
+use super::log_comparison::{Candidate, LogComparison};
+use super::{PartitionUpdater, can_lead};
+use crate::controller_state::ControllerState;
+use crate::decision::ImageDraft;
 
 /// The reports of all partitions that have no leader.
 #[derive(Default)]
-pub struct Leaderless(BTreeMap<PartitionId, Reports>);
+pub struct LeaderlessPartitions(BTreeMap<PartitionId, Reports>);
 
 struct Reports {
     leader_epoch: LeaderEpoch,
@@ -29,17 +29,17 @@ struct Reports {
     warned_at: Option<Instant>,
 }
 
-impl Leaderless {
+impl LeaderlessPartitions {
     /// What there is to compare. `None` if a running replica cannot be asked, because its broker is Kafka or an older
     /// release: then Kafka's rule elects.
     pub(super) fn comparison<'a>(
         &'a self,
-        machine: &Machine,
+        state: &ControllerState,
         image: &Image,
         id: PartitionId,
         partition: &Partition,
         gone: Option<BrokerId>,
-    ) -> Option<Comparison<'a>> {
+    ) -> Option<LogComparison<'a>> {
         let reports = self.0.get(&id).filter(|reports| reports.leader_epoch == partition.leader_epoch);
         let registered = partition.replicas.iter().filter_map(|replica| image.brokers.find(*replica));
         if !registered.clone().any(|broker| broker.reports_logs()) {
@@ -65,10 +65,10 @@ impl Leaderless {
         let last_leader = partition.last_known_elr.first().or(partition.isr.first()).copied();
         // `ottla quorum recover` names no last leader. Its operator has said already that disks are gone for good.
         let are_in_place = last_leader.is_none() || candidates.iter().all(|candidate| candidate.is_in_place);
-        let wait = machine.options.times.election_wait;
-        Some(Comparison {
+        let wait = state.options.times.election_wait;
+        Some(LogComparison {
             is_complete: candidates.len() == partition.replicas.len() && are_in_place,
-            is_wait_over: reports.and_then(|it| it.waits_since).is_some_and(|since| since + wait <= machine.now),
+            is_wait_over: reports.and_then(|it| it.waits_since).is_some_and(|since| since + wait <= state.now),
             candidates,
             lacks_report,
             last_leader,
@@ -88,31 +88,37 @@ fn is_leaderless_in(image: &Image, id: PartitionId, epoch: LeaderEpoch) -> bool 
 }
 
 /// Keeps the reports of a heartbeat, and elects the leaders that they allow.
-pub fn take_reports(machine: &Machine, draft: &mut Draft, broker: BrokerId, epoch: i64, mut reports: Vec<LogReport>) {
-    let image = &machine.image;
+pub fn take_reports(
+    state: &ControllerState,
+    draft: &mut ImageDraft,
+    broker: BrokerId,
+    epoch: i64,
+    mut reports: Vec<LogReport>,
+) {
+    let image = &state.image;
     reports.retain(|report| is_leaderless_in(image, report.partition, report.leader_epoch));
     let reported: Vec<PartitionId> = reports.iter().map(|report| report.partition).collect();
     {
-        let mut leaderless = machine.leaderless.borrow_mut();
+        let mut leaderless = state.leaderless.borrow_mut();
         leaderless.0.retain(|id, known| is_leaderless_in(image, *id, known.leader_epoch));
-        reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report, machine.now));
+        reports.into_iter().for_each(|report| leaderless.insert(broker, epoch, report, state.now));
     }
-    let mut changing = Changing::new(machine, None);
+    let mut updater = PartitionUpdater::new(state, None);
     for id in &reported {
-        changing.change(draft, *id, |change, rules| change.election = rules.election());
+        updater.change(draft, *id, |change, rules| change.election = rules.election());
     }
-    wait_for_the_rest(machine, draft.image(), &reported);
+    wait_for_absent_replicas(state, draft.image(), &reported);
 }
 
 /// Begins the wait for partitions that still have no leader, and tells the operator what they wait for.
-fn wait_for_the_rest(machine: &Machine, image: &Image, reported: &[PartitionId]) {
-    let mut leaderless = machine.leaderless.borrow_mut();
+fn wait_for_absent_replicas(state: &ControllerState, image: &Image, reported: &[PartitionId]) {
+    let mut leaderless = state.leaderless.borrow_mut();
     let (mut waiting, mut blocked) = (Warning::default(), Warning::default());
     for &id in reported {
         let Some(partition) = image.topics.partition(id).filter(|partition| partition.leader.is_none()) else {
             continue;
         };
-        let Some(comparison) = leaderless.comparison(machine, image, id, partition, None) else { continue };
+        let Some(comparison) = leaderless.comparison(state, image, id, partition, None) else { continue };
         let has_trusted = comparison.trusted().is_some();
         let is_undecided = comparison.lacks_report || comparison.candidates.is_empty();
         let is_here =
@@ -120,12 +126,12 @@ fn wait_for_the_rest(machine: &Machine, image: &Image, reported: &[PartitionId])
         let absent: Vec<BrokerId> = partition.replicas.iter().copied().filter(|replica| !is_here(replica)).collect();
         let reports = leaderless.0.get_mut(&id).expect("the heartbeat has just reported it");
         if has_trusted != reports.waits_since.is_some() {
-            (reports.waits_since, reports.warned_at) = (has_trusted.then_some(machine.now), None);
+            (reports.waits_since, reports.warned_at) = (has_trusted.then_some(state.now), None);
         }
         // The first broker that is back is often not eligible, and the others follow within moments.
-        let is_early = !has_trusted && machine.now < reports.first_reported_at + machine.options.times.election_wait;
-        if !is_undecided && !is_early && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= machine.now) {
-            reports.warned_at = Some(machine.now);
+        let is_early = !has_trusted && state.now < reports.first_reported_at + state.options.times.election_wait;
+        if !is_undecided && !is_early && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= state.now) {
+            reports.warned_at = Some(state.now);
             if has_trusted { &mut waiting } else { &mut blocked }.add(id, absent);
         }
     }
@@ -134,7 +140,7 @@ fn wait_for_the_rest(machine: &Machine, image: &Image, reported: &[PartitionId])
             partition,
             partitions,
             ?brokers,
-            wait_ms = machine.options.times.election_wait.as_millis() as u64,
+            wait_ms = state.options.times.election_wait.as_millis() as u64,
             "the leader election waits for the replicas on these brokers, whose logs may have more records"
         );
     }

@@ -5,34 +5,34 @@ use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
 
-use super::test_controller::{World, heartbeat, registration};
+use super::test_controller::{TestController, heartbeat, registration};
 use crate::brokers::{self, OldProcess};
-use crate::mutation_quota::Allowance;
+use crate::mutation_quota::MutationQuota;
 use crate::topics;
 
 const STOPPING: BrokerId = BrokerId(3);
 
-fn register(world: &mut World, broker: BrokerId, incarnation: u64) -> i16 {
+fn register(world: &mut TestController, broker: BrokerId, incarnation: u64) -> i16 {
     let request = registration(broker, incarnation, -1);
-    world.carry_out(brokers::register(&world.machine, &request, OldProcess::MayLive)).error_code
+    world.execute(brokers::register(&world.state, &request, OldProcess::MaybeAlive)).error_code
 }
 
 /// Sends a heartbeat, and returns whether the broker may stop.
-fn send_heartbeat(world: &mut World, broker: BrokerId, want_shut_down: bool) -> bool {
+fn send_heartbeat(world: &mut TestController, broker: BrokerId, want_shut_down: bool) -> bool {
     let request = BrokerHeartbeatRequest { want_shut_down, ..heartbeat(world, broker) };
-    world.machine.sessions.heard(broker, request.broker_epoch, &world.machine.image, world.machine.now);
-    world.carry_out(brokers::heartbeat(&world.machine, &request)).should_shut_down
+    world.state.sessions.on_heartbeat(broker, request.broker_epoch, &world.state.image, world.state.now);
+    world.execute(brokers::heartbeat(&world.state, &request)).should_shut_down
 }
 
-fn create_with_three_replicas(world: &mut World, name: &str) -> i16 {
+fn create_with_three_replicas(world: &mut TestController, name: &str) -> i16 {
     let topic = CreatableTopic { name: name.into(), num_partitions: 3, replication_factor: 3, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    world.carry_out(topics::create(&world.machine, &request, &Allowance::default())).topics[0].error_code
+    world.execute(topics::create(&world.state, &request, &MutationQuota::default())).topics[0].error_code
 }
 
 /// Three brokers, of which one has led a partition and has begun its controlled shutdown.
-fn during_a_shutdown() -> World {
-    let mut world = World::new();
+fn during_a_shutdown() -> TestController {
+    let mut world = TestController::new();
     for broker in (1..=3).map(BrokerId) {
         assert_eq!(register(&mut world, broker, 1), 0);
         send_heartbeat(&mut world, broker, false);
@@ -42,7 +42,7 @@ fn during_a_shutdown() -> World {
     world
 }
 
-fn finish_the_shutdown(world: &mut World) {
+fn finish_the_shutdown(world: &mut TestController) {
     send_heartbeat(world, BrokerId(1), false);
     send_heartbeat(world, BrokerId(2), false);
     assert!(send_heartbeat(world, STOPPING, true));
@@ -54,7 +54,7 @@ fn a_broker_gets_no_replicas_while_it_shuts_down_but_again_once_it_has_stopped()
     assert_eq!(create_with_three_replicas(&mut world, "during"), ErrorCode::InvalidReplicationFactor.code());
     finish_the_shutdown(&mut world);
     assert_eq!(create_with_three_replicas(&mut world, "after"), 0);
-    for (_, partition) in world.machine.image.topics.by_name("after").unwrap().partitions.iter() {
+    for (_, partition) in world.state.image.topics.by_name("after").unwrap().partitions.iter() {
         assert!(partition.replicas.contains(&STOPPING) && !partition.isr.contains(&STOPPING), "{partition:?}");
     }
 }

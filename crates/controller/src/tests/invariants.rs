@@ -5,23 +5,23 @@ use std::collections::BTreeSet;
 use metadata::{Image, Partition, PartitionId, Replicas};
 use record::BrokerId;
 
-use crate::controller_state::Machine;
+use crate::controller_state::ControllerState;
 use crate::partitions::can_lead;
 
 /// Compares the state after a decision with the one before it.
-pub fn check(machine: &Machine, before: &Image) {
-    for topic in machine.image.topics.iter() {
+pub fn check(state: &ControllerState, before: &Image) {
+    for topic in state.image.topics.iter() {
         for (index, partition) in topic.partitions.iter() {
             let id = (topic.id, index);
             let old = before.topics.partition(id);
-            check_one(machine, id, partition, old.map(|old| &**old));
+            check_one(state, id, partition, old.map(|old| &**old));
         }
     }
 }
 
-fn check_one(machine: &Machine, id: PartitionId, partition: &Partition, before: Option<&Partition>) {
+fn check_one(state: &ControllerState, id: PartitionId, partition: &Partition, before: Option<&Partition>) {
     let context = || format!("{} {}: {partition:?}, before {before:?}", id.0, id.1);
-    let image = &machine.image;
+    let image = &state.image;
     let all = |brokers: &Replicas, is: &dyn Fn(&BrokerId) -> bool| brokers.iter().all(is);
     let are_unlike = |brokers: &Replicas| brokers.iter().collect::<BTreeSet<_>>().len() == brokers.len();
     let lists = [&partition.replicas, &partition.isr, &partition.elr, &partition.adding, &partition.removing];
@@ -46,7 +46,7 @@ fn check_one(machine: &Machine, id: PartitionId, partition: &Partition, before: 
     assert!(partition.partition_epoch > before.partition_epoch, "{}", context());
     assert!(partition.leader_epoch >= before.leader_epoch, "{}", context());
     assert!(partition.leader == before.leader || partition.leader_epoch > before.leader_epoch, "{}", context());
-    let min_isr = machine.topic_rules(id.0).expect("it is there").min_isr.min(partition.replicas.len());
-    let is_enough = machine.keeps_eligible() && partition.isr.len() >= min_isr;
+    let min_isr = state.topic_rules(id.0).expect("it is there").min_isr.min(partition.replicas.len());
+    let is_enough = state.is_elr_enabled() && partition.isr.len() >= min_isr;
     assert!(!is_enough || partition.elr.is_empty(), "{} of {min_isr} are in sync: {}", partition.isr.len(), context());
 }

@@ -14,7 +14,7 @@ struct Outcomes {
     before: Partition,
     ours: Partition,
     theirs: Partition,
-    keeps_eligible: bool,
+    is_elr_enabled: bool,
     /// How many replicas the first partition of the topic has, before and after.
     of_first: [usize; 2],
 }
@@ -23,11 +23,11 @@ struct Outcomes {
 type Difference = (&'static str, fn(&Outcomes) -> bool);
 
 /// The differences that are on purpose.
-const ON_PURPOSE: &[Difference] = &[
+const INTENDED: &[Difference] = &[
     // With the feature switched off, Kafka forgets who may lead a partition that has no leader just then.
-    ("*", |Outcomes { ours, theirs, keeps_eligible, .. }| {
+    ("*", |Outcomes { ours, theirs, is_elr_enabled, .. }| {
         let epoch = ours.partition_epoch;
-        !keeps_eligible && *ours == Partition { elr: ours.elr.clone(), partition_epoch: epoch, ..theirs.clone() }
+        !is_elr_enabled && *ours == Partition { elr: ours.elr.clone(), partition_epoch: epoch, ..theirs.clone() }
     }),
     // Kafka derives the minimum of every in-sync set from the topic's first partition, also where another one has more
     // replicas. The leader of that one does not.
@@ -74,13 +74,13 @@ const ON_PURPOSE: &[Difference] = &[
 pub struct Differences {
     pub found: Vec<String>,
     /// Whether there were differences on purpose. The answers differ then, too.
-    pub has_excused: bool,
+    pub has_intended: bool,
 }
 
 /// Compares the partitions and brokers that Kafka's records would lead to with those that this controller has.
 pub fn of_records(name: &str, theirs: &[MetadataRecord], before: &Image, ours: &Image) -> Differences {
     let mut differences = Differences::default();
-    let keeps_eligible = before.features.level(ELIGIBLE_LEADER_REPLICAS).is_some();
+    let is_elr_enabled = before.features.level(ELIGIBLE_LEADER_REPLICAS).is_some();
     let mut after = before.clone();
     for record in theirs {
         after.apply(record.clone(), &mut Delta::default()).expect("Kafka's records fit");
@@ -90,13 +90,13 @@ pub fn of_records(name: &str, theirs: &[MetadataRecord], before: &Image, ours: &
         let of = |image: &Image| image.topics.partition(id).map(|partition| sorted(partition)).unwrap_or_default();
         let replicas = |image: &Image| image.topics.partition((id.0, 0)).map_or(0, |first| first.replicas.len());
         let of_first = [before, ours].map(replicas);
-        let outcomes = Outcomes { before: of(before), ours: of(ours), theirs: of(&after), keeps_eligible, of_first };
-        let is_on_purpose = || ON_PURPOSE.iter().any(|(of, is)| [name, "*"].contains(of) && is(&outcomes));
+        let outcomes = Outcomes { before: of(before), ours: of(ours), theirs: of(&after), is_elr_enabled, of_first };
+        let is_intended = || INTENDED.iter().any(|(of, is)| [name, "*"].contains(of) && is(&outcomes));
         if outcomes.ours == outcomes.theirs {
             continue;
         }
-        if is_on_purpose() {
-            differences.has_excused = true;
+        if is_intended() {
+            differences.has_intended = true;
         } else {
             let Outcomes { before, ours, theirs, .. } = &outcomes;
             differences.found.push(format!(

@@ -16,37 +16,37 @@ use record::{BrokerId, Offset};
 
 use super::jars;
 use super::kafka_differences::{self, Differences};
-use crate::controller_state::{ELIGIBLE_LEADER_REPLICAS, Machine};
+use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
 
 pub struct Kafka {
     java: Child,
-    asking: BufWriter<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    requests: BufWriter<ChildStdin>,
+    responses: BufReader<ChildStdout>,
     /// The offset of the next record.
     next_offset: Offset,
-    decided: Option<Decided>,
+    decided: Option<KafkaDecision>,
     /// How often each kind of request was answered alike, by the name of the code.
     alike: BTreeMap<String, usize>,
     differences: Vec<String>,
-    stumbles: usize,
+    failures: usize,
     /// Whether Kafka has stumbled in the present cluster.
-    has_stumbled: bool,
+    has_failed: bool,
 }
 
 /// What Kafka would answer and write.
 #[derive(Debug)]
-struct Decided {
+struct KafkaDecision {
     code: i16,
     response: Vec<u8>,
     records: Vec<MetadataRecord>,
 }
 
-pub struct Answered<'a, Q: Request> {
+pub struct OurDecision<'a, Q: Request> {
     pub request: &'a Q,
-    pub answer: &'a Q::Response,
+    pub response: &'a Q::Response,
     pub code: i16,
     pub before: &'a Image,
-    pub after: &'a Machine,
+    pub after: &'a ControllerState,
 }
 
 /// Returns `None`, and prints the reason, if Java or Kafka's jars are missing.
@@ -59,18 +59,18 @@ pub fn start() -> Option<Kafka> {
         .stdout(Stdio::piped())
         .spawn()
         .expect("java was there a moment ago");
-    let asking = BufWriter::new(java.stdin.take().expect("piped"));
-    let answers = BufReader::new(java.stdout.take().expect("piped"));
+    let requests = BufWriter::new(java.stdin.take().expect("piped"));
+    let responses = BufReader::new(java.stdout.take().expect("piped"));
     Some(Kafka {
         java,
-        asking,
-        answers,
+        requests,
+        responses,
         next_offset: Offset(0),
         decided: None,
         alike: BTreeMap::new(),
         differences: Vec::new(),
-        stumbles: 0,
-        has_stumbled: false,
+        failures: 0,
+        has_failed: false,
     })
 }
 
@@ -90,15 +90,15 @@ fn compile(jars: &Path) -> PathBuf {
 
 impl Kafka {
     /// Begins a new cluster with its first records.
-    pub fn begin(&mut self, machine: &Machine, records: &[Bytes]) {
-        self.next_offset = Offset(machine.next_offset.value() - records.len() as i64);
-        self.has_stumbled = false;
+    pub fn begin(&mut self, state: &ControllerState, records: &[Bytes]) {
+        self.next_offset = Offset(state.next_offset.value() - records.len() as i64);
+        self.has_failed = false;
         self.send(b"B");
         self.replay(records);
     }
 
     fn send(&mut self, bytes: &[u8]) {
-        self.asking.write_all(bytes).expect("Java reads its questions");
+        self.requests.write_all(bytes).expect("Java reads its questions");
     }
 
     fn send_sized(&mut self, bytes: &[u8]) {
@@ -106,10 +106,10 @@ impl Kafka {
         self.send(bytes);
     }
 
-    fn send_place(&mut self, machine: &Machine) {
-        assert_eq!(self.next_offset, machine.next_offset);
-        self.send(&machine.now.0.to_be_bytes());
-        self.send(&machine.next_offset.value().to_be_bytes());
+    fn send_place(&mut self, state: &ControllerState) {
+        assert_eq!(self.next_offset, state.next_offset);
+        self.send(&state.now.0.to_be_bytes());
+        self.send(&state.next_offset.value().to_be_bytes());
     }
 
     /// Has Kafka read these records. Its process ends if one of them does not fit.
@@ -118,19 +118,19 @@ impl Kafka {
         self.send(&self.next_offset.value().to_be_bytes());
         self.send(&(records.len() as u32).to_be_bytes());
         records.iter().for_each(|record| self.send_sized(record));
-        self.asking.flush().expect("Java reads its questions");
-        let fault = text(&mut self.answers);
+        self.requests.flush().expect("Java reads its questions");
+        let fault = text(&mut self.responses);
         let read = || records.iter().map(|value| MetadataRecord::decode(value)).collect::<Vec<_>>();
         assert!(fault.is_empty(), "Kafka cannot replay this: {fault}: {:#?}", read());
         self.next_offset += records.len() as i64;
     }
 
-    pub fn ask<Q: Request>(&mut self, machine: &Machine, request: &Q) {
+    pub fn request<Q: Request>(&mut self, state: &ControllerState, request: &Q) {
         let version = *Q::VERSIONS.end();
         let mut bytes = Vec::new();
         request.encode(version, &mut bytes).expect("the newest version has every field");
         self.send(b"Q");
-        self.send_place(machine);
+        self.send_place(state);
         self.send(&Q::KEY.code().to_be_bytes());
         self.send(&version.to_be_bytes());
         self.send_sized(&bytes);
@@ -138,55 +138,55 @@ impl Kafka {
     }
 
     /// Asks Kafka for a periodic task. `id` is the broker that the task is about, if any.
-    pub fn ask_task(&mut self, machine: &Machine, name: &str, id: Option<BrokerId>) {
+    pub fn request_task(&mut self, state: &ControllerState, name: &str, id: Option<BrokerId>) {
         self.send(b"F");
-        self.send_place(machine);
+        self.send_place(state);
         self.send_sized(name.as_bytes());
         self.send(&id.map_or(-1, |id| id.value()).to_be_bytes());
         self.read_decision();
     }
 
     fn read_decision(&mut self) {
-        self.asking.flush().expect("Java reads its questions");
-        let code = number(&mut self.answers) as u32 as i32 as i16;
-        let response = sized(&mut self.answers);
-        let count = number(&mut self.answers);
-        let record = |_| MetadataRecord::decode(&sized(&mut self.answers)).expect("Kafka writes whole records");
+        self.requests.flush().expect("Java reads its questions");
+        let code = number(&mut self.responses) as u32 as i32 as i16;
+        let response = sized(&mut self.responses);
+        let count = number(&mut self.responses);
+        let record = |_| MetadataRecord::decode(&sized(&mut self.responses)).expect("Kafka writes whole records");
         let records = (0..count).map(record).collect();
-        self.decided = Some(Decided { code, response, records });
+        self.decided = Some(KafkaDecision { code, response, records });
     }
 
     /// Compares this controller's decision with the one that Kafka was asked for.
-    pub fn compare<Q: Request>(&mut self, answered: Answered<'_, Q>) {
-        let Answered { request, answer, code, before, after } = answered;
+    pub fn compare<Q: Request>(&mut self, ours: OurDecision<'_, Q>) {
+        let OurDecision { request, response, code, before, after } = ours;
         let decided = self.decided.take().expect("it was asked");
         let named = |code: i16| ErrorCode::from_code(code).map_or("?", ErrorCode::name);
         if decided.code == ErrorCode::UnknownServerError.code() {
             // Kafka 4.4 does not take a topic out of its index of directories if nobody was in sync with it when it was deleted,
             // and stumbles over that once the directory fails.
-            self.stumbles += 1;
-            self.has_stumbled = true;
+            self.failures += 1;
+            self.has_failed = true;
         }
-        if self.has_stumbled {
+        if self.has_failed {
             return; // Kafka's state beside its records is wrong from now on.
         }
-        let Differences { mut found, has_excused } =
+        let Differences { mut found, has_intended } =
             kafka_differences::of_records(Q::NAME, &decided.records, before, &after.image);
         if code != decided.code {
             found.push(format!("{} and not {}", named(code), named(decided.code)));
         } else if Q::NAME == "ElectLeadersRequest" && before.features.level(ELIGIBLE_LEADER_REPLICAS).is_none() {
             // Kafka answers that it has elected a leader where it has only forgotten the eligible replicas.
-        } else if code == 0 && !has_excused {
+        } else if code == 0 && !has_intended {
             let theirs = Q::Response::decode(*Q::Response::VERSIONS.end(), &decided.response).expect("Kafka wrote it");
-            found.extend(kafka_differences::of_text(&format!("{answer:#?}"), &format!("{theirs:#?}")));
+            found.extend(kafka_differences::of_text(&format!("{response:#?}"), &format!("{theirs:#?}")));
         }
         self.differences.extend(found.into_iter().map(|found| format!("{}: {found}\n    {request:?}", Q::NAME)));
         *self.alike.entry(format!("{} {}", Q::NAME, named(code))).or_default() += 1;
     }
 
-    pub fn compare_task(&mut self, name: &str, before: &Image, after: &Machine) {
+    pub fn compare_task(&mut self, name: &str, before: &Image, after: &ControllerState) {
         let decided = self.decided.take().expect("it was asked");
-        if self.has_stumbled {
+        if self.has_failed {
             return;
         }
         let Differences { found, .. } = kafka_differences::of_records(name, &decided.records, before, &after.image);
@@ -197,11 +197,11 @@ impl Kafka {
     /// Asserts that Kafka has the same image of the whole log.
     pub fn compare_image(&mut self, image: &Image) {
         self.send(b"I");
-        self.asking.flush().expect("Java reads its questions");
-        let count = number(&mut self.answers);
-        let theirs: Vec<Bytes> = (0..count).map(|_| sized(&mut self.answers).into()).collect();
-        let keeps_eligible = image.features.level(ELIGIBLE_LEADER_REPLICAS).is_some();
-        let shown = |value: &Bytes| shown(MetadataRecord::decode(value).unwrap(), keeps_eligible);
+        self.requests.flush().expect("Java reads its questions");
+        let count = number(&mut self.responses);
+        let theirs: Vec<Bytes> = (0..count).map(|_| sized(&mut self.responses).into()).collect();
+        let is_elr_enabled = image.features.level(ELIGIBLE_LEADER_REPLICAS).is_some();
+        let shown = |value: &Bytes| shown(MetadataRecord::decode(value).unwrap(), is_elr_enabled);
         let all = |values: &[Bytes]| values.iter().map(shown).collect::<BTreeSet<String>>();
         let ours: Vec<Bytes> = metadata::batches(image.clone()).flatten().collect();
         let (ours, theirs) = (all(&ours), all(&theirs));
@@ -211,19 +211,19 @@ impl Kafka {
 
     /// Asserts that there were no differences. Returns how often both decided alike, by request and error code.
     pub fn finish(mut self) -> BTreeMap<String, usize> {
-        drop(self.asking);
+        drop(self.requests);
         assert!(self.java.wait().expect("java ends").success());
         let (count, first) = (self.differences.len(), self.differences.iter().take(12).cloned().collect::<Vec<_>>());
         assert!(count == 0, "{count} differences\n{}", first.join("\n\n"));
         let decided: usize = self.alike.values().sum();
-        assert!(self.stumbles * 1000 < decided, "Kafka has failed {} times of {decided}", self.stumbles);
+        assert!(self.failures * 1000 < decided, "Kafka has failed {} times of {decided}", self.failures);
         self.alike
     }
 }
 
 /// Kafka keeps features, endpoints and eligible replicas in the order of hash maps. While the feature is off, its
 /// snapshots have no eligible replicas. They never have Ottla's own tagged fields.
-fn shown(mut record: MetadataRecord, keeps_eligible: bool) -> String {
+fn shown(mut record: MetadataRecord, is_elr_enabled: bool) -> String {
     match &mut record {
         MetadataRecord::FeatureLevel(record) => record.unknown_tagged_fields.clear(),
         MetadataRecord::Partition(record) => record.unknown_tagged_fields.clear(),
@@ -231,7 +231,7 @@ fn shown(mut record: MetadataRecord, keeps_eligible: bool) -> String {
     }
     match &mut record {
         MetadataRecord::RegisterBroker(record) => record.features.sort_by(|one, other| one.name.cmp(&other.name)),
-        MetadataRecord::Partition(record) if !keeps_eligible => {
+        MetadataRecord::Partition(record) if !is_elr_enabled => {
             (record.eligible_leader_replicas, record.last_known_elr) = (None, None);
         }
         MetadataRecord::Partition(record) => record.eligible_leader_replicas.iter_mut().for_each(|elr| elr.sort()),
@@ -240,18 +240,18 @@ fn shown(mut record: MetadataRecord, keeps_eligible: bool) -> String {
     format!("{record:?}")
 }
 
-fn number(answers: &mut impl Read) -> usize {
+fn number(responses: &mut impl Read) -> usize {
     let mut number = [0; 4];
-    answers.read_exact(&mut number).expect("an answer from Java (its stderr is above)");
+    responses.read_exact(&mut number).expect("an answer from Java (its stderr is above)");
     u32::from_be_bytes(number) as usize
 }
 
-fn sized(answers: &mut impl Read) -> Vec<u8> {
-    let mut bytes = vec![0; number(answers)];
-    answers.read_exact(&mut bytes).expect("an answer from Java (its stderr is above)");
+fn sized(responses: &mut impl Read) -> Vec<u8> {
+    let mut bytes = vec![0; number(responses)];
+    responses.read_exact(&mut bytes).expect("an answer from Java (its stderr is above)");
     bytes
 }
 
-fn text(answers: &mut impl Read) -> String {
-    String::from_utf8(sized(answers)).expect("UTF-8 from Java")
+fn text(responses: &mut impl Read) -> String {
+    String::from_utf8(sized(responses)).expect("UTF-8 from Java")
 }

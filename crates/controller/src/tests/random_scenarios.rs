@@ -19,29 +19,29 @@ use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest}
 use protocol::{Request, Uuid};
 use record::BrokerId;
 
-use super::kafka_process::{Answered, Kafka};
-use super::test_controller::{World, directories, heartbeat, registration};
+use super::kafka_process::{Kafka, OurDecision};
+use super::test_controller::{TestController, directories, heartbeat, registration};
 use super::{invariants, kafka_process};
 use crate::brokers::{self, OldProcess};
-use crate::configs::{Sender, alter_incrementally};
-use crate::controller_state::Machine;
-use crate::controller_state::tests::Seeded;
+use crate::configs::{RequestOrigin, alter_incrementally};
+use crate::controller_state::ControllerState;
+use crate::controller_state::tests::SeededRng;
 use crate::decision::Decision;
-use crate::mutation_quota::Allowance;
+use crate::mutation_quota::MutationQuota;
 use crate::partitions::can_lead;
 use crate::{features, partitions, producer_ids, topics};
 
 const BROKERS: i32 = 5;
 const STEPS: usize = 150;
 
-struct Life<'k> {
-    world: World,
-    rng: Seeded,
+struct Scenario<'k> {
+    world: TestController,
+    rng: SeededRng,
     incarnations: u64,
     kafka: Option<&'k mut Kafka>,
 }
 
-impl Life<'_> {
+impl Scenario<'_> {
     fn below(&self, bound: usize) -> usize {
         (self.rng.next_u64() % bound.max(1) as u64) as usize
     }
@@ -60,56 +60,61 @@ impl Life<'_> {
     }
 
     fn topic(&self) -> Option<String> {
-        let topics = &self.world.machine.image.topics;
+        let topics = &self.world.state.image.topics;
         topics.iter().nth(self.below(topics.len())).map(|topic| topic.name.to_string())
     }
 
     fn partition(&self) -> Option<(String, PartitionId, Partition)> {
         let name = self.topic()?;
-        let topic = self.world.machine.image.topics.by_name(&name)?;
+        let topic = self.world.state.image.topics.by_name(&name)?;
         let (index, partition) = topic.partitions.iter().nth(self.below(topic.partitions.len()))?;
         Some((name, (topic.id, index), (**partition).clone()))
     }
 
     /// Carries out a decision that Kafka is not asked for. It only reads the records.
-    fn carry_out<A>(&mut self, decide: impl Fn(&Machine) -> Decision<A>) -> A {
-        let before = self.world.machine.image.clone();
-        let answer = self.world.carry_out(decide(&self.world.machine));
+    fn execute<A>(&mut self, decide: impl Fn(&ControllerState) -> Decision<A>) -> A {
+        let before = self.world.state.image.clone();
+        let response = self.world.execute(decide(&self.world.state));
         if let Some(kafka) = &mut self.kafka {
             kafka.replay(&self.world.written);
         }
-        invariants::check(&self.world.machine, &before);
-        answer
+        invariants::check(&self.world.state, &before);
+        response
     }
 
     /// Sends a request to this controller and to Kafka's.
-    fn ask<Q: Request>(
+    fn send<Q: Request>(
         &mut self,
         request: &Q,
-        decide: impl Fn(&Machine, &Q) -> Decision<Q::Response>,
+        decide: impl Fn(&ControllerState, &Q) -> Decision<Q::Response>,
         code: impl Fn(&Q::Response) -> i16,
     ) -> Q::Response {
         if let Some(kafka) = &mut self.kafka {
-            kafka.ask(&self.world.machine, request);
+            kafka.request(&self.world.state, request);
         }
-        let before = self.world.machine.image.clone();
-        let answer = self.carry_out(|machine| decide(machine, request));
+        let before = self.world.state.image.clone();
+        let response = self.execute(|state| decide(state, request));
         if let Some(kafka) = &mut self.kafka {
-            let after = &self.world.machine;
-            kafka.compare(Answered { request, answer: &answer, code: code(&answer), before: &before, after });
+            let after = &self.world.state;
+            kafka.compare(OurDecision { request, response: &response, code: code(&response), before: &before, after });
         }
-        answer
+        response
     }
 
     /// Carries out a periodic task in this controller and in Kafka's.
-    fn task<A>(&mut self, name: &'static str, broker: Option<BrokerId>, decide: impl Fn(&Machine) -> Decision<A>) {
+    fn task<A>(
+        &mut self,
+        name: &'static str,
+        broker: Option<BrokerId>,
+        decide: impl Fn(&ControllerState) -> Decision<A>,
+    ) {
         if let Some(kafka) = &mut self.kafka {
-            kafka.ask_task(&self.world.machine, name, broker);
+            kafka.request_task(&self.world.state, name, broker);
         }
-        let before = self.world.machine.image.clone();
-        self.carry_out(decide);
+        let before = self.world.state.image.clone();
+        self.execute(decide);
         if let Some(kafka) = &mut self.kafka {
-            kafka.compare_task(name, &before, &self.world.machine);
+            kafka.compare_task(name, &before, &self.world.state);
         }
     }
 
@@ -124,8 +129,8 @@ impl Life<'_> {
             30 => self.unregister(),
             31 | 32 => self.alter_topics(),
             33 => self.alter_configs(),
-            34 => self.silence(),
-            35 => self.task("electPreferred", None, partitions::lead_as_preferred),
+            34 => self.expire_sessions(),
+            35 => self.task("electPreferred", None, partitions::elect_preferred),
             36 => self.task("electUnclean", None, partitions::elect_uncleanly),
             37 => self.suspect(),
             38 if self.one_in(4) => self.update_features(),
@@ -135,7 +140,7 @@ impl Life<'_> {
 
     fn register(&mut self) {
         let broker = self.broker();
-        let known = self.world.machine.image.brokers.find(broker);
+        let known = self.world.state.image.brokers.find(broker);
         let previous = known.map_or(-1, |known| if self.one_in(2) { known.epoch } else { -1 });
         if !self.one_in(4) || known.is_some_and(|known| known.in_controlled_shutdown) {
             self.incarnations += 1;
@@ -145,10 +150,10 @@ impl Life<'_> {
         if self.one_in(4) && known.is_none_or(|known| known.incarnation != request.incarnation_id) {
             request.log_dirs.truncate(1);
         }
-        self.ask(
+        self.send(
             &request,
-            |machine, request| brokers::register(machine, request, OldProcess::MayLive),
-            |answer| answer.error_code,
+            |state, request| brokers::register(state, request, OldProcess::MaybeAlive),
+            |response| response.error_code,
         );
     }
 
@@ -157,7 +162,7 @@ impl Life<'_> {
         let mut request = heartbeat(&self.world, broker);
         request.want_fence = self.one_in(12);
         request.want_shut_down = self.one_in(6);
-        if self.world.machine.image.brokers.find(broker).is_some_and(|known| known.in_controlled_shutdown) {
+        if self.world.state.image.brokers.find(broker).is_some_and(|known| known.in_controlled_shutdown) {
             // A broker that shuts down cannot change its mind. It has to start anew.
             (request.want_fence, request.want_shut_down) = (false, true);
         }
@@ -167,26 +172,26 @@ impl Life<'_> {
         if self.one_in(10) {
             request.broker_epoch -= 1;
         }
-        let known = self.world.machine.image.brokers.find(broker);
+        let known = self.world.state.image.brokers.find(broker);
         if self.one_in(8) && known.is_some_and(|known| known.directories.len() > 1 && !known.fenced) {
             request.offline_log_dirs = directories(broker)[..1].to_vec();
         }
         if self.one_in(8) {
             request.cordoned_log_dirs = Some(directories(broker)[self.below(3).min(1)..].to_vec());
         }
-        let (epoch, now) = (request.broker_epoch, self.world.machine.now);
-        self.world.machine.sessions.heard(broker, epoch, &self.world.machine.image, now);
-        if self.ask(&request, brokers::heartbeat, |answer| answer.error_code).should_shut_down {
+        let (epoch, now) = (request.broker_epoch, self.world.state.now);
+        self.world.state.sessions.on_heartbeat(broker, epoch, &self.world.state.image, now);
+        if self.send(&request, brokers::heartbeat, |response| response.error_code).should_shut_down {
             // On purpose the session of a broker that may stop ends at once. Kafka's would last, so it is ended there too.
-            assert!(!self.world.machine.sessions.is_live(broker, epoch, now));
-            self.task("fence", Some(broker), |machine| brokers::suspect(machine, broker, epoch));
+            assert!(!self.world.state.sessions.is_live(broker, epoch, now));
+            self.task("fence", Some(broker), |state| brokers::suspect(state, broker, epoch));
         }
     }
 
     fn alter_partition(&mut self) {
         let Some((_, (topic, index), partition)) = self.partition() else { return };
         let leader = partition.leader.filter(|_| !self.one_in(20)).unwrap_or_else(|| self.broker());
-        let brokers = &self.world.machine.image.brokers;
+        let brokers = &self.world.state.image.brokers;
         let epoch = |broker: BrokerId| brokers.find(broker).map_or(-1, |known| known.epoch);
         let mut isr: Vec<BrokerId> =
             partition.replicas.iter().copied().filter(|broker| *broker == leader || !self.one_in(3)).collect();
@@ -215,7 +220,7 @@ impl Life<'_> {
             topics: vec![topic],
             ..Default::default()
         };
-        self.ask(&request, partitions::alter, |answer| answer.error_code);
+        self.send(&request, partitions::alter, |response| response.error_code);
     }
 
     fn elect(&mut self) {
@@ -224,13 +229,13 @@ impl Life<'_> {
         let topic_partitions = Some(named).filter(|_| !self.one_in(4));
         let election_type = self.below(2) as i8;
         let request = ElectLeadersRequest { election_type, topic_partitions, ..Default::default() };
-        self.ask(&request, partitions::elect, |answer| answer.error_code);
+        self.send(&request, partitions::elect, |response| response.error_code);
     }
 
     fn reassign(&mut self) {
         let Some((name, (_, partition_index), partition)) = self.partition() else { return };
         let count = if self.one_in(4) { 1 + self.below(4) } else { partition.replicas.len() };
-        let image = &self.world.machine.image;
+        let image = &self.world.state.image;
         let may_lead = |broker: &BrokerId| !partition.adding.contains(broker) && can_lead(image, &partition, *broker);
         let may_cancel = partition.is_reassigning() && partition.replicas.iter().any(may_lead);
         let replicas = Some(self.some_brokers(count)).filter(|_| !(may_cancel && self.one_in(2)));
@@ -240,7 +245,7 @@ impl Life<'_> {
             topics: vec![ReassignableTopic { name, partitions: vec![wanted], ..Default::default() }],
             ..Default::default()
         };
-        self.ask(&request, partitions::reassign, |answer| answer.error_code);
+        self.send(&request, partitions::reassign, |response| response.error_code);
     }
 
     fn assign(&mut self) {
@@ -254,31 +259,31 @@ impl Life<'_> {
         let topics = vec![assign::TopicData { topic_id: Uuid(topic.0), partitions, ..Default::default() }];
         let request = assign::AssignReplicasToDirsRequest {
             broker_id: broker.value(),
-            broker_epoch: self.world.machine.image.brokers.find(broker).map_or(-1, |known| known.epoch),
+            broker_epoch: self.world.state.image.brokers.find(broker).map_or(-1, |known| known.epoch),
             directories: vec![assign::DirectoryData { id, topics, ..Default::default() }],
             ..Default::default()
         };
-        self.ask(&request, partitions::assign, |answer| answer.error_code);
+        self.send(&request, partitions::assign, |response| response.error_code);
     }
 
     fn unregister(&mut self) {
         let broker_id = self.broker().value();
         let request = UnregisterBrokerRequest { broker_id, ..Default::default() };
-        self.ask(&request, brokers::unregister, |answer| answer.error_code);
+        self.send(&request, brokers::unregister, |response| response.error_code);
     }
 
     fn alter_topics(&mut self) {
-        let topics = &self.world.machine.image.topics;
+        let topics = &self.world.state.image.topics;
         match (self.below(8), self.topic()) {
             (0, Some(name)) if topics.len() > 2 => {
                 let request = DeleteTopicsRequest { topics: topics::delete_by_name([name]), ..Default::default() };
-                self.carry_out(|machine| topics::delete(machine, &request, &Allowance::default()));
+                self.execute(|state| topics::delete(state, &request, &MutationQuota::default()));
             }
             (1, Some(name)) => {
                 let count = topics.by_name(&name).map_or(0, |topic| topic.partitions.len()) as i32 + 1;
                 let topics = vec![CreatePartitionsTopic { name, count, ..Default::default() }];
                 let request = CreatePartitionsRequest { topics, ..Default::default() };
-                self.carry_out(|machine| topics::create_partitions(machine, &request, &Allowance::default()));
+                self.execute(|state| topics::create_partitions(state, &request, &MutationQuota::default()));
             }
             _ if topics.len() < 6 => {
                 let config = |(name, value): (&str, String)| CreatableTopicConfig {
@@ -299,7 +304,7 @@ impl Life<'_> {
                     ..Default::default()
                 };
                 let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-                self.carry_out(|machine| topics::create(machine, &request, &Allowance::default()));
+                self.execute(|state| topics::create(state, &request, &MutationQuota::default()));
             }
             _ => {}
         }
@@ -318,12 +323,13 @@ impl Life<'_> {
         let resource =
             configs::AlterConfigsResource { resource_type, resource_name, configs: vec![config], ..Default::default() };
         let request = configs::IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        self.carry_out(|machine| alter_incrementally(machine, &request, Sender::Broker));
+        self.execute(|state| alter_incrementally(state, &request, RequestOrigin::Broker));
     }
 
-    fn silence(&mut self) {
+    fn expire_sessions(&mut self) {
         self.world.pass(Duration::from_secs(1 + self.below(8) as u64));
-        let next = |world: &World| world.machine.sessions.next_to_end().filter(|(_, end)| *end <= world.machine.now);
+        let next =
+            |world: &TestController| world.state.sessions.next_to_end().filter(|(_, end)| *end <= world.state.now);
         while let Some((broker, _)) = next(&self.world) {
             self.task("fence", Some(broker), brokers::sweep);
         }
@@ -331,12 +337,12 @@ impl Life<'_> {
 
     fn suspect(&mut self) {
         let broker = self.broker();
-        let epoch = self.world.machine.image.brokers.find(broker).map_or(-1, |known| known.epoch);
-        self.task("fence", Some(broker), |machine| brokers::suspect(machine, broker, epoch));
+        let epoch = self.world.state.image.brokers.find(broker).map_or(-1, |known| known.epoch);
+        self.task("fence", Some(broker), |state| brokers::suspect(state, broker, epoch));
     }
 
     fn update_features(&mut self) {
-        let present = self.world.machine.keeps_eligible();
+        let present = self.world.state.is_elr_enabled();
         let update = FeatureUpdateKey {
             feature: crate::controller_state::ELIGIBLE_LEADER_REPLICAS.into(),
             max_version_level: i16::from(!present),
@@ -344,53 +350,57 @@ impl Life<'_> {
             ..Default::default()
         };
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-        let answer = self.carry_out(|machine| features::update(machine, &request, 2));
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+        let response = self.execute(|state| features::update(state, &request, 2));
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     }
 
     fn allocate_ids(&mut self) {
         let broker = self.broker();
         let request = protocol::allocate_producer_ids_request::AllocateProducerIdsRequest {
             broker_id: broker.value(),
-            broker_epoch: self.world.machine.image.brokers.find(broker).map_or(-1, |known| known.epoch),
+            broker_epoch: self.world.state.image.brokers.find(broker).map_or(-1, |known| known.epoch),
             ..Default::default()
         };
-        self.ask(&request, producer_ids::allocate, |answer| answer.error_code);
+        self.send(&request, producer_ids::allocate, |response| response.error_code);
     }
 }
 
-fn live(seed: u64, kafka: Option<&mut Kafka>) -> World {
-    let mut life = Life { world: World::new(), rng: Seeded(seed.into()), incarnations: 0, kafka };
-    let first = life.world.written.clone();
-    if let Some(kafka) = &mut life.kafka {
-        kafka.begin(&life.world.machine, &first);
+fn run(seed: u64, kafka: Option<&mut Kafka>) -> TestController {
+    let mut scenario = Scenario { world: TestController::new(), rng: SeededRng(seed.into()), incarnations: 0, kafka };
+    let first = scenario.world.written.clone();
+    if let Some(kafka) = &mut scenario.kafka {
+        kafka.begin(&scenario.world.state, &first);
     }
     for broker in (1..=BROKERS).map(BrokerId) {
-        life.incarnations += 1;
-        let request = registration(broker, life.incarnations, -1);
-        life.ask(&request, |m, request| brokers::register(m, request, OldProcess::MayLive), |answer| answer.error_code);
-        let request = heartbeat(&life.world, broker);
-        let (epoch, now) = (request.broker_epoch, life.world.machine.now);
-        life.world.machine.sessions.heard(broker, epoch, &life.world.machine.image, now);
-        life.ask(&request, brokers::heartbeat, |answer| answer.error_code);
+        scenario.incarnations += 1;
+        let request = registration(broker, scenario.incarnations, -1);
+        scenario.send(
+            &request,
+            |m, request| brokers::register(m, request, OldProcess::MaybeAlive),
+            |response| response.error_code,
+        );
+        let request = heartbeat(&scenario.world, broker);
+        let (epoch, now) = (request.broker_epoch, scenario.world.state.now);
+        scenario.world.state.sessions.on_heartbeat(broker, epoch, &scenario.world.state.image, now);
+        scenario.send(&request, brokers::heartbeat, |response| response.error_code);
     }
     for _ in 0..3 {
-        life.alter_topics();
+        scenario.alter_topics();
     }
     for _ in 0..STEPS {
-        life.step();
+        scenario.step();
     }
-    life.world.check_read_back();
-    life.world
+    scenario.world.check_read_back();
+    scenario.world
 }
 
 #[test]
 fn whatever_happens_the_rules_hold_and_every_record_can_be_read_back() {
     let mut partitions = 0;
     for seed in 0..400 {
-        let failed = std::panic::catch_unwind(|| live(seed, None));
+        let failed = std::panic::catch_unwind(|| run(seed, None));
         let Ok(world) = failed else { panic!("seed {seed}") };
-        partitions += world.machine.image.topics.partitions_count();
+        partitions += world.state.image.topics.partitions_count();
     }
     assert!(partitions > 1000, "{partitions} partitions are left");
 }
@@ -399,8 +409,8 @@ fn whatever_happens_the_rules_hold_and_every_record_can_be_read_back() {
 fn kafka_decides_the_same_and_can_replay_whatever_we_write() {
     let Some(mut kafka) = kafka_process::start() else { return };
     for seed in 0..400 {
-        let world = live(seed, Some(&mut kafka));
-        kafka.compare_image(&world.machine.image);
+        let world = run(seed, Some(&mut kafka));
+        kafka.compare_image(&world.state.image);
     }
     let alike = kafka.finish();
     println!("decided alike: {alike:#?}");

@@ -9,60 +9,60 @@ use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature, 
 use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use crate::bootstrap::first_records;
-use crate::controller_state::tests::{CLUSTER, machine};
-use crate::controller_state::{Machine, note_registration};
+use crate::bootstrap::activation_records;
+use crate::controller_state::tests::{CLUSTER, state};
+use crate::controller_state::{ControllerState, note_registration};
 use crate::decision::Decision;
 
-pub struct World {
-    pub machine: Machine,
+pub struct TestController {
+    pub state: ControllerState,
     pub loader: Loader,
     /// The values of the records of the last decision.
     pub written: Vec<Bytes>,
 }
 
-impl World {
+impl TestController {
     /// A fresh cluster with its first records.
     pub fn new() -> Self {
-        let mut world = Self { machine: machine(Image::default()), loader: Loader::default(), written: Vec::new() };
-        let draft = first_records(&world.machine, false);
-        world.carry_out(Decision { draft, answer: (), note: None });
+        let mut world = Self { state: state(Image::default()), loader: Loader::default(), written: Vec::new() };
+        let draft = activation_records(&world.state, false);
+        world.execute(Decision { draft, response: (), note: None });
         world
     }
 
-    pub fn carry_out<A>(&mut self, decision: Decision<A>) -> A {
-        let Decision { draft, answer, note } = decision;
-        let version = self.machine.image.metadata_version();
+    pub fn execute<A>(&mut self, decision: Decision<A>) -> A {
+        let Decision { draft, response, note } = decision;
+        let version = self.state.image.metadata_version();
         if !draft.records().is_empty() {
             let (records, image) = draft.finish().expect("a decision fits the image that it was made on");
             let encode = |record: &MetadataRecord| record.encode(version.version_of(record)).expect("it has a version");
             self.written = records.iter().map(encode).map(Bytes::from).collect();
             for record in &records {
-                note_registration(&mut self.machine.registered_at, record, self.machine.next_offset);
-                self.machine.next_offset = self.machine.next_offset.next();
+                note_registration(&mut self.state.registered_at, record, self.state.next_offset);
+                self.state.next_offset = self.state.next_offset.next();
             }
-            self.machine.image = image;
+            self.state.image = image;
         } else {
             self.written.clear();
         }
         for value in &self.written {
             self.loader.load(value).expect("what was written fits where it is read back");
         }
-        self.loader.advance(OffsetAndEpoch { offset: self.machine.next_offset, epoch: LeaderEpoch(1) });
+        self.loader.advance(OffsetAndEpoch { offset: self.state.next_offset, epoch: LeaderEpoch(1) });
         if let Some(note) = note {
-            self.machine.note(note, Offset(self.machine.next_offset.value() - 1));
+            self.state.note(note, Offset(self.state.next_offset.value() - 1));
         }
-        answer
+        response
     }
 
     pub fn pass(&mut self, time: Duration) {
-        self.machine.now = self.machine.now + time;
+        self.state.now = self.state.now + time;
     }
 
     /// Asserts that the image that was read back equals the one that decisions are made on.
     pub fn check_read_back(&self) {
         let records = |image: &Image| metadata::batches(image.clone()).flatten().collect::<Vec<Bytes>>();
-        assert_eq!(records(&self.machine.image), records(self.loader.image()));
+        assert_eq!(records(&self.state.image), records(self.loader.image()));
     }
 }
 
@@ -109,11 +109,11 @@ pub fn registration(broker: BrokerId, incarnation: u64, previous_broker_epoch: i
 }
 
 /// The heartbeat of a broker that has read the whole log and wants to serve.
-pub fn heartbeat(world: &World, broker: BrokerId) -> BrokerHeartbeatRequest {
+pub fn heartbeat(world: &TestController, broker: BrokerId) -> BrokerHeartbeatRequest {
     BrokerHeartbeatRequest {
         broker_id: broker.value(),
-        broker_epoch: world.machine.image.brokers.find(broker).map_or(-1, |known| known.epoch),
-        current_metadata_offset: world.machine.next_offset.value() - 1,
+        broker_epoch: world.state.image.brokers.find(broker).map_or(-1, |known| known.epoch),
+        current_metadata_offset: world.state.next_offset.value() - 1,
         cordoned_log_dirs: Some(Vec::new()),
         ..Default::default()
     }

@@ -9,9 +9,9 @@ use protocol::partition_record::PartitionRecord;
 
 use super::{assigned, check_assignment, new_partition};
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, RECORDS_MAX};
-use crate::mutation_quota::Allowance;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, RECORDS_MAX};
+use crate::mutation_quota::MutationQuota;
 use crate::placement;
 
 pub fn create_partitions_refused(request: &CreatePartitionsRequest, code: ErrorCode) -> CreatePartitionsResponse {
@@ -34,9 +34,9 @@ fn result(name: &str, outcome: Result<(), ApiError>) -> CreatePartitionsTopicRes
 }
 
 pub fn create_partitions(
-    machine: &Machine,
+    state: &ControllerState,
     request: &CreatePartitionsRequest,
-    allowance: &Allowance,
+    quota: &MutationQuota,
 ) -> Decision<CreatePartitionsResponse> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     request.topics.iter().for_each(|topic| *times.entry(&topic.name).or_default() += 1);
@@ -47,32 +47,32 @@ pub fn create_partitions(
         .collect();
 
     let single = || request.topics.iter().filter(|topic| times[&*topic.name] == 1);
-    let added: usize = single().map(|topic| added_partitions(machine, topic)).fold(0, usize::saturating_add);
+    let added: usize = single().map(|topic| added_partitions(state, topic)).fold(0, usize::saturating_add);
     if added > RECORDS_MAX {
         let text = "Excessively large number of additional partitions per request.";
         return Decision::nothing(refused(request, &ApiError::new(ErrorCode::PolicyViolation, text)));
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     for topic in single() {
-        let outcome = grow(machine, topic).and_then(|grown| {
-            allowance.take(grown.len())?;
+        let outcome = grow(state, topic).and_then(|grown| {
+            quota.take(grown.len())?;
             grown.into_iter().for_each(|record| draft.push(record));
             Ok(())
         });
         results.push(result(&topic.name, outcome));
     }
-    let draft = if request.validate_only { Draft::default() } else { draft };
-    Decision { draft, answer: CreatePartitionsResponse { results, ..Default::default() }, note: None }
+    let draft = if request.validate_only { ImageDraft::default() } else { draft };
+    Decision { draft, response: CreatePartitionsResponse { results, ..Default::default() }, note: None }
 }
 
 /// How many partitions a valid request would add. This bounds the work before it begins.
-fn added_partitions(machine: &Machine, topic: &CreatePartitionsTopic) -> usize {
-    let Some(present) = machine.image.topics.by_name(&topic.name) else { return 0 };
+fn added_partitions(state: &ControllerState, topic: &CreatePartitionsTopic) -> usize {
+    let Some(present) = state.image.topics.by_name(&topic.name) else { return 0 };
     usize::try_from(topic.count).unwrap_or(0).saturating_sub(present.partitions.len())
 }
 
-fn grow(machine: &Machine, request: &CreatePartitionsTopic) -> Result<Vec<PartitionRecord>, ApiError> {
-    let topic = machine.image.topics.by_name(&request.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+fn grow(state: &ControllerState, request: &CreatePartitionsTopic) -> Result<Vec<PartitionRecord>, ApiError> {
+    let topic = state.image.topics.by_name(&request.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let present = topic.partitions.len();
     let invalid = |text: String| Err(ApiError::new(ErrorCode::InvalidPartitions, text));
     let additional = match i64::from(request.count) - present as i64 {
@@ -95,15 +95,15 @@ fn grow(machine: &Machine, request: &CreatePartitionsTopic) -> Result<Vec<Partit
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
         Some(assignments) => {
-            let check = |brokers: &Vec<i32>| check_assignment(machine, brokers, Some(factor));
+            let check = |brokers: &Vec<i32>| check_assignment(state, brokers, Some(factor));
             assignments.iter().try_for_each(|assignment| check(&assignment.broker_ids))?;
             assignments.iter().map(|assignment| assigned(&assignment.broker_ids)).collect()
         }
-        None => placement::place(machine, present..present + additional, factor as i16)?,
+        None => placement::place(state, present..present + additional, factor as i16)?,
     };
     let is_manual = request.assignments.is_some();
     let record = |(index, replicas)| {
-        new_partition(machine, topic.id, index, replicas).ok_or_else(|| match is_manual {
+        new_partition(state, topic.id, index, replicas).ok_or_else(|| match is_manual {
             true => ApiError::new(
                 ErrorCode::InvalidReplicaAssignment,
                 format!(

@@ -13,9 +13,9 @@ use record::BrokerId;
 
 use super::{assigned, check_assignment, check_topic_name, new_partition};
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, RECORDS_MAX, too_many_records};
-use crate::mutation_quota::Allowance;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
+use crate::mutation_quota::MutationQuota;
 use crate::placement;
 
 /// The name of KRaft's own log, which no topic may have.
@@ -42,31 +42,31 @@ fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
 }
 
 pub fn create(
-    machine: &Machine,
+    state: &ControllerState,
     request: &CreateTopicsRequest,
-    allowance: &Allowance,
+    quota: &MutationQuota,
 ) -> Decision<CreateTopicsResponse> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     request.topics.iter().for_each(|topic| *times.entry(&topic.name).or_default() += 1);
     let is_allowed = |topic: &&CreatableTopic| times[&*topic.name] == 1 && topic.name != CLUSTER_METADATA_TOPIC;
     let allowed: Vec<&CreatableTopic> = request.topics.iter().filter(is_allowed).collect();
 
-    let wanted = allowed.iter().map(|topic| wanted_partitions(machine, topic)).fold(0, usize::saturating_add);
+    let wanted = allowed.iter().map(|topic| wanted_partitions(state, topic)).fold(0, usize::saturating_add);
     if wanted > RECORDS_MAX {
         let text = "Excessively large number of partitions per request.";
         return Decision::nothing(refused(request, &ApiError::new(ErrorCode::PolicyViolation, text)));
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     let mut topics = Vec::new();
     for topic in allowed {
-        let created = checked_configs(machine, topic).and_then(|configs| create_one(machine, topic, &configs));
+        let created = checked_configs(state, topic).and_then(|configs| create_one(state, topic, &configs));
         let created = created.and_then(|(new, result)| {
-            allowance.take(result.num_partitions as usize)?;
+            quota.take(result.num_partitions as usize)?;
             Ok((new, result))
         });
         topics.push(match created {
             Ok((new, result)) => {
-                if !draft.has_room_for(new.len()) {
+                if !draft.has_capacity_for(new.len()) {
                     return Decision::nothing(refused(request, &too_many_records()));
                 }
                 new.into_iter().for_each(|record| draft.push(record));
@@ -82,22 +82,22 @@ pub fn create(
         let text = format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
         topics.push(failed(CLUSTER_METADATA_TOPIC, ApiError::new(ErrorCode::InvalidRequest, text)));
     }
-    let draft = if request.validate_only { Draft::default() } else { draft };
-    Decision { draft, answer: CreateTopicsResponse { topics, ..Default::default() }, note: None }
+    let draft = if request.validate_only { ImageDraft::default() } else { draft };
+    Decision { draft, response: CreateTopicsResponse { topics, ..Default::default() }, note: None }
 }
 
 /// Bounds the work before it is begun (`validateTotalNumberOfPartitions`).
-fn wanted_partitions(machine: &Machine, topic: &CreatableTopic) -> usize {
+fn wanted_partitions(state: &ControllerState, topic: &CreatableTopic) -> usize {
     match (topic.assignments.len(), topic.num_partitions) {
-        (0, -1) => machine.options.defaults.partitions.max(0) as usize,
+        (0, -1) => state.options.defaults.partitions.max(0) as usize,
         (0, count) => count.max(0) as usize,
         (assignments, _) => assignments,
     }
 }
 
 /// Checks everything about a topic except its partitions, and returns its configs.
-fn checked_configs(machine: &Machine, topic: &CreatableTopic) -> Result<Overrides, ApiError> {
-    let image = &machine.image;
+fn checked_configs(state: &ControllerState, topic: &CreatableTopic) -> Result<Overrides, ApiError> {
+    let image = &state.image;
     if image.topics.by_name(&topic.name).is_some() {
         let text = format!("Topic '{}' already exists.", topic.name);
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
@@ -117,32 +117,32 @@ fn checked_configs(machine: &Machine, topic: &CreatableTopic) -> Result<Override
     let configs: Overrides =
         topic.configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?))).collect();
     if !configs.is_empty() {
-        let checked = check_topic(&configs, &machine.options.broker_configs);
+        let checked = check_topic(&configs, &state.options.broker_configs);
         checked.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error))?;
     }
     Ok(configs)
 }
 
 fn create_one(
-    machine: &Machine,
+    state: &ControllerState,
     topic: &CreatableTopic,
     configs: &Overrides,
 ) -> Result<(Vec<MetadataRecord>, CreatableTopicResult), ApiError> {
-    let id = machine.new_topic_id();
+    let id = state.new_topic_id();
     let record = TopicRecord { name: topic.name.clone(), topic_id: Uuid(id.0), ..Default::default() };
     let mut records = vec![MetadataRecord::from(record)];
     let resource = Resource::topic(&topic.name);
     records.extend(configs.iter().map(|(name, value)| config_record(&resource, Some(id), name, Some(value)).into()));
     let replicas = match topic.assignments.is_empty() {
-        true => placed(machine, topic)?,
-        false => manual(machine, topic)?,
+        true => placed(state, topic)?,
+        false => manual(state, topic)?,
     };
     let (partitions, factor) = (replicas.len(), replicas[0].len());
     for (index, replicas) in replicas.into_iter().enumerate() {
-        let partition = new_partition(machine, id, index, replicas);
+        let partition = new_partition(state, id, index, replicas);
         records.push(partition.ok_or_else(|| unavailable(topic, index, factor))?.into());
     }
-    let layers = Layers { topic: Some(configs), ..machine.layers(&topic.name) };
+    let layers = Layers { topic: Some(configs), ..state.layers(&topic.name) };
     let result = CreatableTopicResult {
         name: topic.name.clone(),
         topic_id: Uuid(id.0),
@@ -156,7 +156,7 @@ fn create_one(
 }
 
 /// Replicas as the request names them.
-fn manual(machine: &Machine, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
+fn manual(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
     let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
     if topic.replication_factor != -1 {
         return invalid("A manual partition assignment was specified, but replication factor was not set to -1.");
@@ -172,9 +172,9 @@ fn manual(machine: &Machine, topic: &CreatableTopic) -> Result<Vec<Replicas>, Ap
         if !seen.insert(index) {
             return refused(format!("Found multiple manual partition assignments for partition {index}"));
         }
-        check_assignment(machine, &assignment.broker_ids, factor)?;
+        check_assignment(state, &assignment.broker_ids, factor)?;
         factor = Some(assignment.broker_ids.len());
-        if !assignment.broker_ids.iter().any(|id| machine.image.brokers.is_active(BrokerId(*id))) {
+        if !assignment.broker_ids.iter().any(|id| state.image.brokers.is_active(BrokerId(*id))) {
             return Err(unavailable(topic, index as usize, assignment.broker_ids.len()));
         }
     }
@@ -187,7 +187,7 @@ fn manual(machine: &Machine, topic: &CreatableTopic) -> Result<Vec<Replicas>, Ap
 }
 
 /// Replicas as the controller places them.
-fn placed(machine: &Machine, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
+fn placed(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(ApiError::new(
             ErrorCode::InvalidReplicationFactor,
@@ -200,11 +200,11 @@ fn placed(machine: &Machine, topic: &CreatableTopic) -> Result<Vec<Replicas>, Ap
             "Number of partitions was set to an invalid non-positive value.",
         ));
     }
-    let defaults = &machine.options.defaults;
+    let defaults = &state.options.defaults;
     let or_default = |value: i32, default: i32| if value == -1 { default } else { value };
     let partitions = or_default(topic.num_partitions, defaults.partitions);
     let factor = or_default(topic.replication_factor.into(), defaults.replication_factor.into()) as i16;
-    placement::place(machine, 0..partitions.max(1) as usize, factor).map_err(|error| {
+    placement::place(state, 0..partitions.max(1) as usize, factor).map_err(|error| {
         let why = error.message.unwrap_or_default();
         ApiError::new(error.code, format!("Unable to replicate the partition {factor} time(s): {why}"))
     })

@@ -11,9 +11,9 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
-use crate::decision::{Decision, Draft, too_many_records};
-use crate::mutation_quota::Allowance;
+use crate::controller_state::ControllerState;
+use crate::decision::{Decision, ImageDraft, too_many_records};
+use crate::mutation_quota::MutationQuota;
 
 /// Turns the names of a request before version 6 into the form that version 6 has for names and ids.
 pub fn delete_by_name(names: impl IntoIterator<Item = String>) -> Vec<DeleteTopicState> {
@@ -21,50 +21,50 @@ pub fn delete_by_name(names: impl IntoIterator<Item = String>) -> Vec<DeleteTopi
 }
 
 pub fn delete_refused(request: &DeleteTopicsRequest, code: ErrorCode) -> DeleteTopicsResponse {
-    let mut answer = Answer::default();
+    let mut response = ResponseBuilder::default();
     for topic in &request.topics {
-        answer.push(topic.name.clone(), topic.topic_id, Err(code.into()));
+        response.push(topic.name.clone(), topic.topic_id, Err(code.into()));
     }
-    answer.finish()
+    response.finish()
 }
 
 pub fn delete(
-    machine: &Machine,
+    state: &ControllerState,
     request: &DeleteTopicsRequest,
-    allowance: &Allowance,
+    quota: &MutationQuota,
 ) -> Decision<DeleteTopicsResponse> {
-    if !machine.options.defaults.delete_enabled {
+    if !state.options.defaults.delete_enabled {
         return Decision::nothing(delete_refused(request, ErrorCode::TopicDeletionDisabled));
     }
-    let mut answer = Answer::default();
+    let mut response = ResponseBuilder::default();
     let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
-    let (mut names, mut ids) = (Once::default(), Once::default());
+    let (mut names, mut ids) = (Duplicates::default(), Duplicates::default());
     for topic in &request.topics {
         match &topic.name {
             None if topic.topic_id.is_zero() => {
-                answer.push(None, Uuid::ZERO, invalid("Neither topic name nor id were specified."));
+                response.push(None, Uuid::ZERO, invalid("Neither topic name nor id were specified."));
             }
             None => ids.add(topic.topic_id),
             Some(name) if topic.topic_id.is_zero() => names.add(name.clone()),
             Some(name) => {
                 let both = invalid("You may not specify both topic name and topic id.");
-                answer.push(Some(name.clone()), topic.topic_id, both);
+                response.push(Some(name.clone()), topic.topic_id, both);
             }
         }
     }
     for name in &names.repeated {
-        answer.push(Some(name.clone()), Uuid::ZERO, invalid("Duplicate topic name."));
+        response.push(Some(name.clone()), Uuid::ZERO, invalid("Duplicate topic name."));
     }
     for id in &ids.repeated {
-        answer.push(None, *id, invalid("Duplicate topic id."));
+        response.push(None, *id, invalid("Duplicate topic id."));
     }
 
-    let topics = &machine.image.topics;
+    let topics = &state.image.topics;
     let mut doomed: BTreeMap<Uuid, String> = BTreeMap::new();
     for id in &ids.single {
         match topics.by_id(TopicId(id.0)) {
             Some(topic) => drop(doomed.insert(*id, topic.name.to_string())),
-            None => answer.push(
+            None => response.push(
                 None,
                 *id,
                 Err(ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")),
@@ -75,7 +75,7 @@ pub fn delete(
         let Some(topic) = topics.by_name(&name) else {
             let text = "This server does not host this topic-partition.";
             let unknown = ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
-            answer.push(Some(name), Uuid::ZERO, Err(unknown));
+            response.push(Some(name), Uuid::ZERO, Err(unknown));
             continue;
         };
         let id = Uuid(topic.id.0);
@@ -83,25 +83,25 @@ pub fn delete(
             doomed.remove(&id);
             ids.repeated.insert(id);
             let twice = invalid("The provided topic name maps to an ID that was already supplied.");
-            answer.push(Some(name), id, twice);
+            response.push(Some(name), id, twice);
         } else {
             doomed.insert(id, name);
         }
     }
-    let mut draft = Draft::of(&machine.image);
+    let mut draft = ImageDraft::of(&state.image);
     for (id, name) in doomed {
         let partitions = topics.by_id(TopicId(id.0)).map_or(0, |topic| topic.partitions.len());
-        let outcome = allowance.take(partitions).and_then(|()| remove(machine, &mut draft, TopicId(id.0), &name));
-        answer.push(Some(name), id, outcome);
+        let outcome = quota.take(partitions).and_then(|()| remove(state, &mut draft, TopicId(id.0), &name));
+        response.push(Some(name), id, outcome);
     }
-    Decision { draft, answer: answer.finish(), note: None }
+    Decision { draft, response: response.finish(), note: None }
 }
 
-fn remove(machine: &Machine, draft: &mut Draft, id: TopicId, name: &str) -> Result<(), ApiError> {
+fn remove(state: &ControllerState, draft: &mut ImageDraft, id: TopicId, name: &str) -> Result<(), ApiError> {
     let resource = Resource::topic(name);
-    let configs = machine.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
+    let configs = state.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
     let own: Vec<&str> = configs.map(|(name, _)| name).filter(|name| outlives_topic(name)).collect();
-    if !draft.has_room_for(own.len() + 1) {
+    if !draft.has_capacity_for(own.len() + 1) {
         return Err(too_many_records());
     }
     own.into_iter().for_each(|name| draft.push(config_record(&resource, Some(id), name, None)));
@@ -110,18 +110,18 @@ fn remove(machine: &Machine, draft: &mut Draft, id: TopicId, name: &str) -> Resu
 }
 
 /// Values that a request has once, and values that it repeats.
-struct Once<T> {
+struct Duplicates<T> {
     single: BTreeSet<T>,
     repeated: BTreeSet<T>,
 }
 
-impl<T> Default for Once<T> {
+impl<T> Default for Duplicates<T> {
     fn default() -> Self {
         Self { single: BTreeSet::new(), repeated: BTreeSet::new() }
     }
 }
 
-impl<T: Ord + Clone> Once<T> {
+impl<T: Ord + Clone> Duplicates<T> {
     fn add(&mut self, item: T) {
         if self.repeated.contains(&item) || !self.single.insert(item.clone()) {
             self.single.remove(&item);
@@ -131,9 +131,9 @@ impl<T: Ord + Clone> Once<T> {
 }
 
 #[derive(Default)]
-struct Answer(DeleteTopicsResponse);
+struct ResponseBuilder(DeleteTopicsResponse);
 
-impl Answer {
+impl ResponseBuilder {
     fn push(&mut self, name: Option<String>, topic_id: Uuid, outcome: Result<(), ApiError>) {
         let error = outcome.err();
         self.0.responses.push(DeletableTopicResult {

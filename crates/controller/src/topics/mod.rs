@@ -14,12 +14,12 @@ pub use self::create_partitions::{create_partitions, create_partitions_refused};
 pub use self::create_topics::{create, create_refused};
 pub use self::delete_topics::{delete, delete_by_name, delete_refused};
 use crate::api_error::ApiError;
-use crate::controller_state::Machine;
+use crate::controller_state::ControllerState;
 use crate::partitions::default_directory;
 
 /// The first record of a partition. The first of its replicas that can lead does. `None` if no replica can.
-fn new_partition(machine: &Machine, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
-    let image = &machine.image;
+fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
+    let image = &state.image;
     let isr: Replicas = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
     let partition = Partition {
         leader: Some(*isr.first()?),
@@ -32,7 +32,11 @@ fn new_partition(machine: &Machine, topic: TopicId, index: usize, replicas: Repl
 }
 
 /// `validateManualPartitionAssignment`
-pub fn check_assignment(machine: &Machine, brokers: &[i32], replication_factor: Option<usize>) -> Result<(), ApiError> {
+pub fn check_assignment(
+    state: &ControllerState,
+    brokers: &[i32],
+    replication_factor: Option<usize>,
+) -> Result<(), ApiError> {
     let refused = |text: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
     if brokers.is_empty() {
         return refused("The manual partition assignment includes an empty replica list.".into());
@@ -40,7 +44,7 @@ pub fn check_assignment(machine: &Machine, brokers: &[i32], replication_factor: 
     let mut sorted = brokers.to_vec();
     sorted.sort_unstable();
     for (place, id) in sorted.iter().enumerate() {
-        let Some(broker) = machine.image.brokers.find(BrokerId(*id)) else {
+        let Some(broker) = state.image.brokers.find(BrokerId(*id)) else {
             return refused(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is registered."
             ));

@@ -6,7 +6,10 @@ mod quorum;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use controller::{Handle, OldProcess, Options, Placement, Snapshots, Times, TokenOptions, TopicDefaults};
+use controller::{
+    ControllerHandle, ControllerOptions, ControllerTimeouts, OldProcess, Placement, SnapshotPolicy, TokenOptions,
+    TopicDefaults,
+};
 use env::Env;
 use metadata::Update;
 use metadata::configs::BrokerConfigs;
@@ -23,10 +26,10 @@ pub use self::quorum::{Quorum, Uncommitted};
 pub const NODE: BrokerId = BrokerId(1);
 pub const CLUSTER: &str = "Ottla-test-cluster-ids";
 
-pub fn options(partitions: i32) -> Options {
-    Options {
+pub fn options(partitions: i32) -> ControllerOptions {
+    ControllerOptions {
         node_id: NODE,
-        may_lead: true,
+        is_controller: true,
         defaults: TopicDefaults { partitions, replication_factor: 1, delete_enabled: true },
         placement: Placement::RackAware,
         broker_configs: BrokerConfigs::default(),
@@ -39,11 +42,11 @@ pub fn options(partitions: i32) -> Options {
             ("streams.version", 0..=1),
             ("transaction.version", 0..=2),
         ],
-        first_records: Vec::new(),
+        bootstrap_records: Vec::new(),
         // Nobody sends heartbeats, unless a test does.
-        times: Times { session_max: Duration::from_secs(1 << 20), ..Times::default() },
+        times: ControllerTimeouts { session_max: Duration::from_secs(1 << 20), ..ControllerTimeouts::default() },
         tokens: TokenOptions::default(),
-        snapshots: Snapshots { after_bytes: 64 * 1024, after: None },
+        snapshots: SnapshotPolicy { after_bytes: 64 * 1024, after: None },
         requests_max: 100,
     }
 }
@@ -51,7 +54,7 @@ pub fn options(partitions: i32) -> Options {
 pub type Updates = Arc<Mutex<Vec<Update>>>;
 
 /// Starts a controller. It leads only if the quorum says so.
-pub fn follow(env: &Env, quorum: &Quorum, options: Options) -> (Handle, Updates) {
+pub fn follow(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (ControllerHandle, Updates) {
     let (log, events) = quorum.join(env, options.node_id);
     let updates = Updates::default();
     let seen = updates.clone();
@@ -60,13 +63,13 @@ pub fn follow(env: &Env, quorum: &Quorum, options: Options) -> (Handle, Updates)
 }
 
 /// Starts the controller of a node that is alone, and its broker.
-pub async fn start(env: &Env, quorum: &Quorum, options: Options) -> (Handle, Updates) {
+pub async fn start(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (ControllerHandle, Updates) {
     let (handle, updates) = follow(env, quorum, options);
     quorum.elect(NODE, Uncommitted::Lost);
     let mut incarnation = [0; 16];
     env.rng.fill(&mut incarnation);
     // The machine is the same, so the old process is surely gone.
-    let response = handle.register_broker(registration(NODE, incarnation, -1), OldProcess::SurelyGone).await;
+    let response = handle.register_broker(registration(NODE, incarnation, -1), OldProcess::Dead).await;
     let epoch = response.broker_epoch;
     assert!(!heartbeat(&handle, NODE, epoch).await.is_fenced);
     (handle, updates)
@@ -110,15 +113,15 @@ pub fn directory(broker: BrokerId) -> Uuid {
 }
 
 /// Registers a broker, and returns its epoch.
-pub async fn register(handle: &Handle, broker: BrokerId, incarnation: [u8; 16], previous: i64) -> i64 {
+pub async fn register(handle: &ControllerHandle, broker: BrokerId, incarnation: [u8; 16], previous: i64) -> i64 {
     let request = registration(broker, incarnation, previous);
-    let response = handle.register_broker(request, OldProcess::MayLive).await;
+    let response = handle.register_broker(request, OldProcess::MaybeAlive).await;
     assert_eq!(ErrorCode::from_code(response.error_code), Some(ErrorCode::None));
     response.broker_epoch
 }
 
 /// Sends the heartbeat of a broker that has read the whole log and wants to serve.
-pub async fn heartbeat(handle: &Handle, broker: BrokerId, broker_epoch: i64) -> BrokerHeartbeatResponse {
+pub async fn heartbeat(handle: &ControllerHandle, broker: BrokerId, broker_epoch: i64) -> BrokerHeartbeatResponse {
     let request = BrokerHeartbeatRequest {
         broker_id: broker.value(),
         broker_epoch,
@@ -129,7 +132,7 @@ pub async fn heartbeat(handle: &Handle, broker: BrokerId, broker_epoch: i64) -> 
     handle.broker_heartbeat(request).await
 }
 
-pub async fn allocate(handle: &Handle) -> AllocateProducerIdsResponse {
+pub async fn allocate(handle: &ControllerHandle) -> AllocateProducerIdsResponse {
     let broker_epoch = handle.image().brokers.find(NODE).expect("it has registered").epoch;
     let request = AllocateProducerIdsRequest { broker_id: NODE.value(), broker_epoch, ..Default::default() };
     handle.allocate_producer_ids(request).await

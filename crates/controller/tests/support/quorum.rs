@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 const COMMIT: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Default)]
-pub struct Quorum(Arc<Mutex<Shared>>);
+pub struct Quorum(Arc<Mutex<QuorumState>>);
 
 #[derive(Default)]
-struct Shared {
+struct QuorumState {
     /// The records of each batch, and where it ends.
     log: Vec<(OffsetAndEpoch, Vec<Bytes>)>,
     /// The number of committed batches.
@@ -28,7 +28,7 @@ struct Shared {
     epoch: i32,
     leader: Option<BrokerId>,
     listeners: BTreeMap<BrokerId, mpsc::UnboundedSender<Event>>,
-    is_held_up: bool,
+    is_paused: bool,
 }
 
 /// What becomes of proposals that were not committed when their leader went.
@@ -39,75 +39,75 @@ pub enum Uncommitted {
 }
 
 impl Quorum {
-    fn shared(&self) -> MutexGuard<'_, Shared> {
+    fn state(&self) -> MutexGuard<'_, QuorumState> {
         self.0.lock().unwrap()
     }
 
     /// A node joins, or comes back. It gets all committed batches.
     pub fn join(&self, env: &Env, node: BrokerId) -> (Arc<dyn MetadataLog>, Box<dyn Events>) {
         let (events, receiver) = mpsc::unbounded_channel();
-        let mut shared = self.shared();
-        if let Some((id, batches)) = shared.snapshot.clone() {
+        let mut state = self.state();
+        if let Some((id, batches)) = state.snapshot.clone() {
             let _ = events.send(Event::Snapshot { id, batches: Box::new(batches.into_iter()) });
         }
-        let after = shared.snapshot.as_ref().map_or(Offset::ZERO, |(id, _)| id.offset);
-        for (end, records) in &shared.log[..shared.committed] {
+        let after = state.snapshot.as_ref().map_or(Offset::ZERO, |(id, _)| id.offset);
+        for (end, records) in &state.log[..state.committed] {
             if end.offset > after {
                 let _ = events.send(batch(*end, records));
             }
         }
-        shared.listeners.insert(node, events);
-        drop(shared);
+        state.listeners.insert(node, events);
+        drop(state);
         (Arc::new(Node { quorum: self.clone(), env: env.clone(), id: node }), Box::new(Receiver(receiver)))
     }
 
     /// Makes a node lead in a new epoch.
     pub fn elect(&self, node: BrokerId, uncommitted: Uncommitted) {
-        let mut shared = self.shared();
-        let epoch = LeaderEpoch(shared.epoch);
-        if let Some(before) = shared.leader.take() {
-            shared.tell(before, Event::Resigned { epoch });
+        let mut state = self.state();
+        let epoch = LeaderEpoch(state.epoch);
+        if let Some(before) = state.leader.take() {
+            state.notify(before, Event::Resigned { epoch });
         }
         if uncommitted == Uncommitted::Lost {
-            let committed = shared.committed;
-            shared.log.truncate(committed);
+            let committed = state.committed;
+            state.log.truncate(committed);
         }
-        shared.epoch += 1;
-        shared.leader = Some(node);
+        state.epoch += 1;
+        state.leader = Some(node);
         // The first batch of a leader is the quorum's own.
-        shared.append(Vec::new());
-        shared.commit_all();
-        let epoch = LeaderEpoch(shared.epoch);
-        shared.tell(node, Event::Leading { epoch });
+        state.append(Vec::new());
+        state.commit_all();
+        let epoch = LeaderEpoch(state.epoch);
+        state.notify(node, Event::Leading { epoch });
     }
 
     /// Holds up all commits, or lets them go on.
-    pub fn hold_up(&self, is_held_up: bool) {
-        let mut shared = self.shared();
-        shared.is_held_up = is_held_up;
-        shared.commit_all();
+    pub fn pause_commits(&self, is_paused: bool) {
+        let mut state = self.state();
+        state.is_paused = is_paused;
+        state.commit_all();
     }
 
     /// The quorum writes a record of its own, which takes an offset.
     pub fn write_own_record(&self) {
-        self.shared().append(Vec::new());
+        self.state().append(Vec::new());
     }
 
     /// Ends the log of this node, as if it had failed for good.
     pub fn fail(&self, node: BrokerId) {
-        let mut shared = self.shared();
-        shared.listeners.remove(&node);
-        shared.leader = None;
+        let mut state = self.state();
+        state.listeners.remove(&node);
+        state.leader = None;
     }
 
     pub fn snapshot(&self) -> Option<OffsetAndEpoch> {
-        self.shared().snapshot.as_ref().map(|(id, _)| *id)
+        self.state().snapshot.as_ref().map(|(id, _)| *id)
     }
 
     /// All committed records, with their offsets.
     pub fn records(&self) -> Vec<(Offset, Bytes)> {
-        let shared = self.shared();
-        let batches = shared.log[..shared.committed].iter();
+        let state = self.state();
+        let batches = state.log[..state.committed].iter();
         batches.flat_map(|(end, records)| (base(*end, records).0..).map(Offset).zip(records.iter().cloned())).collect()
     }
 }
@@ -120,7 +120,7 @@ fn batch(end: OffsetAndEpoch, records: &[Bytes]) -> Event {
     Event::Batch { base: base(end, records), end, append_time: Timestamp(0), records: records.to_vec() }
 }
 
-impl Shared {
+impl QuorumState {
     fn end(&self) -> Offset {
         self.log.last().map_or(Offset::ZERO, |(end, _)| end.offset)
     }
@@ -132,14 +132,14 @@ impl Shared {
     }
 
     fn commit_all(&mut self) {
-        while !self.is_held_up && self.committed < self.log.len() {
+        while !self.is_paused && self.committed < self.log.len() {
             let (end, records) = &self.log[self.committed];
             self.listeners.values().for_each(|listener| drop(listener.send(batch(*end, records))));
             self.committed += 1;
         }
     }
 
-    fn tell(&self, node: BrokerId, event: Event) {
+    fn notify(&self, node: BrokerId, event: Event) {
         if let Some(listener) = self.listeners.get(&node) {
             let _ = listener.send(event);
         }
@@ -163,43 +163,43 @@ struct Node {
 
 impl MetadataLog for Node {
     fn next_offset(&self) -> Offset {
-        self.quorum.shared().end()
+        self.quorum.state().end()
     }
 
     fn high_watermark(&self) -> Option<Offset> {
-        let shared = self.quorum.shared();
-        let last = shared.committed.checked_sub(1)?;
-        shared.leader.map(|_| shared.log[last].0.offset)
+        let state = self.quorum.state();
+        let last = state.committed.checked_sub(1)?;
+        state.leader.map(|_| state.log[last].0.offset)
     }
 
     fn quorum(&self) -> Facts {
         Facts {
             cluster_id: super::CLUSTER.into(),
-            voters: self.quorum.shared().listeners.keys().copied().collect(),
+            voters: self.quorum.state().listeners.keys().copied().collect(),
             kraft_version: 1,
         }
     }
 
     fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<(), ProposeError> {
-        let mut shared = self.quorum.shared();
+        let mut state = self.quorum.state();
         assert!(!records.is_empty());
-        if !shared.listeners.contains_key(&self.id) {
+        if !state.listeners.contains_key(&self.id) {
             return Err(ProposeError::Closed);
         }
-        if shared.leader != Some(self.id) || epoch != LeaderEpoch(shared.epoch) {
+        if state.leader != Some(self.id) || epoch != LeaderEpoch(state.epoch) {
             return Err(ProposeError::NotLeader);
         }
-        if shared.end() != expected {
+        if state.end() != expected {
             return Err(ProposeError::Moved);
         }
-        shared.append(records);
+        state.append(records);
         let (env, quorum) = (self.env.clone(), self.quorum.clone());
         // Each batch makes one call to the disk, so that the power can fail in it.
         let path = format!("/{}-{}", epoch.value(), expected.value());
         let commit = async move {
             env.clock.sleep_until(env.clock.now() + COMMIT).await;
             if env.disk.create_dir(Path::new(&path)).is_ok() {
-                quorum.shared().commit_all();
+                quorum.state().commit_all();
             }
         };
         self.env.spawn.task("commit", Box::pin(commit));
@@ -207,11 +207,11 @@ impl MetadataLog for Node {
     }
 
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches) {
-        self.quorum.shared().snapshot = Some((at, batches.collect()));
+        self.quorum.state().snapshot = Some((at, batches.collect()));
     }
 
     fn close(&self) -> BoxFuture<()> {
-        self.quorum.shared().listeners.remove(&self.id);
+        self.quorum.state().listeners.remove(&self.id);
         Box::pin(async {})
     }
 }

@@ -10,8 +10,8 @@ use protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use protocol::list_groups_request::ListGroupsRequest;
 use protocol::list_groups_response::{ListGroupsResponse, ListedGroup};
 
-use super::classic::Phase;
-use super::{Caller, GroupAnswer, GroupRecord, Groups, StreamsGroup};
+use super::classic::ClassicState;
+use super::{Caller, GroupRecord, GroupResponse, Groups, StreamsGroup};
 
 /// From this version on DescribeGroups answers an unknown group with an error and a message.
 const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
@@ -37,7 +37,7 @@ impl DeleteGroupError {
 
 impl<T> Groups<T> {
     pub(super) fn describe(&self, caller: &Caller, group_id: &str) -> DescribedGroup {
-        let Some(group) = self.find(group_id).filter(|_| !self.unseen.contains(group_id)) else {
+        let Some(group) = self.find(group_id).filter(|_| !self.unrecorded.contains(group_id)) else {
             let exists = self.consumers.contains_key(group_id)
                 || self.shares.contains(group_id)
                 || self.streams.contains(group_id);
@@ -56,7 +56,7 @@ impl<T> Groups<T> {
             };
         };
         // Only a stable group has settled on a protocol.
-        let protocol = group.protocol_name.as_deref().filter(|_| group.phase == Phase::Stable);
+        let protocol = group.protocol_name.as_deref().filter(|_| group.state == ClassicState::Stable);
         let members = group.members.values().map(|member| DescribedGroupMember {
             member_id: member.id.to_string(),
             group_instance_id: member.instance_id.clone(),
@@ -68,7 +68,7 @@ impl<T> Groups<T> {
         });
         DescribedGroup {
             group_id: group_id.to_owned(),
-            group_state: group.phase.name().to_owned(),
+            group_state: group.state.name().to_owned(),
             protocol_type: group.protocol_type.clone().unwrap_or_default(),
             protocol_data: protocol.unwrap_or_default().to_owned(),
             members: members.collect(),
@@ -86,27 +86,28 @@ impl<T> Groups<T> {
         let is_asked = |group: &ListedGroup| {
             is_type_asked(group) && (states.is_empty() || states.contains(&group.group_state.to_lowercase()))
         };
-        let classic = self.groups.values().filter(|group| !self.unseen.contains(&group.id)).map(|group| ListedGroup {
-            group_id: group.id.to_string(),
-            protocol_type: group.protocol_type.clone().unwrap_or_default(),
-            group_state: group.phase.name().to_owned(),
-            group_type: CLASSIC.to_owned(),
-            ..Default::default()
-        });
+        let classic =
+            self.groups.values().filter(|group| !self.unrecorded.contains(&group.id)).map(|group| ListedGroup {
+                group_id: group.id.to_string(),
+                protocol_type: group.protocol_type.clone().unwrap_or_default(),
+                group_state: group.state.name().to_owned(),
+                group_type: CLASSIC.to_owned(),
+                ..Default::default()
+            });
         let consumers = self.consumers.iter().map(|(group_id, group)| ListedGroup {
             group_id: group_id.to_string(),
             protocol_type: CONSUMER.to_owned(),
-            group_state: group.phase().name().to_owned(),
+            group_state: group.state().name().to_owned(),
             group_type: CONSUMER.to_owned(),
             ..Default::default()
         });
         // Kafka compares streams groups by other names, such as `not_ready`.
-        let is_in_states = |group: &StreamsGroup| states.is_empty() || states.contains(group.phase().name_in_filters());
+        let is_in_states = |group: &StreamsGroup| states.is_empty() || states.contains(group.state().name_in_filters());
         let streams =
             self.streams.iter().filter(|(_, group)| is_in_states(group)).map(|(group_id, group)| ListedGroup {
                 group_id: group_id.to_string(),
                 protocol_type: STREAMS.to_owned(),
-                group_state: group.phase().name().to_owned(),
+                group_state: group.state().name().to_owned(),
                 group_type: STREAMS.to_owned(),
                 ..Default::default()
             });
@@ -115,7 +116,7 @@ impl<T> Groups<T> {
         ListGroupsResponse { groups: groups.collect(), ..Default::default() }
     }
 
-    pub(super) fn delete_groups(&self, groups: &[String], ticket: T, step: &mut Step<Self>) {
+    pub(super) fn delete_groups(&self, groups: &[String], handle: T, step: &mut Step<Self>) {
         let mut results = Vec::with_capacity(groups.len());
         let mut deleted = BTreeSet::new();
         for group_id in groups {
@@ -128,7 +129,7 @@ impl<T> Groups<T> {
             let error_code = error.code();
             results.push(DeletableGroupResult { group_id: group_id.clone(), error_code, ..Default::default() });
         }
-        step.answer(ticket, GroupAnswer::DeleteGroups(results));
+        step.respond(handle, GroupResponse::DeleteGroups(results));
     }
 
     /// Deletes the records of a group that has no members.
@@ -143,7 +144,7 @@ impl<T> Groups<T> {
     }
 
     fn check_delete_group(&self, group_id: &str) -> Result<(), DeleteGroupError> {
-        let is_empty = self.find(group_id).map(|group| group.phase == Phase::Empty);
+        let is_empty = self.find(group_id).map(|group| group.state == ClassicState::Empty);
         let is_empty = is_empty.or_else(|| self.shares.get(group_id).map(|group| group.members.is_empty()));
         let is_empty = is_empty.or_else(|| self.consumers.get(group_id).map(|group| group.members.is_empty()));
         match is_empty.or_else(|| self.streams.get(group_id).map(|group| group.members.is_empty())) {

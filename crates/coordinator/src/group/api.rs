@@ -34,25 +34,25 @@ use protocol::txn_offset_commit_request::TxnOffsetCommitRequest;
 use protocol::txn_offset_commit_response::TxnOffsetCommitResponse;
 use record::{ProducerEpoch, ProducerId};
 
-use super::{ShareGroupAnswer, ShareGroupRequest, StreamsHeartbeat};
+use super::{ShareGroupRequest, ShareGroupResponse, StreamsHeartbeat};
 
 /// The topics that a client may see; its patterns match no others. By default a client may see all.
 #[derive(Clone, Default)]
-pub struct Sight(Option<Arc<MaySee>>);
+pub struct VisibleTopics(Option<Arc<TopicFilter>>);
 
-type MaySee = dyn Fn(&str) -> bool + Send + Sync;
+type TopicFilter = dyn Fn(&str) -> bool + Send + Sync;
 
-impl Sight {
+impl VisibleTopics {
     pub fn of(may_see: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(may_see)))
     }
 
-    pub fn has(&self, topic: &str) -> bool {
+    pub fn contains(&self, topic: &str) -> bool {
         self.0.as_ref().is_none_or(|may_see| may_see(topic))
     }
 }
 
-impl fmt::Debug for Sight {
+impl fmt::Debug for VisibleTopics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "some topics" } else { "all topics" })
     }
@@ -65,7 +65,7 @@ pub struct Caller {
     pub client_id: String,
     /// The address, as Java writes one without a host name: `/127.0.0.1`.
     pub host: String,
-    pub sight: Sight,
+    pub visible_topics: VisibleTopics,
 }
 
 #[derive(Clone, Debug)]
@@ -109,7 +109,7 @@ pub enum GroupRequest {
 
 /// The answer to a [`Request`]. The server fills in the throttle time.
 #[derive(Clone, Debug, PartialEq)]
-pub enum GroupAnswer {
+pub enum GroupResponse {
     ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     DeleteGroups(Vec<DeletableGroupResult>),
@@ -122,7 +122,7 @@ pub enum GroupAnswer {
     OffsetCommit(OffsetCommitResponse),
     OffsetDelete(OffsetDeleteResponse),
     OffsetFetch(OffsetFetchResponseGroup),
-    ShareGroup(ShareGroupAnswer),
+    ShareGroup(ShareGroupResponse),
     ShareGroupDescribe(Vec<DescribedShareGroup>),
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
     StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
@@ -131,45 +131,45 @@ pub enum GroupAnswer {
     TxnOffsetCommit(TxnOffsetCommitResponse),
 }
 
-impl GroupAnswer {
+impl GroupResponse {
     pub fn into_consumer_group_describe(self) -> Vec<DescribedConsumerGroup> {
         match self {
-            GroupAnswer::ConsumerGroupDescribe(groups) => groups,
+            GroupResponse::ConsumerGroupDescribe(groups) => groups,
             other => other.mismatch(),
         }
     }
 
     pub fn into_consumer_group_heartbeat(self) -> ConsumerGroupHeartbeatResponse {
         match self {
-            GroupAnswer::ConsumerGroupHeartbeat(heartbeat) => heartbeat,
+            GroupResponse::ConsumerGroupHeartbeat(heartbeat) => heartbeat,
             other => other.mismatch(),
         }
     }
 
     pub fn into_delete_groups(self) -> Vec<DeletableGroupResult> {
         match self {
-            GroupAnswer::DeleteGroups(groups) => groups,
+            GroupResponse::DeleteGroups(groups) => groups,
             other => other.mismatch(),
         }
     }
 
     pub fn into_describe_groups(self) -> Vec<DescribedGroup> {
         match self {
-            GroupAnswer::DescribeGroups(groups) => groups,
+            GroupResponse::DescribeGroups(groups) => groups,
             other => other.mismatch(),
         }
     }
 
     pub fn into_end_transaction(self) -> ErrorCode {
         match self {
-            GroupAnswer::EndTransaction(error) => error,
+            GroupResponse::EndTransaction(error) => error,
             other => other.mismatch(),
         }
     }
 
     pub fn into_heartbeat(self) -> HeartbeatResponse {
         match self {
-            GroupAnswer::Heartbeat(heartbeat) => heartbeat,
+            GroupResponse::Heartbeat(heartbeat) => heartbeat,
             other => other.mismatch(),
         }
     }
@@ -177,7 +177,7 @@ impl GroupAnswer {
     /// Before version 7 the protocol's name cannot be null; from then on it is never empty.
     pub fn into_join_group(self, version: i16) -> JoinGroupResponse {
         match self {
-            GroupAnswer::JoinGroup(mut join) => {
+            GroupResponse::JoinGroup(mut join) => {
                 let name = join.protocol_name.take().unwrap_or_default();
                 join.protocol_name = Some(name).filter(|name| version < 7 || !name.is_empty());
                 join
@@ -189,7 +189,7 @@ impl GroupAnswer {
     /// Before version 3 one member leaves, and its error is the answer's.
     pub fn into_leave_group(self, version: i16) -> LeaveGroupResponse {
         match self {
-            GroupAnswer::LeaveGroup(mut leave) => {
+            GroupResponse::LeaveGroup(mut leave) => {
                 if version < 3 {
                     let of_member = leave.members.first().map_or(0, |member| member.error_code);
                     leave.error_code = if leave.error_code == 0 { of_member } else { leave.error_code };
@@ -203,21 +203,21 @@ impl GroupAnswer {
 
     pub fn into_list_groups(self) -> ListGroupsResponse {
         match self {
-            GroupAnswer::ListGroups(list) => list,
+            GroupResponse::ListGroups(list) => list,
             other => other.mismatch(),
         }
     }
 
     pub fn into_offset_commit(self) -> OffsetCommitResponse {
         match self {
-            GroupAnswer::OffsetCommit(commit) => commit,
+            GroupResponse::OffsetCommit(commit) => commit,
             other => other.mismatch(),
         }
     }
 
     pub fn into_offset_delete(self) -> OffsetDeleteResponse {
         match self {
-            GroupAnswer::OffsetDelete(delete) => delete,
+            GroupResponse::OffsetDelete(delete) => delete,
             other => other.mismatch(),
         }
     }
@@ -225,7 +225,7 @@ impl GroupAnswer {
     /// From version 2 on an error of the group stands alone; before, it stands at every partition.
     pub fn into_offset_fetch(self, version: i16) -> OffsetFetchResponseGroup {
         match self {
-            GroupAnswer::OffsetFetch(mut fetch) => {
+            GroupResponse::OffsetFetch(mut fetch) => {
                 if version < 2 {
                     fetch.error_code = 0;
                 } else if fetch.error_code != 0 {
@@ -237,51 +237,51 @@ impl GroupAnswer {
         }
     }
 
-    pub fn into_share_group(self) -> ShareGroupAnswer {
+    pub fn into_share_group(self) -> ShareGroupResponse {
         match self {
-            GroupAnswer::ShareGroup(answer) => answer,
+            GroupResponse::ShareGroup(answer) => answer,
             other => other.mismatch(),
         }
     }
 
     pub fn into_streams_group_describe(self) -> Vec<DescribedStreamsGroup> {
         match self {
-            GroupAnswer::StreamsGroupDescribe(groups) => groups,
+            GroupResponse::StreamsGroupDescribe(groups) => groups,
             other => other.mismatch(),
         }
     }
 
     pub fn into_share_group_describe(self) -> Vec<DescribedShareGroup> {
         match self {
-            GroupAnswer::ShareGroupDescribe(groups) => groups,
+            GroupResponse::ShareGroupDescribe(groups) => groups,
             other => other.mismatch(),
         }
     }
 
     pub fn into_share_group_heartbeat(self) -> ShareGroupHeartbeatResponse {
         match self {
-            GroupAnswer::ShareGroupHeartbeat(heartbeat) => heartbeat,
+            GroupResponse::ShareGroupHeartbeat(heartbeat) => heartbeat,
             other => other.mismatch(),
         }
     }
 
     pub fn into_streams_group_heartbeat(self) -> StreamsHeartbeat {
         match self {
-            GroupAnswer::StreamsGroupHeartbeat(heartbeat) => *heartbeat,
+            GroupResponse::StreamsGroupHeartbeat(heartbeat) => *heartbeat,
             other => other.mismatch(),
         }
     }
 
     pub fn into_sync_group(self) -> SyncGroupResponse {
         match self {
-            GroupAnswer::SyncGroup(sync) => sync,
+            GroupResponse::SyncGroup(sync) => sync,
             other => other.mismatch(),
         }
     }
 
     pub fn into_txn_offset_commit(self) -> TxnOffsetCommitResponse {
         match self {
-            GroupAnswer::TxnOffsetCommit(commit) => commit,
+            GroupResponse::TxnOffsetCommit(commit) => commit,
             other => other.mismatch(),
         }
     }

@@ -35,7 +35,7 @@ pub struct GroupConfig {
     pub share: ShareGroupConfig,
     pub streams: StreamsGroupConfig,
     /// The most requests that may wait in one partition. Kafka has no such key.
-    pub tickets_max: usize,
+    pub pending_requests_max: usize,
 }
 
 impl Default for GroupConfig {
@@ -55,7 +55,7 @@ impl Default for GroupConfig {
             session_timeout_min: Duration::from_secs(6),
             share: ShareGroupConfig::default(),
             streams: StreamsGroupConfig::default(),
-            tickets_max: 100_000,
+            pending_requests_max: 100_000,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Answers that refuse a whole request with one error. Their shape differs from API to API.
 
-use machine::Failure;
+use machine::WriteFailure;
 use protocol::ErrorCode;
 use protocol::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -29,73 +29,76 @@ use protocol::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 
-use super::{GroupAnswer, GroupRequest, ShareGroupAnswer, StreamsHeartbeat};
+use super::{GroupRequest, GroupResponse, ShareGroupResponse, StreamsHeartbeat};
 
 impl GroupRequest {
     /// The answer of a broker that cannot serve the request: no coordinator, loading, ...
-    pub fn refused(&self, error: ErrorCode) -> GroupAnswer {
+    pub fn refused(&self, error: ErrorCode) -> GroupResponse {
         let error_code = error.code();
         match self {
             GroupRequest::ConsumerGroupDescribe(groups) => {
                 let groups = groups.iter().map(|group_id| described_consumer_group(group_id, error));
-                GroupAnswer::ConsumerGroupDescribe(groups.collect())
+                GroupResponse::ConsumerGroupDescribe(groups.collect())
             }
             GroupRequest::ConsumerGroupHeartbeat(_) => {
-                GroupAnswer::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() })
+                GroupResponse::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
+                    error_code,
+                    ..Default::default()
+                })
             }
             GroupRequest::DeleteGroups(groups) => {
-                GroupAnswer::DeleteGroups(groups.iter().map(|group| deletable(group, error)).collect())
+                GroupResponse::DeleteGroups(groups.iter().map(|group| deletable(group, error)).collect())
             }
             GroupRequest::DescribeGroups(groups) => {
                 let described =
                     |group_id: &String| DescribedGroup { error_code, group_id: group_id.clone(), ..Default::default() };
-                GroupAnswer::DescribeGroups(groups.iter().map(described).collect())
+                GroupResponse::DescribeGroups(groups.iter().map(described).collect())
             }
-            GroupRequest::EndTransaction { .. } => GroupAnswer::EndTransaction(error),
+            GroupRequest::EndTransaction { .. } => GroupResponse::EndTransaction(error),
             GroupRequest::Heartbeat(_) => {
                 // A member must not leave for a coordinator that is merely loading its state.
                 let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
-                GroupAnswer::Heartbeat(HeartbeatResponse { error_code: error.code(), ..Default::default() })
+                GroupResponse::Heartbeat(HeartbeatResponse { error_code: error.code(), ..Default::default() })
             }
             GroupRequest::JoinGroup(_) => {
-                GroupAnswer::JoinGroup(JoinGroupResponse { error_code, ..Default::default() })
+                GroupResponse::JoinGroup(JoinGroupResponse { error_code, ..Default::default() })
             }
             GroupRequest::LeaveGroup(_) => {
-                GroupAnswer::LeaveGroup(LeaveGroupResponse { error_code, ..Default::default() })
+                GroupResponse::LeaveGroup(LeaveGroupResponse { error_code, ..Default::default() })
             }
             GroupRequest::ListGroups(_) => {
-                GroupAnswer::ListGroups(ListGroupsResponse { error_code, ..Default::default() })
+                GroupResponse::ListGroups(ListGroupsResponse { error_code, ..Default::default() })
             }
-            GroupRequest::OffsetCommit(request) => GroupAnswer::OffsetCommit(commit_refused(request, error)),
+            GroupRequest::OffsetCommit(request) => GroupResponse::OffsetCommit(commit_refused(request, error)),
             GroupRequest::OffsetDelete(_) => {
-                GroupAnswer::OffsetDelete(OffsetDeleteResponse { error_code, ..Default::default() })
+                GroupResponse::OffsetDelete(OffsetDeleteResponse { error_code, ..Default::default() })
             }
-            GroupRequest::OffsetFetch { group, .. } => GroupAnswer::OffsetFetch(fetch_refused(group, error)),
-            GroupRequest::ShareGroup(_) => GroupAnswer::ShareGroup(ShareGroupAnswer::Refused(error)),
-            GroupRequest::ShareGroupDescribe(groups) => GroupAnswer::ShareGroupDescribe(
+            GroupRequest::OffsetFetch { group, .. } => GroupResponse::OffsetFetch(fetch_refused(group, error)),
+            GroupRequest::ShareGroup(_) => GroupResponse::ShareGroup(ShareGroupResponse::Refused(error)),
+            GroupRequest::ShareGroupDescribe(groups) => GroupResponse::ShareGroupDescribe(
                 groups.iter().map(|group| described_share_group(group, error)).collect(),
             ),
             GroupRequest::ShareGroupHeartbeat(_) => {
-                GroupAnswer::ShareGroupHeartbeat(ShareGroupHeartbeatResponse { error_code, ..Default::default() })
+                GroupResponse::ShareGroupHeartbeat(ShareGroupHeartbeatResponse { error_code, ..Default::default() })
             }
             GroupRequest::StreamsGroupDescribe(groups) => {
                 let groups = groups.iter().map(|group_id| described_streams_group(group_id, error));
-                GroupAnswer::StreamsGroupDescribe(groups.collect())
+                GroupResponse::StreamsGroupDescribe(groups.collect())
             }
             GroupRequest::StreamsGroupHeartbeat(_) => {
-                GroupAnswer::StreamsGroupHeartbeat(Box::new(refused_streams(error)))
+                GroupResponse::StreamsGroupHeartbeat(Box::new(refused_streams(error)))
             }
             GroupRequest::SyncGroup(_) => {
-                GroupAnswer::SyncGroup(SyncGroupResponse { error_code, ..Default::default() })
+                GroupResponse::SyncGroup(SyncGroupResponse { error_code, ..Default::default() })
             }
             GroupRequest::TxnOffsetCommit { request, .. } => {
-                GroupAnswer::TxnOffsetCommit(transactional_commit_refused(request, error))
+                GroupResponse::TxnOffsetCommit(transactional_commit_refused(request, error))
             }
         }
     }
 
     /// The answer when no more requests may wait.
-    pub(crate) fn crowded_out(&self) -> GroupAnswer {
+    pub(crate) fn overloaded(&self) -> GroupResponse {
         self.refused(match self {
             // After this error the transaction's coordinator writes the marker again, which it must.
             GroupRequest::EndTransaction { .. } => ErrorCode::RequestTimedOut,
@@ -104,58 +107,58 @@ impl GroupRequest {
     }
 }
 
-impl machine::Answer for GroupAnswer {
-    fn fail(&mut self, failure: Failure) {
+impl machine::Response for GroupResponse {
+    fn fail(&mut self, failure: WriteFailure) {
         let error = self.error(failure);
         let error_code = error.code();
         match self {
-            GroupAnswer::ConsumerGroupDescribe(groups) => {
+            GroupResponse::ConsumerGroupDescribe(groups) => {
                 groups.iter_mut().for_each(|group| *group = described_consumer_group(&group.group_id, error));
             }
-            GroupAnswer::ConsumerGroupHeartbeat(heartbeat) => {
+            GroupResponse::ConsumerGroupHeartbeat(heartbeat) => {
                 *heartbeat = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
             }
-            GroupAnswer::DeleteGroups(groups) => {
+            GroupResponse::DeleteGroups(groups) => {
                 groups.iter_mut().for_each(|group| *group = deletable(&group.group_id, error))
             }
-            GroupAnswer::DescribeGroups(groups) => {
+            GroupResponse::DescribeGroups(groups) => {
                 for group in groups {
                     let group_id = std::mem::take(&mut group.group_id);
                     *group = DescribedGroup { error_code, group_id, ..Default::default() };
                 }
             }
-            GroupAnswer::EndTransaction(outcome) => *outcome = error,
-            GroupAnswer::Heartbeat(heartbeat) => heartbeat.error_code = error_code,
-            GroupAnswer::JoinGroup(join) => {
+            GroupResponse::EndTransaction(outcome) => *outcome = error,
+            GroupResponse::Heartbeat(heartbeat) => heartbeat.error_code = error_code,
+            GroupResponse::JoinGroup(join) => {
                 let member_id = std::mem::take(&mut join.member_id);
                 *join = JoinGroupResponse { error_code, member_id, ..Default::default() };
             }
-            GroupAnswer::LeaveGroup(leave) => *leave = LeaveGroupResponse { error_code, ..Default::default() },
-            GroupAnswer::ListGroups(list) => *list = ListGroupsResponse { error_code, ..Default::default() },
-            GroupAnswer::OffsetCommit(commit) => {
+            GroupResponse::LeaveGroup(leave) => *leave = LeaveGroupResponse { error_code, ..Default::default() },
+            GroupResponse::ListGroups(list) => *list = ListGroupsResponse { error_code, ..Default::default() },
+            GroupResponse::OffsetCommit(commit) => {
                 let partitions = commit.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.error_code = error_code);
             }
-            GroupAnswer::OffsetDelete(delete) => *delete = OffsetDeleteResponse { error_code, ..Default::default() },
-            GroupAnswer::OffsetFetch(fetch) => {
+            GroupResponse::OffsetDelete(delete) => *delete = OffsetDeleteResponse { error_code, ..Default::default() },
+            GroupResponse::OffsetFetch(fetch) => {
                 fetch.error_code = error_code;
                 for partition in fetch.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
                     *partition = no_offset(partition.partition_index, error);
                 }
             }
-            GroupAnswer::ShareGroup(answer) => *answer = ShareGroupAnswer::Refused(error),
-            GroupAnswer::ShareGroupDescribe(groups) => {
+            GroupResponse::ShareGroup(answer) => *answer = ShareGroupResponse::Refused(error),
+            GroupResponse::ShareGroupDescribe(groups) => {
                 groups.iter_mut().for_each(|group| *group = described_share_group(&group.group_id, error));
             }
-            GroupAnswer::ShareGroupHeartbeat(heartbeat) => {
+            GroupResponse::ShareGroupHeartbeat(heartbeat) => {
                 *heartbeat = ShareGroupHeartbeatResponse { error_code, ..Default::default() };
             }
-            GroupAnswer::StreamsGroupDescribe(groups) => {
+            GroupResponse::StreamsGroupDescribe(groups) => {
                 groups.iter_mut().for_each(|group| *group = described_streams_group(&group.group_id, error));
             }
-            GroupAnswer::StreamsGroupHeartbeat(heartbeat) => **heartbeat = refused_streams(error),
-            GroupAnswer::SyncGroup(sync) => *sync = SyncGroupResponse { error_code, ..Default::default() },
-            GroupAnswer::TxnOffsetCommit(commit) => {
+            GroupResponse::StreamsGroupHeartbeat(heartbeat) => **heartbeat = refused_streams(error),
+            GroupResponse::SyncGroup(sync) => *sync = SyncGroupResponse { error_code, ..Default::default() },
+            GroupResponse::TxnOffsetCommit(commit) => {
                 let partitions = commit.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.error_code = error_code);
             }
@@ -163,21 +166,21 @@ impl machine::Answer for GroupAnswer {
     }
 }
 
-impl GroupAnswer {
+impl GroupResponse {
     /// As Kafka's `CoordinatorOperationExceptionHelper` and `GroupCoordinatorService.handleOffsetFetchException`.
-    fn error(&self, failure: Failure) -> ErrorCode {
-        let fetches = matches!(self, GroupAnswer::OffsetFetch(_));
-        let ends_transaction = matches!(self, GroupAnswer::EndTransaction(_));
+    fn error(&self, failure: WriteFailure) -> ErrorCode {
+        let fetches = matches!(self, GroupResponse::OffsetFetch(_));
+        let ends_transaction = matches!(self, GroupResponse::EndTransaction(_));
         match failure {
-            Failure::Lost => ErrorCode::NotCoordinator,
+            WriteFailure::Unloaded => ErrorCode::NotCoordinator,
             // The transaction's coordinator knows these errors, and writes the marker again.
-            Failure::NotEnoughReplicas if ends_transaction => ErrorCode::NotEnoughReplicas,
-            Failure::TimedOut if ends_transaction => ErrorCode::RequestTimedOut,
-            Failure::NotEnoughReplicas | Failure::TimedOut if fetches => ErrorCode::NotCoordinator,
-            Failure::NotEnoughReplicas | Failure::TimedOut => ErrorCode::CoordinatorNotAvailable,
-            Failure::NotInTransaction => ErrorCode::InvalidTxnState,
-            Failure::ProducerRefused => ErrorCode::InvalidProducerEpoch,
-            Failure::TooLarge => ErrorCode::UnknownServerError,
+            WriteFailure::NotEnoughReplicas if ends_transaction => ErrorCode::NotEnoughReplicas,
+            WriteFailure::TimedOut if ends_transaction => ErrorCode::RequestTimedOut,
+            WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut if fetches => ErrorCode::NotCoordinator,
+            WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut => ErrorCode::CoordinatorNotAvailable,
+            WriteFailure::NotInTransaction => ErrorCode::InvalidTxnState,
+            WriteFailure::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+            WriteFailure::TooLarge => ErrorCode::UnknownServerError,
         }
     }
 }

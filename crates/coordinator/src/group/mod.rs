@@ -20,19 +20,23 @@ mod state_machine;
 mod streams;
 mod summary;
 
-pub use api::{Caller, GroupAnswer, GroupRequest, Sight};
+pub use api::{Caller, GroupRequest, GroupResponse, VisibleTopics};
 pub use config::GroupConfig;
-pub use consumer::{Assignor, ConsumerChange, ConsumerGroupConfig, Matched, MigrationPolicy, Unmatched};
+pub use consumer::{
+    Assignor, ConsumerChange, ConsumerGroupConfig, MigrationPolicy, PatternMatches, UnresolvedPatterns,
+};
 pub use offsets::DeletedTopic;
 pub use partitioner::partition_for;
 pub use record::{GroupRecord, ReplayError, Replayed, TransactionalProducer};
-pub use shard::{Answers, GroupShard};
-pub use share::{Initialization, ShareChange, ShareGroupAnswer, ShareGroupConfig, ShareGroupRequest, SharePartitions};
+pub use shard::{GroupShard, Responses};
+pub use share::{
+    ShareChange, ShareGroupConfig, ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions,
+};
 pub use streams::{StreamsChange, StreamsGroupConfig, StreamsHeartbeat};
 pub use summary::{CommittedOffset, GroupState, GroupSummary};
 
-pub(crate) use classic::Group;
+pub(crate) use classic::ClassicGroup;
 pub(crate) use consumer::ConsumerGroup;
 pub(crate) use record::{key, read};
 pub(crate) use state_machine::{Groups, Timer};
-pub(crate) use streams::{Streams, StreamsGroup};
+pub(crate) use streams::{StreamsGroup, StreamsGroups};

@@ -5,34 +5,34 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use env::{Instant, Rng};
-use machine::{Full, Limits, Machine, MachineLog, Now, Runner, Step};
+use machine::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use record::{Offset, ProducerId};
 
 use super::{
-    Caller, DeletedTopic, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupSummary, Groups, Initialization,
-    Matched, ReplayError, Replayed, SharePartitions, Unmatched,
+    Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupSummary, Groups, PatternMatches,
+    ReplayError, Replayed, ShareInitialization, SharePartitions, UnresolvedPatterns,
 };
-use crate::shard_state::Stage;
+use crate::shard_state::ShardState;
 
 const SYNC_NAMES_PROTOCOL_VERSION: i16 = 5;
 /// Producers that speak only earlier versions can crash when they hear that a coordinator loads (KAFKA-7296).
 const TXN_OFFSET_COMMIT_KNOWS_LOADING_VERSION: i16 = 2;
 
 /// Answers that are to be sent now, in this order.
-pub type Answers<T> = Vec<(T, GroupAnswer)>;
+pub type Responses<T> = Vec<(T, GroupResponse)>;
 
 /// The groups of one partition. A ticket `T` stands for whoever waits, and comes back exactly once.
 pub struct GroupShard<T> {
     config: Arc<GroupConfig>,
-    stage: Stage<Loading<T>, Groups<T>>,
+    state: ShardState<LoadingGroups<T>, Groups<T>>,
     /// Each has the end of the log behind the records that announce it, and may begin once these are committed.
-    initializations: VecDeque<(Offset, Initialization)>,
+    initializations: VecDeque<(Offset, ShareInitialization)>,
 }
 
-struct Loading<T> {
+struct LoadingGroups<T> {
     groups: Groups<T>,
     /// The number of records of each kind that is not served.
     skipped: BTreeMap<i16, u64>,
@@ -40,7 +40,7 @@ struct Loading<T> {
     deleted: Vec<DeletedTopic>,
 }
 
-impl<T> Loading<T> {
+impl<T> LoadingGroups<T> {
     /// Decodes a record. None if its kind is not served.
     fn read(
         &mut self,
@@ -63,14 +63,14 @@ impl<T> GroupShard<T> {
     /// The partition must still be loaded, and refuses every request until then.
     pub fn new(config: Arc<GroupConfig>, rng: Arc<dyn Rng>, image: Arc<Image>) -> GroupShard<T> {
         let groups = Groups::new(config.clone(), rng, image);
-        let loading = Loading { groups, skipped: BTreeMap::new(), deleted: Vec::new() };
-        GroupShard { config, stage: Stage::Loading(loading), initializations: VecDeque::new() }
+        let loading = LoadingGroups { groups, skipped: BTreeMap::new(), deleted: Vec::new() };
+        GroupShard { config, state: ShardState::Loading(loading), initializations: VecDeque::new() }
     }
 
     /// Takes one record of the partition, in the order of the log. Records of transactional batches and end markers
     /// have functions of their own; other control records are left out.
     pub fn replay(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), ReplayError> {
-        let loading = self.stage.loading();
+        let loading = self.state.loading();
         if let Some(record) = loading.read(offset, key, value)? {
             loading.groups.apply(&record);
         }
@@ -85,7 +85,7 @@ impl<T> GroupShard<T> {
         key: Option<&[u8]>,
         value: Option<&[u8]>,
     ) -> Result<(), ReplayError> {
-        let loading = self.stage.loading();
+        let loading = self.state.loading();
         match loading.read(offset, key, value)? {
             Some(GroupRecord::OffsetCommit { group_id, topic, partition, value: Some(value) }) => {
                 loading.groups.apply_in_transaction(producer_id, &group_id, &topic, partition, &value);
@@ -99,24 +99,27 @@ impl<T> GroupShard<T> {
 
     /// Takes the end marker of a transaction.
     pub fn replay_end(&mut self, producer_id: ProducerId, committed: bool) {
-        self.stage.loading().groups.offsets.end_transaction(producer_id, committed);
+        self.state.loading().groups.offsets.end_transaction(producer_id, committed);
     }
 
     /// The whole log has been replayed.
     pub fn loaded(
         &mut self,
-        log: &mut dyn MachineLog<GroupRecord>,
+        log: &mut dyn PartitionWriter<GroupRecord>,
         log_end: Offset,
         high_watermark: Offset,
         now: Now,
-    ) -> Answers<T> {
-        let limits = Limits { tickets_max: self.config.tickets_max, commit_timeout: self.config.commit_timeout };
-        let Loading { groups, skipped, deleted } = self.stage.end_loading();
+    ) -> Responses<T> {
+        let limits = RuntimeLimits {
+            pending_requests_max: self.config.pending_requests_max,
+            commit_timeout: self.config.commit_timeout,
+        };
+        let LoadingGroups { groups, skipped, deleted } = self.state.end_loading();
         for (kind, records) in skipped {
             tracing::warn!(kind, records, "ignored records of a kind that this broker does not serve");
         }
-        self.stage = Stage::Active(Runner::new(groups, log_end, high_watermark, limits));
-        self.stage.step(log, now, |groups, step| {
+        self.state = ShardState::Active(CoordinatorRuntime::new(groups, log_end, high_watermark, limits));
+        self.state.step(log, now, |groups, step| {
             groups.loaded(now, step);
             groups.delete_topics(&deleted, step);
         })
@@ -124,38 +127,40 @@ impl<T> GroupShard<T> {
 
     pub fn request(
         &mut self,
-        log: &mut dyn MachineLog<GroupRecord>,
+        log: &mut dyn PartitionWriter<GroupRecord>,
         caller: &Caller,
         request: GroupRequest,
-        ticket: T,
+        handle: T,
         now: Now,
-    ) -> Answers<T> {
+    ) -> Responses<T> {
         if let Some(answer) = self.refused(caller, &request) {
-            return vec![(ticket, answer)];
+            return vec![(handle, answer)];
         }
         let mut answers = Vec::new();
         if let GroupRequest::JoinGroup(join) = &request
             && join.member_id.is_empty()
         {
             let make_way = |groups: &mut Groups<T>, step: &mut Step<Groups<T>>| {
-                groups.make_way_for_classic(&join.group_id, now.wall_ms, step);
+                groups.convert_empty_to_classic(&join.group_id, now.wall_ms, step);
             };
-            answers = self.stage.step(log, now, make_way);
-            if self.is_lost() {
-                answers.push((ticket, request.refused(ErrorCode::NotCoordinator)));
+            answers = self.state.step(log, now, make_way);
+            if self.is_unloaded() {
+                answers.push((handle, request.refused(ErrorCode::NotCoordinator)));
                 return answers;
             }
         }
-        let Stage::Active(runner) = &mut self.stage else { panic!("a partition that loads refuses every request") };
-        let full = request.crowded_out();
-        let decided = runner.request(log, now, ticket, |groups, ticket, step| {
-            groups.decide(caller, request, ticket, now, step);
+        let ShardState::Active(runtime) = &mut self.state else {
+            panic!("a partition that loads refuses every request")
+        };
+        let full = request.overloaded();
+        let decided = runtime.request(log, now, handle, |groups, handle, step| {
+            groups.decide(caller, request, handle, now, step);
         });
         match decided {
             Ok(decided) => answers.extend(decided),
-            Err(Full(ticket)) => answers.push((ticket, full)),
+            Err(TooManyRequests(handle)) => answers.push((handle, full)),
         }
-        self.stage.note_if_lost();
+        self.state.check_unloaded();
         self.take_uninitialized(log, now);
         answers.extend(self.tick(log, now)); // A timer without delay is due at once.
         answers
@@ -163,33 +168,33 @@ impl<T> GroupShard<T> {
 
     /// Topics, partitions or configs of groups have changed.
     pub fn cluster_changed(&mut self, image: &Arc<Image>) {
-        let groups = match &mut self.stage {
-            Stage::Loading(loading) => &mut loading.groups,
-            Stage::Active(runner) => runner.machine_mut(),
-            Stage::Lost => return,
+        let groups = match &mut self.state {
+            ShardState::Loading(loading) => &mut loading.groups,
+            ShardState::Active(runtime) => runtime.machine_mut(),
+            ShardState::Unloaded => return,
         };
         groups.cluster_changed(image.clone());
     }
 
     /// Hands out the patterns that are to be matched with all topics, each once.
-    pub fn take_unmatched(&mut self) -> Vec<Unmatched> {
-        self.stage.machine_mut().map(Groups::take_unmatched).unwrap_or_default()
+    pub fn take_unresolved_patterns(&mut self) -> Vec<UnresolvedPatterns> {
+        self.state.machine_mut().map(Groups::take_unresolved_patterns).unwrap_or_default()
     }
 
-    pub fn patterns_matched(
+    pub fn patterns_resolved(
         &mut self,
-        log: &mut dyn MachineLog<GroupRecord>,
+        log: &mut dyn PartitionWriter<GroupRecord>,
         group_id: &str,
-        matched: &Matched,
+        matched: &PatternMatches,
         now: Now,
-    ) -> Answers<T> {
-        self.stage.step(log, now, |groups, step| groups.patterns_matched(group_id, matched, now, step))
+    ) -> Responses<T> {
+        self.state.step(log, now, |groups, step| groups.patterns_resolved(group_id, matched, now, step))
     }
 
     /// Hands out what share coordinators are to be told now. [`GroupShard::partitions_initialized`] takes the outcome
     /// of each.
-    pub fn take_initializations(&mut self) -> Vec<Initialization> {
-        let Some(committed) = self.stage.active().map(|runner| runner.committed_end()) else { return Vec::new() };
+    pub fn take_initializations(&mut self) -> Vec<ShareInitialization> {
+        let Some(committed) = self.state.active().map(|runtime| runtime.high_watermark()) else { return Vec::new() };
         let mut begun = Vec::new();
         while let Some((_, initialization)) = self.initializations.pop_front_if(|(end, _)| *end <= committed) {
             begun.push(initialization);
@@ -200,80 +205,80 @@ impl<T> GroupShard<T> {
     /// Takes the outcome of an initialization: whether all share coordinators know where the group begins.
     pub fn partitions_initialized(
         &mut self,
-        log: &mut dyn MachineLog<GroupRecord>,
+        log: &mut dyn PartitionWriter<GroupRecord>,
         group_id: &str,
         partitions: &SharePartitions,
         is_done: bool,
         now: Now,
-    ) -> Answers<T> {
-        self.stage.step(log, now, |groups, step| groups.partitions_initialized(group_id, partitions, is_done, step))
+    ) -> Responses<T> {
+        self.state.step(log, now, |groups, step| groups.partitions_initialized(group_id, partitions, is_done, step))
     }
 
-    fn take_uninitialized(&mut self, log: &mut dyn MachineLog<GroupRecord>, now: Now) {
-        let Some(runner) = self.stage.active().filter(|runner| runner.machine().shares.has_uninitialized()) else {
+    fn take_uninitialized(&mut self, log: &mut dyn PartitionWriter<GroupRecord>, now: Now) {
+        let Some(runtime) = self.state.active().filter(|runtime| runtime.machine().shares.has_uninitialized()) else {
             return;
         };
         let mut begun = Vec::new();
-        runner.step(log, now, |groups, _| begun = groups.shares.take_uninitialized());
-        let end = runner.written();
+        runtime.step(log, now, |groups, _| begun = groups.shares.take_uninitialized());
+        let end = runtime.written();
         self.initializations.extend(begun.into_iter().map(|initialization| (end, initialization)));
     }
 
     /// Deletes the offsets that were committed for topics that are gone.
     pub fn topics_deleted(
         &mut self,
-        log: &mut dyn MachineLog<GroupRecord>,
+        log: &mut dyn PartitionWriter<GroupRecord>,
         topics: &[DeletedTopic],
         now: Now,
-    ) -> Answers<T> {
-        if let Stage::Loading(loading) = &mut self.stage {
+    ) -> Responses<T> {
+        if let ShardState::Loading(loading) = &mut self.state {
             loading.deleted.extend_from_slice(topics);
         }
-        self.stage.step(log, now, |groups, step| groups.delete_topics(topics, step))
+        self.state.step(log, now, |groups, step| groups.delete_topics(topics, step))
     }
 
     /// The high watermark of the partition has moved.
-    pub fn committed(&mut self, high_watermark: Offset) -> Answers<T> {
-        self.stage.committed(high_watermark)
+    pub fn committed(&mut self, high_watermark: Offset) -> Responses<T> {
+        self.state.committed(high_watermark)
     }
 
     /// When [`GroupShard::tick`] is due. Every other call may change it.
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.stage.next_deadline(|groups| groups.timers.next_deadline())
+        self.state.next_deadline(|groups| groups.timers.next_deadline())
     }
 
     /// Fires the timers that are due, and fails answers that have waited too long.
-    pub fn tick(&mut self, log: &mut dyn MachineLog<GroupRecord>, now: Now) -> Answers<T> {
+    pub fn tick(&mut self, log: &mut dyn PartitionWriter<GroupRecord>, now: Now) -> Responses<T> {
         let pop_due = |groups: &mut Groups<T>| groups.timers.pop_due(now.at);
-        self.stage.tick(log, now, pop_due, |groups, timer, step| groups.timer(&timer, now, step))
+        self.state.tick(log, now, pop_due, |groups, timer, step| groups.timer(&timer, now, step))
     }
 
     /// All tickets have been answered, and the partition must be loaded anew.
-    pub fn is_lost(&self) -> bool {
-        self.stage.is_lost()
+    pub fn is_unloaded(&self) -> bool {
+        self.state.is_unloaded()
     }
 
     /// The present state of each group, made anew by each call. None while the partition loads.
     pub fn summaries(&self) -> Vec<GroupSummary> {
-        self.stage.machine().map(|groups| groups.summaries().collect()).unwrap_or_default()
+        self.state.machine().map(|groups| groups.summaries().collect()).unwrap_or_default()
     }
 
     /// The number of requests that have not been answered.
-    pub fn tickets(&self) -> usize {
-        match &self.stage {
-            Stage::Active(runner) => runner.tickets(),
-            Stage::Loading(_) | Stage::Lost => 0,
+    pub fn pending_requests(&self) -> usize {
+        match &self.state {
+            ShardState::Active(runtime) => runtime.pending_requests(),
+            ShardState::Loading(_) | ShardState::Unloaded => 0,
         }
     }
 
     /// This broker leads the partition no longer.
-    pub fn resign(mut self) -> Answers<T> {
-        self.stage.resign()
+    pub fn resign(mut self) -> Responses<T> {
+        self.state.resign()
     }
 
     /// Answers requests that can be refused without a look at their group. Errors of the request itself come first, as
     /// in Kafka.
-    fn refused(&self, caller: &Caller, request: &GroupRequest) -> Option<GroupAnswer> {
+    fn refused(&self, caller: &Caller, request: &GroupRequest) -> Option<GroupResponse> {
         let invalid = match request {
             GroupRequest::Heartbeat(request) if request.group_id.is_empty() => Some(ErrorCode::InvalidGroupId),
             GroupRequest::LeaveGroup(request) if request.group_id.is_empty() => Some(ErrorCode::InvalidGroupId),
@@ -296,7 +301,7 @@ impl<T> GroupShard<T> {
                 };
                 if let Some(error) = invalid {
                     let (error_code, member_id) = (error.code(), request.member_id.clone());
-                    return Some(GroupAnswer::JoinGroup(JoinGroupResponse {
+                    return Some(GroupResponse::JoinGroup(JoinGroupResponse {
                         error_code,
                         member_id,
                         ..Default::default()
@@ -306,18 +311,18 @@ impl<T> GroupShard<T> {
             }
             _ => None,
         };
-        let unserved = match &self.stage {
-            Stage::Active(_) => None,
-            Stage::Loading(_)
+        let unavailable = match &self.state {
+            ShardState::Active(_) => None,
+            ShardState::Loading(_)
                 if matches!(request, GroupRequest::TxnOffsetCommit { .. })
                     && caller.version < TXN_OFFSET_COMMIT_KNOWS_LOADING_VERSION =>
             {
                 Some(ErrorCode::CoordinatorNotAvailable)
             }
-            Stage::Loading(_) => Some(ErrorCode::CoordinatorLoadInProgress),
-            Stage::Lost => Some(ErrorCode::NotCoordinator),
+            ShardState::Loading(_) => Some(ErrorCode::CoordinatorLoadInProgress),
+            ShardState::Unloaded => Some(ErrorCode::NotCoordinator),
         };
-        invalid.or(unserved).map(|error| request.refused(error))
+        invalid.or(unavailable).map(|error| request.refused(error))
     }
 
     fn session_timeout_error(&self, session_timeout_ms: i32) -> Option<ErrorCode> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use env::{Instant, Rng};
-use machine::{Failure, Machine, Now, Step, Timers};
+use machine::{Now, StateMachine, Step, Timers, WriteFailure};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;
@@ -17,13 +17,13 @@ use protocol::leave_group_response::LeaveGroupResponse;
 use protocol::sync_group_request::SyncGroupRequest;
 use protocol::sync_group_response::SyncGroupResponse;
 
-use super::classic::{HeartbeatError, MemberError, Turn, left};
-use super::consumer::forget_timers;
+use super::classic::{GroupContext, HeartbeatError, MemberError, left};
+use super::consumer::cancel_timers;
 use super::offsets::{DeletedTopic, Offsets};
 use super::share::ShareGroups;
 use super::{
-    Caller, ConsumerChange, ConsumerGroup, Group, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, Sight, Streams,
-    StreamsChange,
+    Caller, ClassicGroup, ConsumerChange, ConsumerGroup, GroupConfig, GroupRecord, GroupRequest, GroupResponse,
+    StreamsChange, StreamsGroups, VisibleTopics,
 };
 
 /// Before this version LeaveGroup names one member, outside of the list.
@@ -33,20 +33,20 @@ pub(crate) struct Groups<T> {
     pub(super) config: Arc<GroupConfig>,
     pub(super) rng: Arc<dyn Rng>,
     /// Classic groups. No name is in two of `groups`, `consumers`, `shares` and `streams`.
-    pub(super) groups: BTreeMap<Arc<str>, Group<T>>,
+    pub(super) groups: BTreeMap<Arc<str>, ClassicGroup<T>>,
     pub(super) consumers: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(super) shares: ShareGroups,
     /// A consumer group that becomes a classic one with the records of this step.
-    pub(super) downgraded: Option<Group<T>>,
-    pub(super) streams: Streams,
+    pub(super) downgraded: Option<ClassicGroup<T>>,
+    pub(super) streams: StreamsGroups,
     /// Consumer groups and streams groups whose topics may have changed since they last looked.
     pub(super) stale: BTreeSet<Arc<str>>,
     /// Consumer groups whose patterns have not been matched since topics changed.
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Consumer groups that wait for their patterns to be matched.
-    pub(super) unmatched: BTreeMap<Arc<str>, Sight>,
+    pub(super) unresolved: BTreeMap<Arc<str>, VisibleTopics>,
     /// When each consumer group last asked for a match of its patterns.
-    pub(super) matched_at: BTreeMap<Arc<str>, Instant>,
+    pub(super) resolved_at: BTreeMap<Arc<str>, Instant>,
     /// The cluster as it last was when topics, partitions or the configs of groups changed.
     pub(super) image: Arc<Image>,
     pub(super) offsets: Offsets,
@@ -54,7 +54,7 @@ pub(crate) struct Groups<T> {
     /// The sweep for expired offsets goes on behind this group.
     pub(super) expired_up_to: Option<Arc<str>>,
     /// Groups that no record tells of. As in Kafka nobody is told of them before any further record is written.
-    pub(super) unseen: BTreeSet<Arc<str>>,
+    pub(super) unrecorded: BTreeSet<Arc<str>>,
     // While the partition loads, a record of a classic group replaces the group. Afterwards it confirms the group's
     // state.
     loading: bool,
@@ -78,18 +78,18 @@ pub(crate) enum Timer {
     Sync(Arc<str>),
 }
 
-impl<T> Machine for Groups<T> {
+impl<T> StateMachine for Groups<T> {
     type Record = GroupRecord;
-    type Ticket = T;
-    type Answer = GroupAnswer;
+    type RequestHandle = T;
+    type Response = GroupResponse;
 
     fn apply(&mut self, record: &GroupRecord) {
-        self.unseen.clear();
+        self.unrecorded.clear();
         match record {
             GroupRecord::Consumer { group_id, change } => self.apply_to_consumers(group_id, change),
             GroupRecord::GroupMetadata { group_id, value: None } => {
                 if let Some(group) = self.groups.remove(group_id.as_str()) {
-                    group.forget_timers(&mut self.timers);
+                    group.cancel_timers(&mut self.timers);
                 }
                 self.keep_for_offsets(group_id);
             }
@@ -97,7 +97,7 @@ impl<T> Machine for Groups<T> {
                 self.consumers.remove(group_id.as_str());
                 self.shares.remove(group_id);
                 if let Some(group) = self.downgraded.take() {
-                    group.members.keys().for_each(|id| forget_timers(&mut self.timers, group_id, id));
+                    group.members.keys().for_each(|id| cancel_timers(&mut self.timers, group_id, id));
                     self.groups.insert(group.id.clone(), group);
                     return;
                 }
@@ -106,13 +106,13 @@ impl<T> Machine for Groups<T> {
                     Some(group) if !self.loading => group.confirm(value),
                     _ => {
                         let group_id: Arc<str> = Arc::from(group_id.as_str());
-                        self.groups.insert(group_id.clone(), Group::from_record(group_id, value));
+                        self.groups.insert(group_id.clone(), ClassicGroup::from_record(group_id, value));
                     }
                 }
             }
             GroupRecord::OffsetCommit { group_id, topic, partition, value } => {
                 if let Some(value) = value {
-                    self.find_or_make_simple(group_id, value.commit_timestamp);
+                    self.find_or_create_simple(group_id, value.commit_timestamp);
                 }
                 self.offsets.apply(group_id, topic, *partition, value.as_ref());
             }
@@ -127,7 +127,7 @@ impl<T> Machine for Groups<T> {
         }
     }
 
-    fn refused(&mut self, records: &[GroupRecord], _: Failure, now: Now, step: &mut Step<Self>) {
+    fn append_failed(&mut self, records: &[GroupRecord], _: WriteFailure, now: Now, step: &mut Step<Self>) {
         self.downgraded = None;
         for record in records {
             if let GroupRecord::Consumer { group_id, .. } = record {
@@ -140,19 +140,19 @@ impl<T> Machine for Groups<T> {
             }
             if let GroupRecord::Streams { group_id, .. } = record {
                 let group_id = Arc::from(group_id.as_str());
-                self.streams.forget_strangers(&group_id);
+                self.streams.retain_member_offsets(&group_id);
                 self.restart_streams_timers(&group_id, now);
                 self.stale.insert(group_id);
             }
             if let GroupRecord::GroupMetadata { group_id, value: Some(_) } = record
-                && let Some(mut turn) = self.turn(group_id, now, step)
+                && let Some(mut context) = self.context(group_id, now, step)
             {
-                turn.assignment_refused();
+                context.assignment_refused();
             }
         }
     }
 
-    fn drain(&mut self) -> Vec<(T, GroupAnswer)> {
+    fn drain(&mut self) -> Vec<(T, GroupResponse)> {
         self.groups.values_mut().flat_map(|group| group.take_waiting(ErrorCode::None)).collect()
     }
 }
@@ -167,16 +167,16 @@ impl<T> Groups<T> {
             consumers: BTreeMap::new(),
             shares: ShareGroups::default(),
             downgraded: None,
-            streams: Streams::default(),
+            streams: StreamsGroups::default(),
             stale: BTreeSet::new(),
             outdated: BTreeSet::new(),
-            unmatched: BTreeMap::new(),
-            matched_at: BTreeMap::new(),
+            unresolved: BTreeMap::new(),
+            resolved_at: BTreeMap::new(),
             image,
             offsets: Offsets::default(),
             timers: Timers::default(),
             expired_up_to: None,
-            unseen: BTreeSet::new(),
+            unrecorded: BTreeSet::new(),
             loading: true,
         }
     }
@@ -186,12 +186,12 @@ impl<T> Groups<T> {
         self.loading = false;
         self.timers.set(Timer::Expiry, now.at + self.config.retention_check_interval);
         for group_id in self.groups.keys().cloned().collect::<Vec<_>>() {
-            let mut turn = self.turn(&group_id, now, step).expect("the key is from this map");
-            for member_id in turn.group.members.keys().cloned().collect::<Vec<_>>() {
-                turn.extend_session(&member_id);
+            let mut context = self.context(&group_id, now, step).expect("the key is from this map");
+            for member_id in context.group.members.keys().cloned().collect::<Vec<_>>() {
+                context.extend_session(&member_id);
             }
-            if turn.group.members.len() > turn.config.members_max {
-                turn.prepare_rebalance("the loaded group has too many members; all may commit before some must go");
+            if context.group.members.len() > context.config.members_max {
+                context.prepare_rebalance("the loaded group has too many members; all may commit before some must go");
             }
         }
         self.note_changed_topics();
@@ -214,20 +214,20 @@ impl<T> Groups<T> {
         self.stale = self.outdated.iter().chain(self.streams.ids()).cloned().collect();
     }
 
-    pub fn find(&self, group_id: &str) -> Option<&Group<T>> {
+    pub fn find(&self, group_id: &str) -> Option<&ClassicGroup<T>> {
         self.groups.get(group_id)
     }
 
-    pub fn find_or_create(&mut self, group_id: &str, now_ms: i64) -> &mut Group<T> {
+    pub fn find_or_create(&mut self, group_id: &str, now_ms: i64) -> &mut ClassicGroup<T> {
         if !self.groups.contains_key(group_id) {
-            let group = Group::new(Arc::from(group_id), now_ms);
+            let group = ClassicGroup::new(Arc::from(group_id), now_ms);
             self.groups.insert(group.id.clone(), group);
         }
         self.groups.get_mut(group_id).expect("it was there, or has been made")
     }
 
     /// Makes a classic group for offsets that have no group: its consumers assign themselves.
-    pub fn find_or_make_simple(&mut self, group_id: &str, now_ms: i64) {
+    pub fn find_or_create_simple(&mut self, group_id: &str, now_ms: i64) {
         let is_of_members =
             self.consumers.contains_key(group_id) || self.shares.contains(group_id) || self.streams.contains(group_id);
         if !is_of_members {
@@ -238,7 +238,7 @@ impl<T> Groups<T> {
     /// Keeps the offsets of a removed group in a classic one: a group that changes its kind keeps them.
     fn keep_for_offsets(&mut self, group_id: &str) {
         if self.offsets.of_group(group_id).is_some() {
-            self.find_or_make_simple(group_id, 0);
+            self.find_or_create_simple(group_id, 0);
         }
     }
 
@@ -247,7 +247,7 @@ impl<T> Groups<T> {
             self.consumers.remove(group_id);
             self.stale.remove(group_id);
             self.outdated.remove(group_id);
-            self.matched_at.remove(group_id);
+            self.resolved_at.remove(group_id);
             return self.keep_for_offsets(group_id);
         }
         match self.consumers.get_mut(group_id) {
@@ -273,54 +273,59 @@ impl<T> Groups<T> {
         }
     }
 
-    pub fn turn<'a>(&'a mut self, group_id: &str, now: Now, step: &'a mut Step<Self>) -> Option<Turn<'a, T>> {
+    pub fn context<'a>(
+        &'a mut self,
+        group_id: &str,
+        now: Now,
+        step: &'a mut Step<Self>,
+    ) -> Option<GroupContext<'a, T>> {
         let group = self.groups.get_mut(group_id)?;
-        Some(Turn { config: &self.config, group, now, rng: &*self.rng, step, timers: &mut self.timers })
+        Some(GroupContext { config: &self.config, group, now, rng: &*self.rng, step, timers: &mut self.timers })
     }
 
-    pub fn decide(&mut self, caller: &Caller, request: GroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+    pub fn decide(&mut self, caller: &Caller, request: GroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
         match request {
             GroupRequest::ConsumerGroupDescribe(groups) => {
                 let described = groups.iter().map(|group_id| self.describe_consumer_group(group_id));
-                step.answer(ticket, GroupAnswer::ConsumerGroupDescribe(described.collect()));
+                step.respond(handle, GroupResponse::ConsumerGroupDescribe(described.collect()));
             }
             GroupRequest::ConsumerGroupHeartbeat(request) => {
-                self.consumer_heartbeat(caller, request, ticket, now, step)
+                self.consumer_heartbeat(caller, request, handle, now, step)
             }
-            GroupRequest::DeleteGroups(groups) => self.delete_groups(&groups, ticket, step),
+            GroupRequest::DeleteGroups(groups) => self.delete_groups(&groups, handle, step),
             GroupRequest::DescribeGroups(groups) => {
                 let described = groups.iter().map(|group_id| self.describe(caller, group_id));
-                step.answer(ticket, GroupAnswer::DescribeGroups(described.collect()));
+                step.respond(handle, GroupResponse::DescribeGroups(described.collect()));
             }
             GroupRequest::EndTransaction { producer_id, producer_epoch, coordinator_epoch, committed, version } => {
                 let end =
                     GroupRecord::TransactionEnd { producer_id, producer_epoch, coordinator_epoch, committed, version };
                 step.record(end);
-                step.answer(ticket, GroupAnswer::EndTransaction(ErrorCode::None));
+                step.respond(handle, GroupResponse::EndTransaction(ErrorCode::None));
             }
-            GroupRequest::Heartbeat(request) => self.heartbeat(&request, ticket, now, step),
-            GroupRequest::JoinGroup(request) => self.join_group(caller, request, ticket, now, step),
-            GroupRequest::LeaveGroup(request) => self.leave_group(caller, request, ticket, now, step),
-            GroupRequest::ListGroups(request) => step.answer(ticket, GroupAnswer::ListGroups(self.list(&request))),
-            GroupRequest::OffsetCommit(request) => self.commit_offsets(caller, request, ticket, now, step),
-            GroupRequest::OffsetDelete(request) => self.delete_offsets(&request, ticket, step),
+            GroupRequest::Heartbeat(request) => self.heartbeat(&request, handle, now, step),
+            GroupRequest::JoinGroup(request) => self.join_group(caller, request, handle, now, step),
+            GroupRequest::LeaveGroup(request) => self.leave_group(caller, request, handle, now, step),
+            GroupRequest::ListGroups(request) => step.respond(handle, GroupResponse::ListGroups(self.list(&request))),
+            GroupRequest::OffsetCommit(request) => self.commit_offsets(caller, request, handle, now, step),
+            GroupRequest::OffsetDelete(request) => self.delete_offsets(&request, handle, step),
             GroupRequest::OffsetFetch { group, require_stable } => {
-                step.answer(ticket, GroupAnswer::OffsetFetch(self.fetch_offsets(&group, require_stable)));
+                step.respond(handle, GroupResponse::OffsetFetch(self.fetch_offsets(&group, require_stable)));
             }
-            GroupRequest::ShareGroup(request) => self.share_request(&request, ticket, now, step),
+            GroupRequest::ShareGroup(request) => self.share_request(&request, handle, now, step),
             GroupRequest::ShareGroupDescribe(groups) => {
                 let described = groups.iter().map(|group_id| self.describe_share_group(group_id));
-                step.answer(ticket, GroupAnswer::ShareGroupDescribe(described.collect()));
+                step.respond(handle, GroupResponse::ShareGroupDescribe(described.collect()));
             }
-            GroupRequest::ShareGroupHeartbeat(request) => self.share_heartbeat(caller, &request, ticket, now, step),
+            GroupRequest::ShareGroupHeartbeat(request) => self.share_heartbeat(caller, &request, handle, now, step),
             GroupRequest::StreamsGroupDescribe(groups) => {
                 let described = groups.iter().map(|group_id| self.describe_streams_group(group_id));
-                step.answer(ticket, GroupAnswer::StreamsGroupDescribe(described.collect()));
+                step.respond(handle, GroupResponse::StreamsGroupDescribe(described.collect()));
             }
-            GroupRequest::StreamsGroupHeartbeat(request) => self.streams_heartbeat(caller, &request, ticket, now, step),
-            GroupRequest::SyncGroup(request) => self.sync_group(request, ticket, now, step),
+            GroupRequest::StreamsGroupHeartbeat(request) => self.streams_heartbeat(caller, &request, handle, now, step),
+            GroupRequest::SyncGroup(request) => self.sync_group(request, handle, now, step),
             GroupRequest::TxnOffsetCommit { request, guard } => {
-                self.commit_offsets_in_transaction(caller, request, guard, ticket, now, step);
+                self.commit_offsets_in_transaction(caller, request, guard, handle, now, step);
             }
         }
     }
@@ -336,13 +341,13 @@ impl<T> Groups<T> {
             }
             Timer::Expiry => self.expire(now, step),
             Timer::Join(group_id) => {
-                if let Some(mut turn) = self.turn(group_id, now, step) {
-                    turn.join_timer();
+                if let Some(mut context) = self.context(group_id, now, step) {
+                    context.join_timer();
                 }
             }
             Timer::Session(group_id, member_id) => {
-                if let Some(mut turn) = self.turn(group_id, now, step) {
-                    turn.session_timer(member_id);
+                if let Some(mut context) = self.context(group_id, now, step) {
+                    context.session_timer(member_id);
                 }
             }
             Timer::ShareSession(group_id, member_id) => self.share_session_timer(group_id, member_id, step),
@@ -350,24 +355,24 @@ impl<T> Groups<T> {
             Timer::StreamsRevocation(group_id, member_id) => self.streams_revocation_timer(group_id, member_id, step),
             Timer::StreamsSession(group_id, member_id) => self.streams_session_timer(group_id, member_id, step),
             Timer::Sync(group_id) => {
-                if let Some(mut turn) = self.turn(group_id, now, step) {
-                    turn.sync_timer();
+                if let Some(mut context) = self.context(group_id, now, step) {
+                    context.sync_timer();
                 }
             }
         }
     }
 
     pub fn delete_topics(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
-        step.may_be_split();
+        step.set_non_atomic();
         self.offsets.tombstones_of_topics(topics).into_iter().for_each(|record| step.record(record));
-        self.forget_topics_of_shares(topics, step);
+        self.remove_share_topics(topics, step);
     }
 
     fn join_group(
         &mut self,
         caller: &Caller,
         mut request: JoinGroupRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
@@ -377,7 +382,7 @@ impl<T> Groups<T> {
         let group_id = request.group_id.clone();
         if let Some(group) = self.consumers.get(group_id.as_str()) {
             if !group.members.is_empty() {
-                return self.join_consumer_group(caller, &request, ticket, now, step);
+                return self.join_consumer_group(caller, &request, handle, now, step);
             }
             let error = match request.member_id.is_empty() {
                 true => ErrorCode::CoordinatorNotAvailable, // The log has just refused to delete the group.
@@ -385,11 +390,12 @@ impl<T> Groups<T> {
             };
             let (error_code, member_id) = (error.code(), request.member_id);
             let answer = JoinGroupResponse { error_code, member_id, ..Default::default() };
-            return step.answer(ticket, GroupAnswer::JoinGroup(answer));
+            return step.respond(handle, GroupResponse::JoinGroup(answer));
         }
         if self.shares.contains(&group_id) {
             let error_code = ErrorCode::InconsistentGroupProtocol.code();
-            return step.answer(ticket, GroupAnswer::JoinGroup(JoinGroupResponse { error_code, ..Default::default() }));
+            return step
+                .respond(handle, GroupResponse::JoinGroup(JoinGroupResponse { error_code, ..Default::default() }));
         }
         if let Some(group) = self.streams.get(&group_id) {
             let error = match group.members.is_empty() {
@@ -397,57 +403,57 @@ impl<T> Groups<T> {
                 false => ErrorCode::InconsistentGroupProtocol,
             };
             let answer = JoinGroupResponse { error_code: error.code(), ..Default::default() };
-            return step.answer(ticket, GroupAnswer::JoinGroup(answer));
+            return step.respond(handle, GroupResponse::JoinGroup(answer));
         }
         let known = self.groups.contains_key(group_id.as_str());
         if !known && !request.member_id.is_empty() {
             let (error_code, member_id) = (ErrorCode::UnknownMemberId.code(), request.member_id);
             let answer = JoinGroupResponse { error_code, member_id, ..Default::default() };
-            return step.answer(ticket, GroupAnswer::JoinGroup(answer));
+            return step.respond(handle, GroupResponse::JoinGroup(answer));
         }
         let group = self.find_or_create(&group_id, now.wall_ms);
         if !known {
             // As in Kafka the group is written before it has a member.
             step.record(group.to_record(&Default::default()));
         }
-        let mut turn = self.turn(&group_id, now, step).expect("it was there, or has been made");
-        turn.join_group(caller, request, ticket);
+        let mut context = self.context(&group_id, now, step).expect("it was there, or has been made");
+        context.join_group(caller, request, handle);
     }
 
-    fn sync_group(&mut self, request: SyncGroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+    fn sync_group(&mut self, request: SyncGroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let group_id = request.group_id.clone();
         if self.groups.contains_key(group_id.as_str()) {
-            let mut turn = self.turn(&group_id, now, step).expect("it is there");
-            return turn.sync_group(request, ticket);
+            let mut context = self.context(&group_id, now, step).expect("it is there");
+            return context.sync_group(request, handle);
         }
         if self.consumers.contains_key(group_id.as_str()) {
-            return self.sync_consumer_group(&request, ticket, now, step);
+            return self.sync_consumer_group(&request, handle, now, step);
         }
         let error_code = ErrorCode::UnknownMemberId.code();
-        step.answer(ticket, GroupAnswer::SyncGroup(SyncGroupResponse { error_code, ..Default::default() }));
+        step.respond(handle, GroupResponse::SyncGroup(SyncGroupResponse { error_code, ..Default::default() }));
     }
 
-    fn heartbeat(&mut self, request: &HeartbeatRequest, ticket: T, now: Now, step: &mut Step<Self>) {
-        let of_consumer = self.heartbeat_of_classic(request, now);
-        let outcome =
-            of_consumer.or_else(|| self.turn(&request.group_id, now, step).map(|mut turn| turn.heartbeat(request)));
+    fn heartbeat(&mut self, request: &HeartbeatRequest, handle: T, now: Now, step: &mut Step<Self>) {
+        let of_consumer = self.classic_heartbeat(request, now);
+        let outcome = of_consumer
+            .or_else(|| self.context(&request.group_id, now, step).map(|mut context| context.heartbeat(request)));
         let outcome = outcome.unwrap_or(Err(HeartbeatError::Member(MemberError::UnknownMemberId)));
         let error = outcome.err().map_or(ErrorCode::None, HeartbeatError::error_code);
         let answer = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-        step.answer(ticket, GroupAnswer::Heartbeat(answer));
+        step.respond(handle, GroupResponse::Heartbeat(answer));
     }
 
-    fn leave_group(&mut self, caller: &Caller, request: LeaveGroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+    fn leave_group(&mut self, caller: &Caller, request: LeaveGroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let names_one = caller.version < LEAVE_SEVERAL_VERSION && request.members.is_empty();
         let members = match names_one {
             true => vec![MemberIdentity { member_id: request.member_id, ..Default::default() }],
             false => request.members,
         };
-        let of_consumers = self.send_away(&request.group_id, &members, now, step);
-        let gone =
-            of_consumers.or_else(|| self.turn(&request.group_id, now, step).map(|mut turn| turn.leave_group(&members)));
+        let of_consumers = self.classic_leave(&request.group_id, &members, now, step);
+        let gone = of_consumers
+            .or_else(|| self.context(&request.group_id, now, step).map(|mut context| context.leave_group(&members)));
         let unknown = || members.iter().map(|member| left(member, Err(MemberError::UnknownMemberId))).collect();
         let left = gone.unwrap_or_else(unknown);
-        step.answer(ticket, GroupAnswer::LeaveGroup(LeaveGroupResponse { members: left, ..Default::default() }));
+        step.respond(handle, GroupResponse::LeaveGroup(LeaveGroupResponse { members: left, ..Default::default() }));
     }
 }

@@ -2,9 +2,9 @@
 use std::sync::Arc;
 
 use super::Groups;
-use super::classic::Phase;
-use super::consumer::ConsumerPhase;
-use super::streams::StreamsPhase;
+use super::classic::ClassicState;
+use super::consumer::ConsumerGroupState;
+use super::streams::StreamsGroupState;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupSummary {
@@ -38,34 +38,34 @@ impl<T> Groups<T> {
     pub(super) fn summaries(&self) -> impl Iterator<Item = GroupSummary> {
         let classic = self.groups.values().map(|group| GroupSummary {
             group_id: group.id.clone(),
-            state: match group.phase {
-                Phase::CompletingRebalance => GroupState::CompletingRebalance,
-                Phase::Empty => GroupState::Empty,
-                Phase::PreparingRebalance { .. } => GroupState::PreparingRebalance,
-                Phase::Stable => GroupState::Stable,
+            state: match group.state {
+                ClassicState::CompletingRebalance => GroupState::CompletingRebalance,
+                ClassicState::Empty => GroupState::Empty,
+                ClassicState::PreparingRebalance { .. } => GroupState::PreparingRebalance,
+                ClassicState::Stable => GroupState::Stable,
             },
             members: group.members.len(),
             committed: self.committed(&group.id),
         });
         let consumers = self.consumers.iter().map(|(group_id, group)| GroupSummary {
             group_id: group_id.clone(),
-            state: match group.phase() {
-                ConsumerPhase::Assigning => GroupState::Assigning,
-                ConsumerPhase::Empty => GroupState::Empty,
-                ConsumerPhase::Reconciling => GroupState::Reconciling,
-                ConsumerPhase::Stable => GroupState::Stable,
+            state: match group.state() {
+                ConsumerGroupState::Assigning => GroupState::Assigning,
+                ConsumerGroupState::Empty => GroupState::Empty,
+                ConsumerGroupState::Reconciling => GroupState::Reconciling,
+                ConsumerGroupState::Stable => GroupState::Stable,
             },
             members: group.members.len(),
             committed: self.committed(group_id),
         });
         let streams = self.streams.iter().map(|(group_id, group)| GroupSummary {
             group_id: group_id.clone(),
-            state: match group.phase() {
-                StreamsPhase::Assigning => GroupState::Assigning,
-                StreamsPhase::Empty => GroupState::Empty,
-                StreamsPhase::NotReady => GroupState::NotReady,
-                StreamsPhase::Reconciling => GroupState::Reconciling,
-                StreamsPhase::Stable => GroupState::Stable,
+            state: match group.state() {
+                StreamsGroupState::Assigning => GroupState::Assigning,
+                StreamsGroupState::Empty => GroupState::Empty,
+                StreamsGroupState::NotReady => GroupState::NotReady,
+                StreamsGroupState::Reconciling => GroupState::Reconciling,
+                StreamsGroupState::Stable => GroupState::Stable,
             },
             members: group.members.len(),
             committed: self.committed(group_id),

@@ -5,8 +5,8 @@ use std::ops::Range;
 use env::Instant;
 use record::Offset;
 
-use super::in_flight_batch::{Change, RecordState, Run};
-use super::{Cause, Rules, SharePartition, Write};
+use super::in_flight_batch::{PendingChange, RecordRun, RecordState};
+use super::{DeadLetterCause, SharePartition, SharePartitionConfig, StateWrite};
 use crate::planted_bugs::{Mutant, has};
 
 /// What a member says of a record (`AcknowledgeType`), with the numbers of the wire.
@@ -62,18 +62,18 @@ impl SharePartition {
         &mut self,
         member: &str,
         acknowledgements: &[Acknowledgement],
-        rules: &Rules,
+        config: &SharePartitionConfig,
         now: Instant,
-    ) -> Result<Option<Write>, AcknowledgeError> {
+    ) -> Result<Option<StateWrite>, AcknowledgeError> {
         let mut write = self.begin_write();
         for acknowledgement in acknowledgements {
-            if let Err(error) = self.acknowledge_range(member, acknowledgement, &mut write, rules, now) {
-                self.written(&write, false, rules, now);
+            if let Err(error) = self.acknowledge_range(member, acknowledgement, &mut write, config, now) {
+                self.written(&write, false, config, now);
                 return Err(error);
             }
         }
         if has(Mutant::AcknowledgedUnwritten) {
-            self.written(&write, true, rules, now);
+            self.written(&write, true, config, now);
             return Ok(None);
         }
         Ok(self.finish_write(write))
@@ -83,8 +83,8 @@ impl SharePartition {
         &mut self,
         member: &str,
         acknowledgement: &Acknowledgement,
-        write: &mut Write,
-        rules: &Rules,
+        write: &mut StateWrite,
+        config: &SharePartitionConfig,
         now: Instant,
     ) -> Result<(), AcknowledgeError> {
         let Acknowledgement { offsets, kinds } = acknowledgement;
@@ -101,8 +101,8 @@ impl SharePartition {
         let (is_one_by_one, mut start) = (kinds.len() > 1, offsets.start);
         for alike in kinds.chunk_by(|one, other| one == other) {
             let end = if is_one_by_one { Offset(start.0 + alike.len() as i64) } else { offsets.end };
-            let part = Part { offsets: start.max(self.start)..end, kind: alike[0], is_one_by_one };
-            self.acknowledge_part(member, &part, write, rules, now)?;
+            let part = AcknowledgedRange { offsets: start.max(self.start)..end, kind: alike[0], is_one_by_one };
+            self.acknowledge_part(member, &part, write, config, now)?;
             start = end;
         }
         Ok(())
@@ -111,19 +111,19 @@ impl SharePartition {
     fn acknowledge_part(
         &mut self,
         member: &str,
-        part: &Part,
-        write: &mut Write,
-        rules: &Rules,
+        part: &AcknowledgedRange,
+        write: &mut StateWrite,
+        config: &SharePartitionConfig,
         now: Instant,
     ) -> Result<(), AcknowledgeError> {
-        let Part { offsets, kind, is_one_by_one } = part;
-        if *kind == AcknowledgeType::Renew && !rules.allows_renewal {
+        let AcknowledgedRange { offsets, kind, is_one_by_one } = part;
+        if *kind == AcknowledgeType::Renew && !config.allows_renewal {
             return Err(AcknowledgeError::RenewalDisabled);
         }
-        let locked_until = self.lock(rules, now);
+        let locked_until = self.lock(config, now);
         for key in self.within(offsets) {
             let batch = self.batches.get_mut(&key).expect("found right before");
-            let is_meant = |run: &&Run| run.offsets.start < offsets.end && offsets.start < run.offsets.end;
+            let is_meant = |run: &&RecordRun| run.offsets.start < offsets.end && offsets.start < run.offsets.end;
             batch.runs().iter().filter(is_meant).try_for_each(|run| run.check_owner(member))?;
             let own = batch.offsets();
             if *is_one_by_one || own.start < offsets.start || offsets.end < own.end {
@@ -133,71 +133,71 @@ impl SharePartition {
                 AcknowledgeType::Renew => run.locked_until = Some(locked_until),
                 AcknowledgeType::Accept => run.begin(RecordState::Acknowledged, None, write),
                 AcknowledgeType::Gap => run.begin(RecordState::Archived, None, write),
-                AcknowledgeType::Reject => run.begin(rules.given_up(), Some(Cause::Rejected), write),
-                AcknowledgeType::Release => run.release(rules, write),
+                AcknowledgeType::Reject => run.begin(config.archive_state(), Some(DeadLetterCause::Rejected), write),
+                AcknowledgeType::Release => run.release(config, write),
             });
         }
         Ok(())
     }
 
     /// Releases the records of a member whose session has ended. The result is as in [`SharePartition::acknowledge`].
-    pub fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
+    pub fn release(&mut self, member: &str, config: &SharePartitionConfig) -> Option<StateWrite> {
         let mut write = self.begin_write();
         for offsets in self.acquired(|run| run.is_owned_by(member)) {
-            self.change(&offsets, |run| run.release(rules, &mut write));
+            self.change(&offsets, |run| run.release(config, &mut write));
         }
         self.finish_write(write)
     }
 
     /// Releases records that were locked for too long. Their new state holds whether it can be written or not.
-    pub fn expire(&mut self, rules: &Rules, now: Instant) -> Option<Write> {
-        if now < self.looks_at {
+    pub fn expire(&mut self, config: &SharePartitionConfig, now: Instant) -> Option<StateWrite> {
+        if now < self.next_expiry {
             return None;
         }
-        let mut write = self.begin_write().that_stands();
+        let mut write = self.begin_write().unconditional();
         for offsets in self.acquired(|run| run.locked_until.is_some_and(|until| until <= now)) {
             self.change(&offsets, |run| {
-                let (state, cause) = rules.after_release(run.deliveries);
+                let (state, cause) = config.after_release(run.deliveries);
                 run.settle(state);
                 write.add(run, cause);
             });
         }
         // Locks of records that are being written count as well: the write may fail.
         let locks = self.runs().filter_map(|run| run.locked_until).filter(|until| *until > now);
-        self.looks_at = locks.min().unwrap_or(Instant::NEVER);
+        self.next_expiry = locks.min().unwrap_or(Instant::NEVER);
         self.finish_write(write)
     }
 
-    fn acquired(&self, is_meant: impl Fn(&Run) -> bool) -> Vec<Range<Offset>> {
+    fn acquired(&self, is_meant: impl Fn(&RecordRun) -> bool) -> Vec<Range<Offset>> {
         let acquired = self.runs().filter(|run| run.state == RecordState::Acquired && is_meant(run));
         acquired.map(|run| run.offsets.clone()).collect()
     }
 }
 
 /// Neighbouring records that were acknowledged alike.
-struct Part {
+struct AcknowledgedRange {
     offsets: Range<Offset>,
     kind: AcknowledgeType,
     /// The member has named a kind for each record.
     is_one_by_one: bool,
 }
 
-impl Rules {
+impl SharePartitionConfig {
     /// The state of a record that is given up.
-    fn given_up(&self) -> RecordState {
+    fn archive_state(&self) -> RecordState {
         if self.has_dead_letters { RecordState::Archiving } else { RecordState::Archived }
     }
 
     /// The state of a record that is released after this many deliveries.
-    fn after_release(&self, deliveries: i16) -> (RecordState, Option<Cause>) {
+    fn after_release(&self, deliveries: i16) -> (RecordState, Option<DeadLetterCause>) {
         match deliveries >= self.deliveries_max {
-            true => (self.given_up(), Some(Cause::DeliveriesExceeded)),
+            true => (self.archive_state(), Some(DeadLetterCause::DeliveriesExceeded)),
             false => (RecordState::Available, None),
         }
     }
 }
 
-impl Run {
+impl RecordRun {
     fn check_owner(&self, member: &str) -> Result<(), AcknowledgeError> {
         match self.state {
             RecordState::Acquired if self.is_owned_by(member) => Ok(()),
@@ -206,17 +206,17 @@ impl Run {
         }
     }
 
-    fn release(&mut self, rules: &Rules, write: &mut Write) {
+    fn release(&mut self, config: &SharePartitionConfig, write: &mut StateWrite) {
         self.deliveries -= i16::from(has(Mutant::ReleaseForgetsDelivery));
-        let (state, cause) = rules.after_release(self.deliveries);
+        let (state, cause) = config.after_release(self.deliveries);
         self.begin(state, cause, write);
     }
 
     /// Begins a change that counts once it is written. If that fails, the lock says whether the member may have the
     /// record back.
-    fn begin(&mut self, state: RecordState, cause: Option<Cause>, write: &mut Write) {
+    fn begin(&mut self, state: RecordState, cause: Option<DeadLetterCause>, write: &mut StateWrite) {
         let owner = self.owner.take().expect("only what is acquired changes by a write");
-        self.change = Some(Change { write: write.number, owner });
+        self.change = Some(PendingChange { write: write.number, owner });
         self.state = state;
         write.add(self, cause);
     }

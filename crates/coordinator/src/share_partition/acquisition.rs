@@ -4,8 +4,8 @@ use std::ops::Range;
 use env::Instant;
 use record::Offset;
 
-use super::in_flight_batch::{InFlightBatch, RecordState, Run, common, len};
-use super::{MemberId, Rules, SharePartition};
+use super::in_flight_batch::{InFlightBatch, RecordRun, RecordState, common, len};
+use super::{MemberId, SharePartition, SharePartitionConfig};
 
 /// Kafka's `ShareAcquireMode`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -17,7 +17,7 @@ pub enum AcquireMode {
 }
 
 /// The records that a member asks for.
-pub struct Wanted<'a> {
+pub struct AcquireRequest<'a> {
     pub member: &'a MemberId,
     pub mode: AcquireMode,
     /// New records are given out in ranges of about this many.
@@ -26,7 +26,7 @@ pub struct Wanted<'a> {
 }
 
 /// Batches of the log, from the offset that [`SharePartition::next_fetch_offset`] returned.
-pub struct Fetched<'a> {
+pub struct FetchedBatches<'a> {
     pub from: Offset,
     pub batches: &'a [LogBatch],
 }
@@ -40,35 +40,37 @@ pub struct LogBatch {
 
 /// A range that a member has now. Each of its records was delivered this many times, including this one.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Acquired {
+pub struct AcquiredRecords {
     pub offsets: Range<Offset>,
     pub deliveries: i16,
 }
 
 /// The member that acquires records, and until when.
-pub(super) struct Taking<'a> {
-    pub wanted: &'a Wanted<'a>,
-    pub rules: &'a Rules,
+pub(super) struct Acquisition<'a> {
+    pub wanted: &'a AcquireRequest<'a>,
+    pub config: &'a SharePartitionConfig,
     pub locked_until: Instant,
 }
 
 impl SharePartition {
     pub fn acquire(
         &mut self,
-        wanted: &Wanted<'_>,
-        fetched: &Fetched<'_>,
-        rules: &Rules,
+        wanted: &AcquireRequest<'_>,
+        fetched: &FetchedBatches<'_>,
+        config: &SharePartitionConfig,
         now: Instant,
-    ) -> Vec<Acquired> {
+    ) -> Vec<AcquiredRecords> {
         let (Some(first), Some(last)) = (fetched.batches.first(), fetched.batches.last()) else { return Vec::new() };
         let (log_from, log_end) = (first.offsets.start, last.offsets.end);
-        let Some((end, records_max)) = self.room(wanted, fetched.from, log_end, rules) else { return Vec::new() };
+        let Some((end, records_max)) = self.acquire_limits(wanted, fetched.from, log_end, config) else {
+            return Vec::new();
+        };
         if log_end <= self.start {
             return Vec::new();
         }
-        let locked_until = self.lock(rules, now);
-        let taking = Taking { wanted, rules, locked_until };
-        let mut has_archived = self.pass_over(&(fetched.from..log_from));
+        let locked_until = self.lock(config, now);
+        let acquisition = Acquisition { wanted, config, locked_until };
+        let mut has_archived = self.archive_compacted(&(fetched.from..log_from));
 
         let mut acquired = Vec::new();
         let mut left = records_max;
@@ -79,26 +81,26 @@ impl SharePartition {
             }
             let mut batch = self.batches.remove(&key).expect("found right before");
             new_from = new_from.max(batch.offsets().end);
-            let portioned = batch.is_portioned(&(log_from..end), rules);
-            if portioned && !acquired.is_empty() {
+            let throttled = batch.is_throttled(&(log_from..end), config);
+            if throttled && !acquired.is_empty() {
                 self.batches.insert(key, batch);
                 left = 0; // This batch comes alone next time.
                 break;
             }
             let before = acquired.len();
-            if batch.is_unseen() {
-                self.acquire_unseen(&batch.offsets(), fetched, end, left, &taking, &mut acquired);
+            if batch.is_gap() {
+                self.acquire_in_gap(&batch.offsets(), fetched, end, left, &acquisition, &mut acquired);
             } else {
-                batch.acquire(&(log_from..end), left, portioned, &taking, &mut acquired);
+                batch.acquire(&(log_from..end), left, throttled, &acquisition, &mut acquired);
                 self.batches.insert(key, batch);
             }
             left -= records_of(&acquired[before..]);
-            if portioned && acquired.len() > before {
+            if throttled && acquired.len() > before {
                 left = 0;
             }
         }
         if left > 0 && new_from < end {
-            self.acquire_new(new_from..end, fetched.batches, left, &taking, &mut acquired);
+            self.acquire_new(new_from..end, fetched.batches, left, &acquisition, &mut acquired);
         }
         for aborted in fetched.batches.iter().filter(|batch| batch.is_aborted) {
             has_archived |= self.archive(&aborted.offsets, RecordState::Acquired);
@@ -111,8 +113,14 @@ impl SharePartition {
     }
 
     /// Up to where records may be given out, and how many.
-    fn room(&self, wanted: &Wanted<'_>, from: Offset, log_end: Offset, rules: &Rules) -> Option<(Offset, i64)> {
-        let free = rules.locks_max - self.in_flight();
+    fn acquire_limits(
+        &self,
+        wanted: &AcquireRequest<'_>,
+        from: Offset,
+        log_end: Offset,
+        config: &SharePartitionConfig,
+    ) -> Option<(Offset, i64)> {
+        let free = config.locks_max - self.in_flight();
         let (end, records_max) = if free > 0 {
             (log_end, free)
         } else {
@@ -123,21 +131,21 @@ impl SharePartition {
     }
 
     /// Gives up offsets whose records compaction has removed.
-    fn pass_over(&mut self, offsets: &Range<Offset>) -> bool {
+    fn archive_compacted(&mut self, offsets: &Range<Offset>) -> bool {
         let mut has_passed = false;
         for key in self.within(offsets) {
-            if self.batches[&key].is_unseen() {
+            if self.batches[&key].is_gap() {
                 let hole = self.batches.remove(&key).expect("found right before").offsets();
-                self.leave_unseen([hole.start..offsets.start, offsets.end..hole.end]);
+                self.insert_gaps([hole.start..offsets.start, offsets.end..hole.end]);
                 has_passed = true;
             }
         }
         self.archive(offsets, RecordState::Available) || has_passed
     }
 
-    fn leave_unseen(&mut self, holes: [Range<Offset>; 2]) {
+    fn insert_gaps(&mut self, holes: [Range<Offset>; 2]) {
         for hole in holes.into_iter().filter(|hole| !hole.is_empty()) {
-            self.batches.insert(hole.start, InFlightBatch::of(Run::available(hole, 0)));
+            self.batches.insert(hole.start, InFlightBatch::of(RecordRun::available(hole, 0)));
         }
     }
 
@@ -145,7 +153,7 @@ impl SharePartition {
     /// same.
     fn archive(&mut self, offsets: &Range<Offset>, state: RecordState) -> bool {
         let mut has_archived = false;
-        let is_in_state = |run: &Run| run.state == state && !common(&run.offsets, offsets).is_empty();
+        let is_in_state = |run: &RecordRun| run.state == state && !common(&run.offsets, offsets).is_empty();
         if self.runs().any(is_in_state) {
             self.change(offsets, |run| {
                 if run.state == state {
@@ -158,19 +166,19 @@ impl SharePartition {
     }
 
     /// Acquires records in a hole that the previous leader has left, as if they were new. The rest stays a hole.
-    fn acquire_unseen(
+    fn acquire_in_gap(
         &mut self,
         hole: &Range<Offset>,
-        fetched: &Fetched<'_>,
+        fetched: &FetchedBatches<'_>,
         end: Offset,
         records_max: i64,
-        taking: &Taking<'_>,
-        acquired: &mut Vec<Acquired>,
+        acquisition: &Acquisition<'_>,
+        acquired: &mut Vec<AcquiredRecords>,
     ) {
         let log_from = fetched.batches.first().map_or(end, |batch| batch.offsets.start);
         let taken = common(hole, &(log_from..end));
-        let taken_end = self.acquire_new(taken.clone(), fetched.batches, records_max, taking, acquired);
-        self.leave_unseen([hole.start..taken.start, taken_end..hole.end]);
+        let taken_end = self.acquire_new(taken.clone(), fetched.batches, records_max, acquisition, acquired);
+        self.insert_gaps([hole.start..taken.start, taken_end..hole.end]);
     }
 
     /// Acquires new records. Returns the end of the offsets in flight.
@@ -179,8 +187,8 @@ impl SharePartition {
         mut offsets: Range<Offset>,
         batches: &[LogBatch],
         records_max: i64,
-        taking: &Taking<'_>,
-        acquired: &mut Vec<Acquired>,
+        acquisition: &Acquisition<'_>,
+        acquired: &mut Vec<AcquiredRecords>,
     ) -> Offset {
         let Range { start, end } = offsets.clone();
         if records_max < len(&offsets) {
@@ -189,13 +197,15 @@ impl SharePartition {
             let whole = batches.iter().find(|batch| batch.offsets.contains(&last));
             offsets.end = whole.map_or(Offset(last.0 + 1), |batch| batch.offsets.end).min(end);
         }
-        let acquire =
-            |offsets: Range<Offset>| Run::acquired(offsets, taking.wanted.member.clone(), taking.locked_until);
-        let mut give = |offsets: &Range<Offset>| acquired.push(Acquired { offsets: offsets.clone(), deliveries: 1 });
-        match taking.wanted.mode {
+        let acquire = |offsets: Range<Offset>| {
+            RecordRun::acquired(offsets, acquisition.wanted.member.clone(), acquisition.locked_until)
+        };
+        let mut give =
+            |offsets: &Range<Offset>| acquired.push(AcquiredRecords { offsets: offsets.clone(), deliveries: 1 });
+        match acquisition.wanted.mode {
             AcquireMode::RecordLimit if records_max < len(&offsets) => {
-                let cut = Offset(start.0 + records_max);
-                let (taken, waiting) = (acquire(start..cut), Run::available(cut..offsets.end, 0));
+                let split_at = Offset(start.0 + records_max);
+                let (taken, waiting) = (acquire(start..split_at), RecordRun::available(split_at..offsets.end, 0));
                 give(&taken.offsets);
                 self.batches.insert(start, InFlightBatch::split_from_the_start(taken, waiting));
             }
@@ -204,7 +214,7 @@ impl SharePartition {
                 self.batches.insert(start, InFlightBatch::of(acquire(offsets.clone())));
             }
             AcquireMode::BatchOptimized => {
-                for offsets in in_ranges(&offsets, batches, taking.wanted.batch_records) {
+                for offsets in in_ranges(&offsets, batches, acquisition.wanted.batch_records) {
                     give(&offsets);
                     self.batches.insert(offsets.start, InFlightBatch::of(acquire(offsets)));
                 }
@@ -234,17 +244,17 @@ fn in_ranges(offsets: &Range<Offset>, batches: &[LogBatch], batch_records: i32) 
     ranges
 }
 
-fn records_of(acquired: &[Acquired]) -> i64 {
+fn records_of(acquired: &[AcquiredRecords]) -> i64 {
     acquired.iter().map(|acquired| len(&acquired.offsets)).sum()
 }
 
-fn without(acquired: Vec<Acquired>, aborted: &Range<Offset>) -> Vec<Acquired> {
+fn without(acquired: Vec<AcquiredRecords>, aborted: &Range<Offset>) -> Vec<AcquiredRecords> {
     let mut left = Vec::with_capacity(acquired.len());
-    for Acquired { offsets, deliveries } in acquired {
+    for AcquiredRecords { offsets, deliveries } in acquired {
         let (before, behind) =
             (offsets.start..offsets.end.min(aborted.start), offsets.start.max(aborted.end)..offsets.end);
         let rest = [before, behind].into_iter().filter(|range| !range.is_empty());
-        left.extend(rest.map(|offsets| Acquired { offsets, deliveries }));
+        left.extend(rest.map(|offsets| AcquiredRecords { offsets, deliveries }));
     }
     left
 }

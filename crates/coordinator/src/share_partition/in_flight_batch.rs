@@ -38,7 +38,7 @@ impl RecordState {
 
 /// Neighbouring records with the same state and history.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Run {
+pub(super) struct RecordRun {
     pub offsets: Range<Offset>,
     pub state: RecordState,
     pub deliveries: i16,
@@ -46,26 +46,26 @@ pub(super) struct Run {
     pub owner: Option<Arc<str>>,
     /// The lock stays while an acknowledgement is written: it decides what becomes of the run if that fails.
     pub locked_until: Option<Instant>,
-    pub change: Option<Change>,
+    pub change: Option<PendingChange>,
 }
 
 /// A change of state that counts only once it is written. Only acquired records change like this.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Change {
+pub(super) struct PendingChange {
     pub write: u64,
     /// The member that gets the run back if the write fails.
     pub owner: Arc<str>,
 }
 
-impl Run {
-    pub fn available(offsets: Range<Offset>, deliveries: i16) -> Run {
+impl RecordRun {
+    pub fn available(offsets: Range<Offset>, deliveries: i16) -> RecordRun {
         let state = RecordState::Available;
-        Run { offsets, state, deliveries, owner: None, locked_until: None, change: None }
+        RecordRun { offsets, state, deliveries, owner: None, locked_until: None, change: None }
     }
 
-    pub fn acquired(offsets: Range<Offset>, owner: Arc<str>, locked_until: Instant) -> Run {
+    pub fn acquired(offsets: Range<Offset>, owner: Arc<str>, locked_until: Instant) -> RecordRun {
         let (state, owner, locked_until) = (RecordState::Acquired, Some(owner), Some(locked_until));
-        Run { offsets, state, deliveries: 1, owner, locked_until, change: None }
+        RecordRun { offsets, state, deliveries: 1, owner, locked_until, change: None }
     }
 
     pub fn is_available(&self) -> bool {
@@ -88,8 +88,8 @@ impl Run {
         (self.owner, self.locked_until, self.change) = (None, None, None);
     }
 
-    fn is_like(&self, other: &Run) -> bool {
-        let Run { offsets: _, state, deliveries, owner, locked_until, change } = self;
+    fn is_like(&self, other: &RecordRun) -> bool {
+        let RecordRun { offsets: _, state, deliveries, owner, locked_until, change } = self;
         (state, deliveries, owner, locked_until, change)
             == (&other.state, &other.deliveries, &other.owner, &other.locked_until, &other.change)
     }
@@ -99,7 +99,7 @@ impl Run {
 #[derive(Clone, Debug)]
 pub(super) struct InFlightBatch {
     /// The runs follow one another without holes. Never empty.
-    runs: Vec<Run>,
+    runs: Vec<RecordRun>,
     /// The batch's records have states of their own. Kafka then keeps a state for each offset, and never joins them
     /// again: such a batch is given out by records, and no longer as a whole.
     is_split: bool,
@@ -108,13 +108,13 @@ pub(super) struct InFlightBatch {
 }
 
 impl InFlightBatch {
-    pub fn of(run: Run) -> InFlightBatch {
+    pub fn of(run: RecordRun) -> InFlightBatch {
         let records = len(&run.offsets);
         InFlightBatch { runs: vec![run], is_split: false, records }
     }
 
     /// A batch of which only the first records are given out, and the others wait.
-    pub fn split_from_the_start(acquired: Run, waiting: Run) -> InFlightBatch {
+    pub fn split_from_the_start(acquired: RecordRun, waiting: RecordRun) -> InFlightBatch {
         let records = len(&acquired.offsets) + len(&waiting.offsets);
         InFlightBatch { runs: vec![acquired, waiting], is_split: true, records }
     }
@@ -127,17 +127,17 @@ impl InFlightBatch {
         self.records
     }
 
-    pub fn runs(&self) -> &[Run] {
+    pub fn runs(&self) -> &[RecordRun] {
         &self.runs
     }
 
     /// The run of the whole batch, unless the batch is split.
-    pub fn whole(&mut self) -> Option<&mut Run> {
+    pub fn whole(&mut self) -> Option<&mut RecordRun> {
         if self.is_split { None } else { self.runs.first_mut() }
     }
 
     /// Whether nobody has had any of it: the batch is a hole that a previous leader has left.
-    pub fn is_unseen(&self) -> bool {
+    pub fn is_gap(&self) -> bool {
         !self.is_split && self.runs[0].is_available() && self.runs[0].deliveries == 0
     }
 
@@ -146,10 +146,10 @@ impl InFlightBatch {
     }
 
     /// Lets `change` see each run within `offsets`, cut so that none reaches beyond them.
-    pub fn change(&mut self, offsets: &Range<Offset>, change: impl FnMut(&mut Run)) {
-        self.cut(offsets.start);
-        self.cut(offsets.end);
-        let is_within = |run: &&mut Run| offsets.start <= run.offsets.start && run.offsets.end <= offsets.end;
+    pub fn change(&mut self, offsets: &Range<Offset>, change: impl FnMut(&mut RecordRun)) {
+        self.split_at(offsets.start);
+        self.split_at(offsets.end);
+        let is_within = |run: &&mut RecordRun| offsets.start <= run.offsets.start && run.offsets.end <= offsets.end;
         self.runs.iter_mut().filter(is_within).for_each(change);
         self.runs.dedup_by(|next, run| {
             let is_like = run.is_like(next);
@@ -165,13 +165,13 @@ impl InFlightBatch {
         if self.offsets().start >= start {
             return Some(self);
         }
-        self.cut(start);
+        self.split_at(start);
         self.runs.retain(|run| run.offsets.start >= start);
         (!self.runs.is_empty()).then_some(self)
     }
 
-    fn cut(&mut self, at: Offset) {
-        let is_inside = |run: &Run| run.offsets.start < at && at < run.offsets.end;
+    fn split_at(&mut self, at: Offset) {
+        let is_inside = |run: &RecordRun| run.offsets.start < at && at < run.offsets.end;
         if let Some(index) = self.runs.iter().position(is_inside) {
             let mut second = self.runs[index].clone();
             second.offsets.start = at;

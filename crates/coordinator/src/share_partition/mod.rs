@@ -18,10 +18,10 @@ mod persistence;
 mod redelivery;
 
 pub use acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgement};
-pub use acquisition::{AcquireMode, Acquired, Fetched, LogBatch, Wanted};
+pub use acquisition::{AcquireMode, AcquireRequest, AcquiredRecords, FetchedBatches, LogBatch};
 pub use in_flight_batch::RecordState;
-use in_flight_batch::{InFlightBatch, Run, common};
-pub use persistence::{Cause, DeadLetters, LoadError, StateBatch, Write};
+use in_flight_batch::{InFlightBatch, RecordRun, common};
+pub use persistence::{DeadLetterCause, DeadLetters, LoadError, StateBatch, StateWrite};
 
 /// `start <= end`; equal while nothing is in flight. Every batch in flight lies between them.
 #[derive(Debug)]
@@ -36,12 +36,12 @@ pub struct SharePartition {
     batches: BTreeMap<Offset, InFlightBatch>,
     writes: u64,
     /// No lock ends before this.
-    looks_at: Instant,
+    next_expiry: Instant,
 }
 
 /// The configuration of the group, or the broker's where the group has none.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Rules {
+pub struct SharePartitionConfig {
     /// `share.renew.acknowledge.enable`
     pub allows_renewal: bool,
     /// `share.delivery.count.limit`
@@ -80,8 +80,8 @@ impl SharePartition {
     }
 
     /// Whether a member could acquire anything. One record that is never done stops the partition in the end.
-    pub fn can_acquire(&self, rules: &Rules) -> bool {
-        self.next_fetch_offset() != self.end || self.in_flight() < rules.locks_max
+    pub fn can_acquire(&self, config: &SharePartitionConfig) -> bool {
+        self.next_fetch_offset() != self.end || self.in_flight() < config.locks_max
     }
 
     /// The log begins at `log_start` now: records below are gone, whoever had them.
@@ -91,7 +91,7 @@ impl SharePartition {
         }
     }
 
-    fn runs(&self) -> impl Iterator<Item = &Run> {
+    fn runs(&self) -> impl Iterator<Item = &RecordRun> {
         self.batches.values().flat_map(InFlightBatch::runs)
     }
 
@@ -106,7 +106,7 @@ impl SharePartition {
     }
 
     /// Lets `change` see every run of these offsets.
-    fn change(&mut self, offsets: &Range<Offset>, mut change: impl FnMut(&mut Run)) {
+    fn change(&mut self, offsets: &Range<Offset>, mut change: impl FnMut(&mut RecordRun)) {
         for key in self.within(offsets) {
             let batch = self.batches.get_mut(&key).expect("found right before");
             if common(&batch.offsets(), offsets) != batch.offsets() {
@@ -118,7 +118,7 @@ impl SharePartition {
 
     /// Moves the start over records that are done.
     fn advance_start(&mut self) {
-        let is_passed = |run: &&Run| run.is_done() || run.deliveries == 0 && has(Mutant::HolesArePassed);
+        let is_passed = |run: &&RecordRun| run.is_done() || run.deliveries == 0 && has(Mutant::HolesArePassed);
         let first = self.runs().find(|run| !is_passed(run)).map(|run| run.offsets.start);
         self.forget_below(first.unwrap_or(self.end));
     }
@@ -137,15 +137,15 @@ impl SharePartition {
     }
 
     /// The time when a lock ends that begins now.
-    fn lock(&mut self, rules: &Rules, now: Instant) -> Instant {
-        let until = now + rules.lock_duration;
-        self.looks_at = self.looks_at.min(until);
+    fn lock(&mut self, config: &SharePartitionConfig, now: Instant) -> Instant {
+        let until = now + config.lock_duration;
+        self.next_expiry = self.next_expiry.min(until);
         until
     }
 
     /// When to call [`SharePartition::expire`].
     pub fn next_deadline(&self) -> Option<Instant> {
-        (self.looks_at != Instant::NEVER).then_some(self.looks_at)
+        (self.next_expiry != Instant::NEVER).then_some(self.next_expiry)
     }
 }
 

@@ -7,8 +7,8 @@ use std::ops::Range;
 use env::Instant;
 use record::Offset;
 
-use super::in_flight_batch::{InFlightBatch, RecordState, Run, len};
-use super::{Rules, SharePartition};
+use super::in_flight_batch::{InFlightBatch, RecordRun, RecordState, len};
+use super::{SharePartition, SharePartitionConfig};
 
 /// A range of records in the same state.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -20,7 +20,7 @@ pub struct StateBatch {
 
 /// A change of state that is to be written (WriteShareGroupState).
 #[derive(Debug, Eq, PartialEq)]
-pub struct Write {
+pub struct StateWrite {
     pub(super) number: u64,
     pub state_epoch: i32,
     pub start: Offset,
@@ -29,23 +29,23 @@ pub struct Write {
     pub batches: Vec<StateBatch>,
     dead_letters: Vec<DeadLetters>,
     /// The state holds even if this write fails.
-    stands: bool,
+    is_unconditional: bool,
 }
 
 /// Why a record was given up.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Cause {
+pub enum DeadLetterCause {
     DeliveriesExceeded,
     Rejected,
 }
 
-/// Records that were given up, for the topic of the group's dead letters. Call [`SharePartition::buried`] once they are
+/// Records that were given up, for the topic of the group's dead letters. Call [`SharePartition::dead_letters_written`] once they are
 /// written there, or cannot be.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DeadLetters {
     pub offsets: Range<Offset>,
     pub deliveries: i16,
-    pub cause: Cause,
+    pub cause: DeadLetterCause,
 }
 
 /// The batches that were read back are not in order, or overlap.
@@ -61,34 +61,35 @@ impl SharePartition {
                 return Err(LoadError);
             }
             if offsets.start > end {
-                batches.insert(end, InFlightBatch::of(Run::available(end..offsets.start, 0)));
+                batches.insert(end, InFlightBatch::of(RecordRun::available(end..offsets.start, 0)));
             }
-            let mut run = Run::available(offsets.clone(), *deliveries);
+            let mut run = RecordRun::available(offsets.clone(), *deliveries);
             if *state != RecordState::Acquired {
                 run.state = *state; // An acquired record is free again: its owner is not known.
             }
             batches.insert(offsets.start, InFlightBatch::of(run));
             end = offsets.end;
         }
-        let mut partition = SharePartition { state_epoch, start, end, batches, writes: 0, looks_at: Instant::NEVER };
+        let mut partition = SharePartition { state_epoch, start, end, batches, writes: 0, next_expiry: Instant::NEVER };
         partition.advance_start();
         Ok(partition)
     }
 
     /// The dead letters that the previous leader had not written when it stopped.
-    pub fn unburied(&self, rules: &Rules) -> Vec<DeadLetters> {
-        let unburied = self.runs().filter(|run| run.state == RecordState::Archiving && run.change.is_none());
-        let letters = unburied.map(|run| {
-            let exceeded = run.deliveries >= rules.deliveries_max;
-            let cause = if exceeded { Cause::DeliveriesExceeded } else { Cause::Rejected };
+    pub fn pending_dead_letters(&self, config: &SharePartitionConfig) -> Vec<DeadLetters> {
+        let pending_dead_letters =
+            self.runs().filter(|run| run.state == RecordState::Archiving && run.change.is_none());
+        let letters = pending_dead_letters.map(|run| {
+            let exceeded = run.deliveries >= config.deliveries_max;
+            let cause = if exceeded { DeadLetterCause::DeliveriesExceeded } else { DeadLetterCause::Rejected };
             DeadLetters { offsets: run.offsets.clone(), deliveries: run.deliveries, cause }
         });
         letters.collect()
     }
 
     /// The dead letters are written, or cannot be.
-    pub fn buried(&mut self, letters: &DeadLetters) -> Option<Write> {
-        let mut write = self.begin_write().that_stands();
+    pub fn dead_letters_written(&mut self, letters: &DeadLetters) -> Option<StateWrite> {
+        let mut write = self.begin_write().unconditional();
         self.change(&letters.offsets, |run| {
             if run.state == RecordState::Archiving {
                 run.settle(RecordState::Archived);
@@ -99,51 +100,57 @@ impl SharePartition {
     }
 
     /// Takes the outcome of a write. Returns the dead letters to write now.
-    pub fn written(&mut self, write: &Write, is_written: bool, rules: &Rules, now: Instant) -> Vec<DeadLetters> {
-        if !write.stands {
+    pub fn written(
+        &mut self,
+        write: &StateWrite,
+        is_written: bool,
+        config: &SharePartitionConfig,
+        now: Instant,
+    ) -> Vec<DeadLetters> {
+        if !write.is_unconditional {
             for batch in &write.batches {
                 self.change(&batch.offsets, |run| {
                     if run.change.as_ref().is_some_and(|change| change.write == write.number) {
-                        run.end_change(is_written, rules, now);
+                        run.end_change(is_written, config, now);
                     }
                 });
             }
         }
-        if !is_written && !write.stands {
+        if !is_written && !write.is_unconditional {
             return Vec::new();
         }
         self.advance_start();
         write.dead_letters.clone()
     }
 
-    pub(super) fn begin_write(&mut self) -> Write {
+    pub(super) fn begin_write(&mut self) -> StateWrite {
         self.writes += 1;
-        Write {
+        StateWrite {
             number: self.writes,
             state_epoch: self.state_epoch,
             start: self.start,
             delivery_complete_count: 0,
             batches: Vec::new(),
             dead_letters: Vec::new(),
-            stands: false,
+            is_unconditional: false,
         }
     }
 
-    pub(super) fn finish_write(&self, mut write: Write) -> Option<Write> {
+    pub(super) fn finish_write(&self, mut write: StateWrite) -> Option<StateWrite> {
         let done: i64 = self.runs().filter(|run| run.state.is_final()).map(|run| len(&run.offsets)).sum();
         write.delivery_complete_count = i32::try_from(done).unwrap_or(i32::MAX);
         (!write.batches.is_empty()).then_some(write)
     }
 }
 
-impl Write {
-    pub(super) fn that_stands(self) -> Write {
-        Write { stands: true, ..self }
+impl StateWrite {
+    pub(super) fn unconditional(self) -> StateWrite {
+        StateWrite { is_unconditional: true, ..self }
     }
 
     /// `cause` is given if the run is given up.
-    pub(super) fn add(&mut self, run: &Run, cause: Option<Cause>) {
-        let Run { offsets, state, deliveries, .. } = run;
+    pub(super) fn add(&mut self, run: &RecordRun, cause: Option<DeadLetterCause>) {
+        let RecordRun { offsets, state, deliveries, .. } = run;
         if let (RecordState::Archiving, Some(cause)) = (state, cause) {
             self.dead_letters.push(DeadLetters { offsets: offsets.clone(), deliveries: *deliveries, cause });
         }
@@ -163,15 +170,15 @@ impl Write {
     }
 }
 
-impl Run {
-    fn end_change(&mut self, is_written: bool, rules: &Rules, now: Instant) {
+impl RecordRun {
+    fn end_change(&mut self, is_written: bool, config: &SharePartitionConfig, now: Instant) {
         let Some(change) = self.change.take() else { return };
         if is_written {
             self.locked_until = None;
         } else if self.locked_until.is_some_and(|until| until <= now) {
             // The lock has run out meanwhile. As in Kafka that is not written, and the record does not become a dead
             // letter.
-            let is_given_up = self.deliveries >= rules.deliveries_max;
+            let is_given_up = self.deliveries >= config.deliveries_max;
             self.settle(if is_given_up { RecordState::Archived } else { RecordState::Available });
         } else {
             self.state = RecordState::Acquired;

@@ -4,53 +4,53 @@ use std::ops::Range;
 
 use record::Offset;
 
-use super::Rules;
-use super::acquisition::{AcquireMode, Acquired, Taking};
-use super::in_flight_batch::{InFlightBatch, RecordState, Run, common, len};
+use super::SharePartitionConfig;
+use super::acquisition::{AcquireMode, AcquiredRecords, Acquisition};
+use super::in_flight_batch::{InFlightBatch, RecordRun, RecordState, common, len};
 
 /// Records come in portions after this many deliveries at the earliest.
-const PORTIONS_FROM: i16 = 2;
+const THROTTLE_AFTER_MIN: i16 = 2;
 
-impl Rules {
+impl SharePartitionConfig {
     /// The number of deliveries after which records come in portions.
-    fn portions_after(&self) -> i16 {
-        PORTIONS_FROM.max(self.deliveries_max.saturating_add(1) / 2)
+    fn throttle_after(&self) -> i16 {
+        THROTTLE_AFTER_MIN.max(self.deliveries_max.saturating_add(1) / 2)
     }
 }
 
 impl InFlightBatch {
     /// Whether a record here was delivered so often that the batch comes in portions.
-    pub(super) fn is_portioned(&self, offsets: &Range<Offset>, rules: &Rules) -> bool {
-        let is_meant = |run: &&Run| run.is_available() && !common(&run.offsets, offsets).is_empty();
-        self.runs().iter().filter(is_meant).any(|run| run.deliveries >= rules.portions_after())
+    pub(super) fn is_throttled(&self, offsets: &Range<Offset>, config: &SharePartitionConfig) -> bool {
+        let is_meant = |run: &&RecordRun| run.is_available() && !common(&run.offsets, offsets).is_empty();
+        self.runs().iter().filter(is_meant).any(|run| run.deliveries >= config.throttle_after())
     }
 
     pub(super) fn acquire(
         &mut self,
         offsets: &Range<Offset>,
         records_max: i64,
-        is_portioned: bool,
-        taking: &Taking<'_>,
-        acquired: &mut Vec<Acquired>,
+        is_throttled: bool,
+        acquisition: &Acquisition<'_>,
+        acquired: &mut Vec<AcquiredRecords>,
     ) {
-        let (own, is_limited) = (self.offsets(), taking.wanted.mode == AcquireMode::RecordLimit);
-        let is_whole = common(&own, offsets) == own && !(is_limited && len(&own) > records_max) && !is_portioned;
+        let (own, is_limited) = (self.offsets(), acquisition.wanted.mode == AcquireMode::RecordLimit);
+        let is_whole = common(&own, offsets) == own && !(is_limited && len(&own) > records_max) && !is_throttled;
         if let Some(run) = self.whole() {
             if !run.is_available() {
                 return;
             }
             if is_whole {
-                run.take(taking);
-                return acquired.push(Acquired { offsets: own, deliveries: run.deliveries });
+                run.take(acquisition);
+                return acquired.push(AcquiredRecords { offsets: own, deliveries: run.deliveries });
             }
             self.split();
         }
         let records_max = if is_limited { records_max } else { i64::MAX };
         let before = acquired.len();
-        for offsets in self.portion(offsets, records_max, taking.rules) {
+        for offsets in self.portion(offsets, records_max, acquisition.config) {
             self.change(&offsets, |run| {
-                run.take(taking);
-                let next = Acquired { offsets: run.offsets.clone(), deliveries: run.deliveries };
+                run.take(acquisition);
+                let next = AcquiredRecords { offsets: run.offsets.clone(), deliveries: run.deliveries };
                 match acquired[before..].last_mut() {
                     Some(last) if last.is_followed_by(&next) => last.offsets.end = next.offsets.end,
                     _ => acquired.push(next),
@@ -60,19 +60,19 @@ impl InFlightBatch {
     }
 
     /// The ranges of a split batch that a member may have at once.
-    fn portion(&self, offsets: &Range<Offset>, records_max: i64, rules: &Rules) -> Vec<Range<Offset>> {
+    fn portion(&self, offsets: &Range<Offset>, records_max: i64, config: &SharePartitionConfig) -> Vec<Range<Offset>> {
         let (mut portion, mut taken, mut portion_max) = (Vec::new(), 0, None);
         for run in self.runs().iter().filter(|run| run.is_available()) {
             let range = common(&run.offsets, offsets);
             if range.is_empty() {
                 continue;
             }
-            let is_last_try = rules.deliveries_max > PORTIONS_FROM && run.deliveries == rules.deliveries_max - 1;
+            let is_last_try = config.deliveries_max > THROTTLE_AFTER_MIN && run.deliveries == config.deliveries_max - 1;
             if is_last_try && taken > 0 {
                 break;
             }
-            if run.deliveries >= rules.portions_after() && portion_max.is_none() {
-                let halvings = u32::from((run.deliveries - rules.portions_after() + 1).unsigned_abs());
+            if run.deliveries >= config.throttle_after() && portion_max.is_none() {
+                let halvings = u32::from((run.deliveries - config.throttle_after() + 1).unsigned_abs());
                 portion_max = Some(self.records().checked_shr(halvings).unwrap_or(0).max(1));
             }
             // As in Kafka the limit does not hold back a member that already has more when the first such record comes.
@@ -89,17 +89,17 @@ impl InFlightBatch {
     }
 }
 
-impl Acquired {
-    fn is_followed_by(&self, next: &Acquired) -> bool {
+impl AcquiredRecords {
+    fn is_followed_by(&self, next: &AcquiredRecords) -> bool {
         self.offsets.end == next.offsets.start && self.deliveries == next.deliveries
     }
 }
 
-impl Run {
-    fn take(&mut self, taking: &Taking<'_>) {
+impl RecordRun {
+    fn take(&mut self, acquisition: &Acquisition<'_>) {
         self.state = RecordState::Acquired;
         self.deliveries = self.deliveries.saturating_add(1);
-        self.owner = Some(taking.wanted.member.clone());
-        self.locked_until = Some(taking.locked_until);
+        self.owner = Some(acquisition.wanted.member.clone());
+        self.locked_until = Some(acquisition.locked_until);
     }
 }

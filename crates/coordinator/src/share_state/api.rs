@@ -1,6 +1,6 @@
 //! The requests and answers of a partition of share states. Kafka's requests name many partitions; each of these names
 //! one.
-use machine::Failure;
+use machine::WriteFailure;
 use protocol::ErrorCode;
 use record::Offset;
 
@@ -11,11 +11,11 @@ pub struct ShareStateRequest {
     pub share: ShareKey,
     /// The cluster has this partition.
     pub is_known: bool,
-    pub operation: Operation,
+    pub operation: StateOperation,
 }
 
 #[derive(Clone, Debug)]
-pub enum Operation {
+pub enum StateOperation {
     Delete,
     /// The group begins anew with the partition, at `start_offset`. `None`: the first leader that is asked for records
     /// finds the offset.
@@ -59,7 +59,7 @@ pub struct WriteState {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Summary {
+pub struct StateSummary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
     /// `None`: nobody has consumed yet, or there is no state at all.
@@ -69,11 +69,11 @@ pub struct Summary {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum ShareStateAnswer {
+pub enum ShareStateResponse {
     /// The answer to Delete, Initialize and Write.
     Done(Result<(), ShareStateError>),
     Read(Result<ReadState, ShareStateError>),
-    Summary(Result<Summary, ShareStateError>),
+    Summary(Result<StateSummary, ShareStateError>),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -89,7 +89,7 @@ pub enum ShareStateError {
     NotInitialized,
     UnknownPartition,
     /// The coordinator could not serve the request.
-    Unserved(ErrorCode),
+    Coordinator(ErrorCode),
 }
 
 impl ShareStateError {
@@ -102,7 +102,7 @@ impl ShareStateError {
             | ShareStateError::NegativeStateEpoch
             | ShareStateError::NotInitialized => ErrorCode::InvalidRequest,
             ShareStateError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
-            ShareStateError::Unserved(error) => error,
+            ShareStateError::Coordinator(error) => error,
         }
     }
 
@@ -115,65 +115,67 @@ impl ShareStateError {
             ShareStateError::NegativeStateEpoch => "StateEpoch is negative.",
             ShareStateError::NotInitialized => "The group has no state of this partition.",
             ShareStateError::UnknownPartition => "There is no such partition.",
-            ShareStateError::Unserved(_) => "The share coordinator could not serve the request.",
+            ShareStateError::Coordinator(_) => "The share coordinator could not serve the request.",
         }
     }
 }
 
 impl ShareStateRequest {
-    pub fn refused(&self, error: ShareStateError) -> ShareStateAnswer {
+    pub fn refused(&self, error: ShareStateError) -> ShareStateResponse {
         match self.operation {
-            Operation::Delete | Operation::Initialize { .. } | Operation::Write(_) => {
-                ShareStateAnswer::Done(Err(error))
+            StateOperation::Delete | StateOperation::Initialize { .. } | StateOperation::Write(_) => {
+                ShareStateResponse::Done(Err(error))
             }
-            Operation::Read { .. } => ShareStateAnswer::Read(Err(error)),
-            Operation::ReadSummary => ShareStateAnswer::Summary(Err(error)),
+            StateOperation::Read { .. } => ShareStateResponse::Read(Err(error)),
+            StateOperation::ReadSummary => ShareStateResponse::Summary(Err(error)),
         }
     }
 }
 
-impl machine::Answer for ShareStateAnswer {
+impl machine::Response for ShareStateResponse {
     /// As Kafka's `CoordinatorOperationExceptionHelper`.
-    fn fail(&mut self, failure: Failure) {
-        let error = ShareStateError::Unserved(match failure {
-            Failure::Lost => ErrorCode::NotCoordinator,
-            Failure::NotEnoughReplicas | Failure::TimedOut => ErrorCode::CoordinatorNotAvailable,
-            Failure::NotInTransaction | Failure::ProducerRefused | Failure::TooLarge => ErrorCode::UnknownServerError,
+    fn fail(&mut self, failure: WriteFailure) {
+        let error = ShareStateError::Coordinator(match failure {
+            WriteFailure::Unloaded => ErrorCode::NotCoordinator,
+            WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut => ErrorCode::CoordinatorNotAvailable,
+            WriteFailure::NotInTransaction | WriteFailure::ProducerFenced | WriteFailure::TooLarge => {
+                ErrorCode::UnknownServerError
+            }
         });
         match self {
-            ShareStateAnswer::Done(done) => *done = Err(error),
-            ShareStateAnswer::Read(read) => *read = Err(error),
-            ShareStateAnswer::Summary(summary) => *summary = Err(error),
+            ShareStateResponse::Done(done) => *done = Err(error),
+            ShareStateResponse::Read(read) => *read = Err(error),
+            ShareStateResponse::Summary(summary) => *summary = Err(error),
         }
     }
 }
 
-impl ShareStateAnswer {
+impl ShareStateResponse {
     pub fn error(&self) -> Option<ShareStateError> {
         match self {
-            ShareStateAnswer::Done(done) => done.err(),
-            ShareStateAnswer::Read(read) => read.as_ref().err().copied(),
-            ShareStateAnswer::Summary(summary) => summary.err(),
+            ShareStateResponse::Done(done) => done.err(),
+            ShareStateResponse::Read(read) => read.as_ref().err().copied(),
+            ShareStateResponse::Summary(summary) => summary.err(),
         }
     }
 
     pub fn into_done(self) -> Result<(), ShareStateError> {
         match self {
-            ShareStateAnswer::Done(done) => done,
+            ShareStateResponse::Done(done) => done,
             other => other.mismatch(),
         }
     }
 
     pub fn into_read(self) -> Result<ReadState, ShareStateError> {
         match self {
-            ShareStateAnswer::Read(read) => read,
+            ShareStateResponse::Read(read) => read,
             other => other.mismatch(),
         }
     }
 
-    pub fn into_summary(self) -> Result<Summary, ShareStateError> {
+    pub fn into_summary(self) -> Result<StateSummary, ShareStateError> {
         match self {
-            ShareStateAnswer::Summary(summary) => summary,
+            ShareStateResponse::Summary(summary) => summary,
             other => other.mismatch(),
         }
     }

@@ -17,7 +17,7 @@ pub struct StateBatch {
 /// Merges batches into an ordered list without overlaps. Where two differ, the one that was delivered more often is
 /// newer; among equals, the one in the later state. Records below `start` are done, and forgotten.
 pub(super) fn merge(known: &[StateBatch], news: &[StateBatch], start: Offset) -> Vec<StateBatch> {
-    let mut left: Vec<StateBatch> = known.iter().chain(news).filter_map(|batch| cut(batch, start)).collect();
+    let mut left: Vec<StateBatch> = known.iter().chain(news).filter_map(|batch| trim(batch, start)).collect();
     left.sort_by_key(|batch| batch.first_offset);
     let mut left = left.into_iter().peekable();
     let mut merged: Vec<StateBatch> = Vec::new();
@@ -43,7 +43,7 @@ pub(super) fn merge(known: &[StateBatch], news: &[StateBatch], start: Offset) ->
 }
 
 /// The part of a batch that is not below the start.
-fn cut(batch: &StateBatch, start: Offset) -> Option<StateBatch> {
+fn trim(batch: &StateBatch, start: Offset) -> Option<StateBatch> {
     let first_offset = if start.is_none() { batch.first_offset } else { batch.first_offset.max(start) };
     let last_offset = batch.last_offset.min(Offset(i64::MAX - 1)); // There must be an offset behind the last one.
     (first_offset <= last_offset).then_some(StateBatch { first_offset, last_offset, ..*batch })
@@ -107,19 +107,19 @@ mod tests {
     #[test]
     fn each_offset_has_the_state_that_counts_most() {
         let mut seed = 1u64;
-        let mut chance = |below: u64| {
+        let mut random = |below: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) % below
         };
         for _ in 0..2000 {
             let mut some = || -> Vec<StateBatch> {
                 let one = |first: i64, length: i64, state: i8, count: i16| batch((first, first + length, state, count));
-                (0..chance(6))
-                    .map(|_| one(chance(20) as i64, chance(8) as i64, chance(5) as i8, chance(3) as i16))
+                (0..random(6))
+                    .map(|_| one(random(20) as i64, random(8) as i64, random(5) as i8, random(3) as i16))
                     .collect()
             };
             let (known, news) = (some(), some());
-            let start = chance(12) as i64 - 1;
+            let start = random(12) as i64 - 1;
             let merged = merge(&known, &news, Offset(start));
             assert!(merged.is_sorted_by(|one, next| one.last_offset < next.first_offset), "{merged:?}");
             for offset in (0..40).map(Offset) {

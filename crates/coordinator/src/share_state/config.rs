@@ -13,7 +13,7 @@ pub struct ShareStateConfig {
     /// `share.coordinator.write.timeout.ms`: how long an answer waits for its records to be committed.
     pub commit_timeout: Duration,
     /// The most requests that may wait in one partition. Kafka has no such key.
-    pub tickets_max: usize,
+    pub pending_requests_max: usize,
 }
 
 impl Default for ShareStateConfig {
@@ -23,7 +23,7 @@ impl Default for ShareStateConfig {
             prune_interval: Duration::from_secs(300),
             updates_per_snapshot: 500,
             commit_timeout: Duration::from_secs(5),
-            tickets_max: 100_000,
+            pending_requests_max: 100_000,
         }
     }
 }

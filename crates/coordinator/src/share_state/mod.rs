@@ -11,9 +11,11 @@ mod request_handlers;
 mod shard;
 mod state_machine;
 
-pub use api::{Operation, ReadState, ShareStateAnswer, ShareStateError, ShareStateRequest, Summary, WriteState};
+pub use api::{
+    ReadState, ShareStateError, ShareStateRequest, ShareStateResponse, StateOperation, StateSummary, WriteState,
+};
 pub use batch_combiner::StateBatch;
 pub use config::ShareStateConfig;
 pub use key::ShareKey;
 pub use record::{ShareStateRecord, Snapshot, StateChange, Update};
-pub use shard::{Answers, ShareStateShard};
+pub use shard::{Responses, ShareStateShard};

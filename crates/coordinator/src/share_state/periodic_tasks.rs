@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use machine::{Now, Step};
 
-use super::state_machine::States;
+use super::state_machine::ShareStates;
 use super::{ShareStateRecord, Snapshot, StateChange};
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -16,9 +16,9 @@ pub(crate) enum Timer {
 
 /// A sweep pauses after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
-const PAUSE: Duration = Duration::from_millis(1);
+const CONTINUE_DELAY: Duration = Duration::from_millis(1);
 
-impl<T> States<T> {
+impl<T> ShareStates<T> {
     pub fn timer(&mut self, timer: Timer, now: Now, step: &mut Step<Self>) {
         match timer {
             Timer::Pruning => {
@@ -26,16 +26,16 @@ impl<T> States<T> {
                 self.needed_from = Some(oldest.unwrap_or(self.next_offset));
                 self.timers.set(Timer::Pruning, now.at + self.config.prune_interval);
             }
-            Timer::Snapshots => self.snapshot_resting(now, step),
+            Timer::Snapshots => self.snapshot_cold_partitions(now, step),
         }
     }
 
-    fn snapshot_resting(&mut self, now: Now, step: &mut Step<Self>) {
-        step.may_be_split();
+    fn snapshot_cold_partitions(&mut self, now: Now, step: &mut Step<Self>) {
+        step.set_non_atomic();
         let from = self.snapshotted_up_to.take();
         // If all states rest, new snapshots would free nothing that is worth a write.
-        let rests = |state: &Snapshot| state.created_ms != state.written_ms;
-        let is_quiet = from.is_none() && self.entries.values().all(|entry| rests(&entry.state));
+        let is_cold = |state: &Snapshot| state.created_ms != state.written_ms;
+        let is_quiet = from.is_none() && self.entries.values().all(|entry| is_cold(&entry.state));
         let interval_ms = self.config.cold_snapshot_interval.as_millis() as i64;
         let from = from.map_or(Bound::Unbounded, Bound::Excluded);
         for (share, entry) in self.entries.range((from, Bound::Unbounded)).filter(|_| !is_quiet) {
@@ -50,7 +50,7 @@ impl<T> States<T> {
                 break;
             }
         }
-        let pause = if self.snapshotted_up_to.is_some() { PAUSE } else { self.config.cold_snapshot_interval };
+        let pause = if self.snapshotted_up_to.is_some() { CONTINUE_DELAY } else { self.config.cold_snapshot_interval };
         self.timers.set(Timer::Snapshots, now.at + pause);
     }
 }

@@ -4,39 +4,39 @@ use machine::{Now, Step};
 use record::Offset;
 
 use super::batch_combiner::merge;
-use super::state_machine::{Entry, States};
+use super::state_machine::{ShareStates, StateEntry};
 use super::{
-    Operation, ReadState, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRecord, ShareStateRequest, Snapshot,
-    StateChange, Summary, Update, WriteState,
+    ReadState, ShareKey, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse, Snapshot,
+    StateChange, StateOperation, StateSummary, Update, WriteState,
 };
 
 /// The number of records that are done, while the start of the state is unknown.
 const COUNT_UNKNOWN: i32 = -1;
 
-impl<T> States<T> {
-    pub fn decide(&mut self, request: &ShareStateRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+impl<T> ShareStates<T> {
+    pub fn decide(&mut self, request: &ShareStateRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let share = &request.share;
         if share.partition < 0 {
-            return step.answer(ticket, request.refused(ShareStateError::NegativePartition));
+            return step.respond(handle, request.refused(ShareStateError::NegativePartition));
         }
         let is_known = request.is_known;
         let answer = match &request.operation {
-            Operation::Delete => ShareStateAnswer::Done(known(is_known).map(|()| {
+            StateOperation::Delete => ShareStateResponse::Done(known(is_known).map(|()| {
                 if self.entries.contains_key(share) {
-                    step.record(ShareStateRecord { share: share.clone(), change: StateChange::Forget });
+                    step.record(ShareStateRecord { share: share.clone(), change: StateChange::Tombstone });
                 }
             })),
-            Operation::Initialize { state_epoch, start_offset } => {
+            StateOperation::Initialize { state_epoch, start_offset } => {
                 let start_offset = start_offset.unwrap_or(Offset::NONE);
-                ShareStateAnswer::Done(self.initialize(share, is_known, *state_epoch, start_offset, now, step))
+                ShareStateResponse::Done(self.initialize(share, is_known, *state_epoch, start_offset, now, step))
             }
-            Operation::Read { leader_epoch } => {
-                ShareStateAnswer::Read(self.read(share, is_known, *leader_epoch, now, step))
+            StateOperation::Read { leader_epoch } => {
+                ShareStateResponse::Read(self.read(share, is_known, *leader_epoch, now, step))
             }
-            Operation::ReadSummary => ShareStateAnswer::Summary(known(is_known).map(|()| self.summary(share))),
-            Operation::Write(write) => ShareStateAnswer::Done(self.write(share, is_known, write, now, step)),
+            StateOperation::ReadSummary => ShareStateResponse::Summary(known(is_known).map(|()| self.summary(share))),
+            StateOperation::Write(write) => ShareStateResponse::Done(self.write(share, is_known, write, now, step)),
         };
-        step.answer(ticket, answer);
+        step.respond(handle, answer);
     }
 
     fn initialize(
@@ -103,11 +103,11 @@ impl<T> States<T> {
     }
 
     /// The summary of a state. It is no error if there is no state.
-    fn summary(&self, share: &ShareKey) -> Summary {
+    fn summary(&self, share: &ShareKey) -> StateSummary {
         let Some(entry) = self.entries.get(share) else {
-            return Summary { delivery_complete_count: COUNT_UNKNOWN, ..Summary::default() };
+            return StateSummary { delivery_complete_count: COUNT_UNKNOWN, ..StateSummary::default() };
         };
-        Summary {
+        StateSummary {
             state_epoch: entry.state.state_epoch,
             leader_epoch: entry.state.leader_epoch,
             start_offset: known_offset(entry.state.start_offset),
@@ -141,7 +141,7 @@ impl<T> States<T> {
     }
 
     /// The state, for a leader that no later one has replaced.
-    fn entry_for(&self, share: &ShareKey, leader_epoch: i32) -> Result<&Entry, ShareStateError> {
+    fn entry_for(&self, share: &ShareKey, leader_epoch: i32) -> Result<&StateEntry, ShareStateError> {
         let entry = self.entries.get(share).ok_or(ShareStateError::NotInitialized)?;
         match entry.leader_epoch_max > leader_epoch {
             true => Err(ShareStateError::FencedLeaderEpoch),
@@ -150,7 +150,7 @@ impl<T> States<T> {
     }
 
     /// The record for a write: an update, or after many updates the whole state.
-    fn written(&self, entry: &Entry, write: &WriteState, leader_epoch: i32, now: Now) -> StateChange {
+    fn written(&self, entry: &StateEntry, write: &WriteState, leader_epoch: i32, now: Now) -> StateChange {
         let state = &entry.state;
         let start_offset = write.start_offset.max(state.start_offset);
         // The count begins at the start offset: a count from an earlier start says nothing of this one.

@@ -3,17 +3,17 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use machine::{Failure, Machine, Now, Step, Timers};
+use machine::{Now, StateMachine, Step, Timers, WriteFailure};
 use protocol::Uuid;
 use record::Offset;
 
 use super::batch_combiner::merge;
 use super::periodic_tasks::Timer;
-use super::{ShareKey, ShareStateAnswer, ShareStateConfig, ShareStateRecord, Snapshot, StateChange, Update};
+use super::{ShareKey, ShareStateConfig, ShareStateRecord, ShareStateResponse, Snapshot, StateChange, Update};
 
-pub(crate) struct States<T> {
+pub(crate) struct ShareStates<T> {
     pub(super) config: Arc<ShareStateConfig>,
-    pub(super) entries: BTreeMap<ShareKey, Entry>,
+    pub(super) entries: BTreeMap<ShareKey, StateEntry>,
     pub(super) timers: Timers<Timer>,
     /// The sweep for states that rest goes on behind this one.
     pub(super) snapshotted_up_to: Option<ShareKey>,
@@ -21,11 +21,11 @@ pub(crate) struct States<T> {
     pub next_offset: Offset,
     /// Records below this offset are not needed, as soon as everything is committed that is written by now.
     pub(super) needed_from: Option<Offset>,
-    tickets: PhantomData<T>,
+    handles: PhantomData<T>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct StateEntry {
     /// The last snapshot with all updates since.
     pub state: Snapshot,
     /// The highest leader epoch so far. A leader with a lower one is fenced.
@@ -37,17 +37,17 @@ pub(super) struct Entry {
     pub snapshot_at: Offset,
 }
 
-impl<T> Machine for States<T> {
+impl<T> StateMachine for ShareStates<T> {
     type Record = ShareStateRecord;
-    type Ticket = T;
-    type Answer = ShareStateAnswer;
+    type RequestHandle = T;
+    type Response = ShareStateResponse;
 
     fn apply(&mut self, record: &ShareStateRecord) {
         let at = self.next_offset;
         self.next_offset = at.next();
         let known = self.entries.get_mut(&record.share);
         match (&record.change, known) {
-            (StateChange::Forget, _) => drop(self.entries.remove(&record.share)),
+            (StateChange::Tombstone, _) => drop(self.entries.remove(&record.share)),
             (StateChange::Snapshot(snapshot), Some(entry)) => {
                 entry.state.clone_from(snapshot);
                 entry.snapshot_at = at;
@@ -57,12 +57,12 @@ impl<T> Machine for States<T> {
                 entry.note_epochs(snapshot.leader_epoch, snapshot.state_epoch);
             }
             (StateChange::Snapshot(snapshot), None) => {
-                self.entries.insert(record.share.clone(), Entry::of(snapshot.clone(), at));
+                self.entries.insert(record.share.clone(), StateEntry::of(snapshot.clone(), at));
             }
             (StateChange::Update(update), Some(entry)) => entry.update(update),
             (StateChange::Update(update), None) => {
                 // The snapshot of this update is missing: better a part of the state than none.
-                let mut entry = Entry::of(Snapshot::before(update), at);
+                let mut entry = StateEntry::of(Snapshot::before(update), at);
                 entry.update(update);
                 self.entries.insert(record.share.clone(), entry);
             }
@@ -70,26 +70,32 @@ impl<T> Machine for States<T> {
     }
 
     /// Only records change a state, and clients ask again. A sweep that writes nothing goes on later.
-    fn refused(&mut self, _records: &[ShareStateRecord], _failure: Failure, now: Now, _step: &mut Step<Self>) {
+    fn append_failed(
+        &mut self,
+        _records: &[ShareStateRecord],
+        _failure: WriteFailure,
+        now: Now,
+        _step: &mut Step<Self>,
+    ) {
         self.timers.set(Timer::Snapshots, now.at + self.config.cold_snapshot_interval);
     }
 
-    fn drain(&mut self) -> Vec<(T, ShareStateAnswer)> {
+    fn drain(&mut self) -> Vec<(T, ShareStateResponse)> {
         Vec::new()
     }
 }
 
-impl<T> States<T> {
+impl<T> ShareStates<T> {
     /// The machine must still be loaded.
-    pub fn new(config: Arc<ShareStateConfig>) -> States<T> {
-        States {
+    pub fn new(config: Arc<ShareStateConfig>) -> ShareStates<T> {
+        ShareStates {
             config,
             entries: BTreeMap::new(),
             timers: Timers::default(),
             snapshotted_up_to: None,
             next_offset: Offset::ZERO,
             needed_from: None,
-            tickets: PhantomData,
+            handles: PhantomData,
         }
     }
 
@@ -103,9 +109,9 @@ impl<T> States<T> {
     }
 
     pub fn delete_topics(&self, topics: &[Uuid], step: &mut Step<Self>) {
-        step.may_be_split();
+        step.set_non_atomic();
         for share in self.entries.keys().filter(|share| topics.contains(&share.topic_id)) {
-            step.record(ShareStateRecord { share: share.clone(), change: StateChange::Forget });
+            step.record(ShareStateRecord { share: share.clone(), change: StateChange::Tombstone });
         }
     }
 }
@@ -126,10 +132,10 @@ impl Snapshot {
     }
 }
 
-impl Entry {
-    fn of(state: Snapshot, at: Offset) -> Entry {
+impl StateEntry {
+    fn of(state: Snapshot, at: Offset) -> StateEntry {
         let (leader_epoch_max, state_epoch_max) = (state.leader_epoch, state.state_epoch);
-        Entry { state, leader_epoch_max, state_epoch_max, updates: 0, snapshot_at: at }
+        StateEntry { state, leader_epoch_max, state_epoch_max, updates: 0, snapshot_at: at }
     }
 
     fn update(&mut self, update: &Update) {

@@ -1,6 +1,6 @@
 //! The requests and answers of a partition of transactions. The server translates all versions of Kafka's requests into
 //! these.
-use machine::Failure;
+use machine::WriteFailure;
 use protocol::ErrorCode;
 
 use super::{Partitions, Producer};
@@ -35,7 +35,7 @@ pub enum TransactionRequest {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum TransactionAnswer {
+pub enum TransactionResponse {
     /// The answer to AddPartitions.
     Added(Result<(), ErrorCode>),
     /// A new producer id is needed first: give one to the shard, and ask again.
@@ -56,52 +56,54 @@ impl TransactionRequest {
         }
     }
 
-    pub fn refused(&self, error: ErrorCode) -> TransactionAnswer {
+    pub fn refused(&self, error: ErrorCode) -> TransactionResponse {
         match self {
-            TransactionRequest::AddPartitions { .. } => TransactionAnswer::Added(Err(error)),
+            TransactionRequest::AddPartitions { .. } => TransactionResponse::Added(Err(error)),
             TransactionRequest::EndTransaction { .. } | TransactionRequest::InitProducerId { .. } => {
-                TransactionAnswer::Producer(Err(error))
+                TransactionResponse::Producer(Err(error))
             }
-            TransactionRequest::VerifyPartitions { .. } => TransactionAnswer::Verified(Err(error)),
+            TransactionRequest::VerifyPartitions { .. } => TransactionResponse::Verified(Err(error)),
         }
     }
 }
 
-impl machine::Answer for TransactionAnswer {
+impl machine::Response for TransactionResponse {
     /// As Kafka's `TransactionStateManager.appendTransactionToLog`.
-    fn fail(&mut self, failure: Failure) {
+    fn fail(&mut self, failure: WriteFailure) {
         let error = match failure {
-            Failure::Lost => ErrorCode::NotCoordinator,
-            Failure::NotEnoughReplicas | Failure::TimedOut => ErrorCode::CoordinatorNotAvailable,
-            Failure::NotInTransaction | Failure::ProducerRefused | Failure::TooLarge => ErrorCode::UnknownServerError,
+            WriteFailure::Unloaded => ErrorCode::NotCoordinator,
+            WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut => ErrorCode::CoordinatorNotAvailable,
+            WriteFailure::NotInTransaction | WriteFailure::ProducerFenced | WriteFailure::TooLarge => {
+                ErrorCode::UnknownServerError
+            }
         };
         match self {
-            TransactionAnswer::Added(added) => *added = Err(error),
-            TransactionAnswer::NeedsProducerId => {}
-            TransactionAnswer::Producer(producer) => *producer = Err(error),
-            TransactionAnswer::Verified(verified) => *verified = Err(error),
+            TransactionResponse::Added(added) => *added = Err(error),
+            TransactionResponse::NeedsProducerId => {}
+            TransactionResponse::Producer(producer) => *producer = Err(error),
+            TransactionResponse::Verified(verified) => *verified = Err(error),
         }
     }
 }
 
-impl TransactionAnswer {
+impl TransactionResponse {
     pub fn into_added(self) -> Result<(), ErrorCode> {
         match self {
-            TransactionAnswer::Added(added) => added,
+            TransactionResponse::Added(added) => added,
             other => other.mismatch(),
         }
     }
 
     pub fn into_producer(self) -> Result<Producer, ErrorCode> {
         match self {
-            TransactionAnswer::Producer(producer) => producer,
+            TransactionResponse::Producer(producer) => producer,
             other => other.mismatch(),
         }
     }
 
     pub fn into_verified(self) -> Result<Partitions, ErrorCode> {
         match self {
-            TransactionAnswer::Verified(verified) => verified,
+            TransactionResponse::Verified(verified) => verified,
             other => other.mismatch(),
         }
     }

@@ -15,7 +15,7 @@ pub struct TransactionConfig {
     /// How long an answer waits for its records to be committed.
     pub commit_timeout: Duration,
     /// The most requests that may wait in one partition. Kafka has no such key.
-    pub tickets_max: usize,
+    pub pending_requests_max: usize,
 }
 
 impl Default for TransactionConfig {
@@ -26,7 +26,7 @@ impl Default for TransactionConfig {
             expiration: Duration::from_secs(7 * 24 * 3600),
             expiration_check_interval: Duration::from_secs(3600),
             commit_timeout: Duration::from_secs(30),
-            tickets_max: 100_000,
+            pending_requests_max: 100_000,
         }
     }
 }

@@ -3,7 +3,7 @@
 use machine::{Now, Step};
 use protocol::ErrorCode;
 
-use super::request_handlers::Decided;
+use super::request_handlers::ProducerDecision;
 use super::state_machine::Transactions;
 use super::transaction_metadata::{EPOCH_PER_TRANSACTION, is_exhausted};
 use super::{Producer, Transaction, TransactionState};
@@ -17,27 +17,27 @@ impl<T> Transactions<T> {
         version: i16,
         now: Now,
         step: &mut Step<Self>,
-    ) -> Decided {
+    ) -> ProducerDecision {
         let Some(entry) = self.find(transactional_id).cloned() else {
-            return Decided::Error(ErrorCode::InvalidProducerIdMapping);
+            return ProducerDecision::Error(ErrorCode::InvalidProducerIdMapping);
         };
         let begins = match version >= EPOCH_PER_TRANSACTION {
             true => check_with_epochs(&entry, producer, commits),
             false => check_without_epochs(&entry, producer, commits),
         };
         match begins {
-            Err(error) => Decided::Error(error),
-            Ok(Ending::Known) => Decided::Producer(entry.producer),
-            Ok(Ending::Begins) => {
+            Err(error) => ProducerDecision::Error(error),
+            Ok(EndTxnAction::Retry) => ProducerDecision::Producer(entry.producer),
+            Ok(EndTxnAction::Prepare) => {
                 let is_last = version >= EPOCH_PER_TRANSACTION && entry.is_exhausted();
                 let next = if is_last { self.take_producer_id() } else { None };
                 if is_last && next.is_none() {
-                    return Decided::NeedsProducerId;
+                    return ProducerDecision::NeedsProducerId;
                 }
                 let prepared = entry.prepared(commits, version, next, now.wall_ms);
                 let producer = prepared.producer_afterwards();
                 self.write(transactional_id, Some(prepared), step);
-                Decided::Producer(producer)
+                ProducerDecision::Producer(producer)
             }
         }
     }
@@ -69,14 +69,14 @@ impl<T> Transactions<T> {
     }
 }
 
-enum Ending {
-    Begins,
+enum EndTxnAction {
+    Prepare,
     /// The transaction has ended like this before, and the producer did not get the answer.
-    Known,
+    Retry,
 }
 
 /// Up to version 1 the epoch stays, and a repeated request cannot be told from a request for the next transaction.
-fn check_without_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<Ending, ErrorCode> {
+fn check_without_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<EndTxnAction, ErrorCode> {
     if entry.producer.id != producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
@@ -84,17 +84,17 @@ fn check_without_epochs(entry: &Transaction, producer: Producer, commits: bool) 
         return Err(ErrorCode::ProducerFenced);
     }
     match entry.state {
-        TransactionState::Ongoing => Ok(Ending::Begins),
+        TransactionState::Ongoing => Ok(EndTxnAction::Prepare),
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => Err(ErrorCode::ConcurrentTransactions),
-        TransactionState::CompleteCommit if commits => Ok(Ending::Known),
-        TransactionState::CompleteAbort if !commits => Ok(Ending::Known),
+        TransactionState::CompleteCommit if commits => Ok(EndTxnAction::Retry),
+        TransactionState::CompleteAbort if !commits => Ok(EndTxnAction::Retry),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }
 
 /// From version 2 on the epoch tells which transaction is meant: the last one, which raised the epoch, or the present
 /// one.
-fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<Ending, ErrorCode> {
+fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<EndTxnAction, ErrorCode> {
     if entry.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }
@@ -106,10 +106,10 @@ fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> 
     let is_present = producer == entry.producer;
     let is_before = has_rotated && !is_present || producer.epoch.0 == entry.producer.epoch.0 - 1;
     match entry.state {
-        TransactionState::Ongoing if is_present => Ok(Ending::Begins),
+        TransactionState::Ongoing if is_present => Ok(EndTxnAction::Prepare),
         TransactionState::CompleteCommit | TransactionState::CompleteAbort if is_before => {
             match entry.state.is_commit() == commits {
-                true if entry.client_version >= EPOCH_PER_TRANSACTION => Ok(Ending::Known),
+                true if entry.client_version >= EPOCH_PER_TRANSACTION => Ok(EndTxnAction::Retry),
                 // The last transaction has not raised the epoch, so it was another producer's, which took the place of
                 // this one. Kafka gives the sender the present epoch here, and lets it write again.
                 true => Err(ErrorCode::ProducerFenced),
@@ -121,7 +121,7 @@ fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> 
             if commits {
                 Err(ErrorCode::InvalidTxnState)
             } else {
-                Ok(Ending::Begins)
+                Ok(EndTxnAction::Prepare)
             }
         }
         _ => Err(ErrorCode::ProducerFenced),

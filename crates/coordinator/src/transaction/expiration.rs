@@ -16,20 +16,20 @@ pub(crate) enum Timer {
 
 /// A sweep pauses after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
-const PAUSE: Duration = Duration::from_millis(1);
+const CONTINUE_DELAY: Duration = Duration::from_millis(1);
 /// The timeout of a transaction that another system commits (KIP-939).
 const WITHOUT_TIMEOUT: i32 = i32::MAX;
 
 impl<T> Transactions<T> {
     pub fn timer(&mut self, timer: Timer, now: Now, step: &mut Step<Self>) {
-        step.may_be_split();
+        step.set_non_atomic();
         match timer {
-            Timer::Expiration => self.forget_unused(now, step),
-            Timer::Timeouts => self.abort_late(now, step),
+            Timer::Expiration => self.expire_transactional_ids(now, step),
+            Timer::Timeouts => self.abort_timed_out(now, step),
         }
     }
 
-    fn abort_late(&mut self, now: Now, step: &mut Step<Self>) {
+    fn abort_timed_out(&mut self, now: Now, step: &mut Step<Self>) {
         let seen_before = std::mem::take(&mut self.first_seen);
         let mut late: Vec<(Arc<str>, Transaction)> = Vec::new();
         for (transactional_id, transaction) in &self.entries {
@@ -57,11 +57,12 @@ impl<T> Transactions<T> {
                 self.lacks_producer_id = true; // The next sweep aborts the transaction.
             }
         }
-        let pause = if has_more && !self.lacks_producer_id { PAUSE } else { self.config.timeout_check_interval };
+        let pause =
+            if has_more && !self.lacks_producer_id { CONTINUE_DELAY } else { self.config.timeout_check_interval };
         self.timers.set(Timer::Timeouts, now.at + pause);
     }
 
-    fn forget_unused(&mut self, now: Now, step: &mut Step<Self>) {
+    fn expire_transactional_ids(&mut self, now: Now, step: &mut Step<Self>) {
         let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
         let unused_since_ms = now.expiry_ms.saturating_sub(self.config.expiration.as_millis() as i64);
         for (transactional_id, transaction) in self.entries.range::<Arc<str>, _>((from, Bound::Unbounded)) {
@@ -74,7 +75,7 @@ impl<T> Transactions<T> {
                 break;
             }
         }
-        let pause = if self.expired_up_to.is_some() { PAUSE } else { self.config.expiration_check_interval };
+        let pause = if self.expired_up_to.is_some() { CONTINUE_DELAY } else { self.config.expiration_check_interval };
         self.timers.set(Timer::Expiration, now.at + pause);
     }
 }

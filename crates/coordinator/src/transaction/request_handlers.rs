@@ -6,30 +6,30 @@ use record::ProducerEpoch;
 
 use super::state_machine::Transactions;
 use super::transaction_metadata::is_exhausted;
-use super::{Partitions, Producer, Transaction, TransactionAnswer, TransactionRequest, TransactionState};
+use super::{Partitions, Producer, Transaction, TransactionRequest, TransactionResponse, TransactionState};
 
 /// The producer that speaks for a transactional id from now on, or why none can be named.
-pub(super) enum Decided {
+pub(super) enum ProducerDecision {
     Error(ErrorCode),
     NeedsProducerId,
     Producer(Producer),
 }
 
-impl Decided {
-    pub fn answer(self) -> TransactionAnswer {
+impl ProducerDecision {
+    pub fn into_response(self) -> TransactionResponse {
         match self {
-            Decided::Error(error) => TransactionAnswer::Producer(Err(error)),
-            Decided::NeedsProducerId => TransactionAnswer::NeedsProducerId,
-            Decided::Producer(producer) => TransactionAnswer::Producer(Ok(producer)),
+            ProducerDecision::Error(error) => TransactionResponse::Producer(Err(error)),
+            ProducerDecision::NeedsProducerId => TransactionResponse::NeedsProducerId,
+            ProducerDecision::Producer(producer) => TransactionResponse::Producer(Ok(producer)),
         }
     }
 }
 
 impl<T> Transactions<T> {
-    pub fn decide(&mut self, request: TransactionRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+    pub fn decide(&mut self, request: TransactionRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let answer = match request {
             TransactionRequest::AddPartitions { transactional_id, producer, partitions, version } => {
-                TransactionAnswer::Added(self.add_partitions(
+                TransactionResponse::Added(self.add_partitions(
                     &transactional_id,
                     producer,
                     &partitions,
@@ -39,16 +39,16 @@ impl<T> Transactions<T> {
                 ))
             }
             TransactionRequest::EndTransaction { transactional_id, producer, commits, version } => {
-                self.end_transaction(&transactional_id, producer, commits, version, now, step).answer()
+                self.end_transaction(&transactional_id, producer, commits, version, now, step).into_response()
             }
             TransactionRequest::InitProducerId { transactional_id, timeout_ms, known } => {
-                self.init_producer_id(&transactional_id, timeout_ms, known, now, step).answer()
+                self.init_producer_id(&transactional_id, timeout_ms, known, now, step).into_response()
             }
             TransactionRequest::VerifyPartitions { transactional_id, producer, partitions } => {
-                TransactionAnswer::Verified(self.verify_partitions(&transactional_id, producer, partitions))
+                TransactionResponse::Verified(self.verify_partitions(&transactional_id, producer, partitions))
             }
         };
-        step.answer(ticket, answer);
+        step.respond(handle, answer);
     }
 
     fn init_producer_id(
@@ -58,31 +58,31 @@ impl<T> Transactions<T> {
         known: Option<Producer>,
         now: Now,
         step: &mut Step<Self>,
-    ) -> Decided {
+    ) -> ProducerDecision {
         let now_ms = now.wall_ms;
         let Some(entry) = self.find(transactional_id).cloned() else {
-            let Some(id) = self.take_producer_id() else { return Decided::NeedsProducerId };
+            let Some(id) = self.take_producer_id() else { return ProducerDecision::NeedsProducerId };
             return self.begin(transactional_id, Transaction::new(id, timeout_ms, now_ms), step);
         };
         // The producer may change when the transaction is complete. Nobody may hear of that before.
         if entry.state.is_prepared() {
-            return Decided::Error(ErrorCode::ConcurrentTransactions);
+            return ProducerDecision::Error(ErrorCode::ConcurrentTransactions);
         }
-        if known.is_some_and(|known| !may_speak(known, &entry)) {
-            return Decided::Error(ErrorCode::ProducerFenced);
+        if known.is_some_and(|known| !is_valid_producer(known, &entry)) {
+            return ProducerDecision::Error(ErrorCode::ProducerFenced);
         }
         let known_epoch = known.map(|known| known.epoch);
         match entry.state {
             // The client asks again, and then gets the epoch behind the one that fences.
             TransactionState::Ongoing => match self.fence(transactional_id, &entry, now_ms, step) {
-                true => Decided::Error(ErrorCode::ConcurrentTransactions),
-                false => Decided::NeedsProducerId,
+                true => ProducerDecision::Error(ErrorCode::ConcurrentTransactions),
+                false => ProducerDecision::NeedsProducerId,
             },
             _ if entry.is_exhausted() => {
                 if known_epoch.is_some_and(|epoch| epoch != entry.producer.epoch) {
-                    return Decided::Error(ErrorCode::UnknownServerError); // Kafka throws here.
+                    return ProducerDecision::Error(ErrorCode::UnknownServerError); // Kafka throws here.
                 }
-                let Some(id) = self.take_producer_id() else { return Decided::NeedsProducerId };
+                let Some(id) = self.take_producer_id() else { return ProducerDecision::NeedsProducerId };
                 self.begin(transactional_id, entry.rotated(id, known_epoch, timeout_ms, now_ms), step)
             }
             _ => match known_epoch {
@@ -91,17 +91,17 @@ impl<T> Transactions<T> {
                     let again = Transaction { timeout_ms, updated_ms: now_ms, ..entry };
                     self.begin(transactional_id, again, step)
                 }
-                Some(epoch) if epoch != entry.producer.epoch => Decided::Error(ErrorCode::ProducerFenced),
-                _ => self.begin(transactional_id, entry.begun_anew(known_epoch, timeout_ms, now_ms), step),
+                Some(epoch) if epoch != entry.producer.epoch => ProducerDecision::Error(ErrorCode::ProducerFenced),
+                _ => self.begin(transactional_id, entry.with_bumped_epoch(known_epoch, timeout_ms, now_ms), step),
             },
         }
     }
 
-    fn begin(&mut self, transactional_id: &str, next: Transaction, step: &mut Step<Self>) -> Decided {
+    fn begin(&mut self, transactional_id: &str, next: Transaction, step: &mut Step<Self>) -> ProducerDecision {
         let producer = next.producer;
         let next = Transaction { state: TransactionState::Empty, started_ms: -1, ..next };
         self.write(transactional_id, Some(next), step);
-        Decided::Producer(producer)
+        ProducerDecision::Producer(producer)
     }
 
     fn add_partitions(
@@ -151,7 +151,7 @@ impl<T> Transactions<T> {
 
 /// Whether this producer may go on. The one before may only if its epochs were used up: the client may not know its new
 /// id.
-fn may_speak(known: Producer, entry: &Transaction) -> bool {
+fn is_valid_producer(known: Producer, entry: &Transaction) -> bool {
     entry.producer.epoch == ProducerEpoch::NONE
         || known.id == entry.producer.id
         || known.id == entry.previous_producer_id && is_exhausted(known.epoch)

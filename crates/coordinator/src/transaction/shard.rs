@@ -3,24 +3,24 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use env::Instant;
-use machine::{Full, Limits, Machine, MachineLog, Now, Runner};
+use machine::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};
 
 use super::state_machine::Transactions;
 use super::{
-    Partitions, Producer, ReplayError, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord,
-    TransactionRequest,
+    Partitions, Producer, ReplayError, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
+    TransactionResponse,
 };
-use crate::shard_state::Stage;
+use crate::shard_state::ShardState;
 
 /// Answers that are to be sent now, in this order.
-pub type Answers<T> = Vec<(T, TransactionAnswer)>;
+pub type Responses<T> = Vec<(T, TransactionResponse)>;
 
 /// The transactional ids of one partition. A ticket `T` stands for whoever waits, and comes back exactly once.
 pub struct TransactionShard<T> {
     config: Arc<TransactionConfig>,
-    stage: Stage<Transactions<T>, Transactions<T>>,
+    state: ShardState<Transactions<T>, Transactions<T>>,
     /// Transactions whose outcome is decided, each with the log's end behind its record. Nobody may hear of the outcome
     /// before that is committed.
     decided: VecDeque<(Offset, Arc<str>)>,
@@ -29,7 +29,7 @@ pub struct TransactionShard<T> {
 /// The end of a transaction, to be written to each of its partitions. When all of them have it, call
 /// [`TransactionShard::complete`], again and again until that returns true.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Markers {
+pub struct TxnMarkers {
     pub transactional_id: Arc<str>,
     pub producer: Producer,
     pub commits: bool,
@@ -43,12 +43,12 @@ impl<T> TransactionShard<T> {
     /// `transaction.version`.
     pub fn new(config: Arc<TransactionConfig>, version: i16) -> TransactionShard<T> {
         let transactions = Transactions::new(config.clone(), version);
-        TransactionShard { config, stage: Stage::Loading(transactions), decided: VecDeque::new() }
+        TransactionShard { config, state: ShardState::Loading(transactions), decided: VecDeque::new() }
     }
 
     /// Takes one record of the partition, in the order of the log, control records left out.
     pub fn replay(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), ReplayError> {
-        let transactions = self.stage.loading();
+        let transactions = self.state.loading();
         let replayed = TransactionRecord::replay(key, value);
         match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a transaction's record cannot be read"))? {
             Some(record) => transactions.apply(&record),
@@ -59,44 +59,49 @@ impl<T> TransactionShard<T> {
 
     /// The whole log has been replayed.
     pub fn loaded(&mut self, log_end: Offset, high_watermark: Offset, now: Now) {
-        let limits = Limits { tickets_max: self.config.tickets_max, commit_timeout: self.config.commit_timeout };
-        let mut transactions = self.stage.end_loading();
+        let limits = RuntimeLimits {
+            pending_requests_max: self.config.pending_requests_max,
+            commit_timeout: self.config.commit_timeout,
+        };
+        let mut transactions = self.state.end_loading();
         transactions.loaded(now);
         let prepared = transactions.take_prepared().into_iter();
         self.decided = prepared.map(|transactional_id| (log_end, transactional_id)).collect();
-        self.stage = Stage::Active(Runner::new(transactions, log_end, high_watermark, limits));
+        self.state = ShardState::Active(CoordinatorRuntime::new(transactions, log_end, high_watermark, limits));
     }
 
     /// The cluster has finalized this `transaction.version`.
     pub fn set_version(&mut self, version: i16) {
-        let transactions = match &mut self.stage {
-            Stage::Loading(transactions) => transactions,
-            Stage::Active(runner) => runner.machine_mut(),
-            Stage::Lost => return,
+        let transactions = match &mut self.state {
+            ShardState::Loading(transactions) => transactions,
+            ShardState::Active(runtime) => runtime.machine_mut(),
+            ShardState::Unloaded => return,
         };
         transactions.version = version;
     }
 
     pub fn request(
         &mut self,
-        log: &mut dyn MachineLog<TransactionRecord>,
+        log: &mut dyn PartitionWriter<TransactionRecord>,
         request: TransactionRequest,
-        ticket: T,
+        handle: T,
         now: Now,
-    ) -> Answers<T> {
+    ) -> Responses<T> {
         if let Some(error) = self.refused(&request) {
-            return vec![(ticket, request.refused(error))];
+            return vec![(handle, request.refused(error))];
         }
-        let Stage::Active(runner) = &mut self.stage else { panic!("a partition that loads refuses every request") };
+        let ShardState::Active(runtime) = &mut self.state else {
+            panic!("a partition that loads refuses every request")
+        };
         let full = request.refused(ErrorCode::CoordinatorNotAvailable);
-        let decided = runner.request(log, now, ticket, |transactions, ticket, step| {
-            transactions.decide(request, ticket, now, step);
+        let decided = runtime.request(log, now, handle, |transactions, handle, step| {
+            transactions.decide(request, handle, now, step);
         });
         let answers = match decided {
             Ok(answers) => answers,
-            Err(Full(ticket)) => vec![(ticket, full)],
+            Err(TooManyRequests(handle)) => vec![(handle, full)],
         };
-        self.stage.note_if_lost();
+        self.state.check_unloaded();
         self.note_prepared();
         answers
     }
@@ -111,36 +116,37 @@ impl<T> TransactionShard<T> {
         {
             return Some(ErrorCode::InvalidTransactionTimeout);
         }
-        match &self.stage {
-            Stage::Active(_) => None,
-            Stage::Loading(_) => Some(ErrorCode::CoordinatorLoadInProgress),
-            Stage::Lost => Some(ErrorCode::NotCoordinator),
+        match &self.state {
+            ShardState::Active(_) => None,
+            ShardState::Loading(_) => Some(ErrorCode::CoordinatorLoadInProgress),
+            ShardState::Unloaded => Some(ErrorCode::NotCoordinator),
         }
     }
 
-    /// Gives the partition a producer id, after [`TransactionAnswer::NeedsProducerId`] or if
+    /// Gives the partition a producer id, after [`TransactionResponse::NeedsProducerId`] or if
     /// [`Self::take_lacks_producer_id`] says so.
     pub fn give_producer_id(&mut self, id: ProducerId) {
-        if let Some(transactions) = self.stage.machine_mut() {
+        if let Some(transactions) = self.state.machine_mut() {
             transactions.give_producer_id(id);
         }
     }
 
     /// Whether a transaction can be aborted only with another producer id. Each sweep that meets one says so once.
     pub fn take_lacks_producer_id(&mut self) -> bool {
-        self.stage.machine_mut().is_some_and(Transactions::take_lacks_producer_id)
+        self.state.machine_mut().is_some_and(Transactions::take_lacks_producer_id)
     }
 
     /// The ends of transactions that are to be written now.
-    pub fn take_markers(&mut self) -> Vec<Markers> {
-        let Stage::Active(runner) = &self.stage else { return Vec::new() };
+    pub fn take_markers(&mut self) -> Vec<TxnMarkers> {
+        let ShardState::Active(runtime) = &self.state else { return Vec::new() };
         let mut markers = Vec::new();
-        while let Some((_, transactional_id)) = self.decided.pop_front_if(|(end, _)| *end <= runner.committed_end()) {
+        while let Some((_, transactional_id)) = self.decided.pop_front_if(|(end, _)| *end <= runtime.high_watermark()) {
             // After a load an id may be twice in the queue. Its entry tells what is left to do.
-            let Some(entry) = runner.machine().find(&transactional_id).filter(|entry| entry.state.is_prepared()) else {
+            let Some(entry) = runtime.machine().find(&transactional_id).filter(|entry| entry.state.is_prepared())
+            else {
                 continue;
             };
-            markers.push(Markers {
+            markers.push(TxnMarkers {
                 producer: entry.producer,
                 commits: entry.state.is_commit(),
                 version: entry.client_version,
@@ -155,11 +161,11 @@ impl<T> TransactionShard<T> {
     /// again.
     pub fn complete(
         &mut self,
-        log: &mut dyn MachineLog<TransactionRecord>,
-        markers: &Markers,
+        log: &mut dyn PartitionWriter<TransactionRecord>,
+        markers: &TxnMarkers,
         now: Now,
-    ) -> (bool, Answers<T>) {
-        let answers = self.stage.step(log, now, |transactions, step| {
+    ) -> (bool, Responses<T>) {
+        let answers = self.state.step(log, now, |transactions, step| {
             transactions.complete(&markers.transactional_id, markers.producer, now, step);
         });
         self.note_prepared();
@@ -168,51 +174,51 @@ impl<T> TransactionShard<T> {
     }
 
     /// The high watermark of the partition has moved.
-    pub fn committed(&mut self, high_watermark: Offset) -> Answers<T> {
-        self.stage.committed(high_watermark)
+    pub fn committed(&mut self, high_watermark: Offset) -> Responses<T> {
+        self.state.committed(high_watermark)
     }
 
     /// When [`TransactionShard::tick`] is due. Every other call may change it.
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.stage.next_deadline(|transactions| transactions.timers.next_deadline())
+        self.state.next_deadline(|transactions| transactions.timers.next_deadline())
     }
 
     /// Fires the timers that are due, and fails answers that have waited too long.
-    pub fn tick(&mut self, log: &mut dyn MachineLog<TransactionRecord>, now: Now) -> Answers<T> {
+    pub fn tick(&mut self, log: &mut dyn PartitionWriter<TransactionRecord>, now: Now) -> Responses<T> {
         let pop_due = |transactions: &mut Transactions<T>| transactions.timers.pop_due(now.at);
         let answers =
-            self.stage.tick(log, now, pop_due, |transactions, timer, step| transactions.timer(timer, now, step));
+            self.state.tick(log, now, pop_due, |transactions, timer, step| transactions.timer(timer, now, step));
         self.note_prepared();
         answers
     }
 
     pub fn is_loading(&self) -> bool {
-        matches!(self.stage, Stage::Loading(_))
+        matches!(self.state, ShardState::Loading(_))
     }
 
     /// All tickets have been answered, and the partition must be loaded anew.
-    pub fn is_lost(&self) -> bool {
-        self.stage.is_lost()
+    pub fn is_unloaded(&self) -> bool {
+        self.state.is_unloaded()
     }
 
     pub fn find(&self, transactional_id: &str) -> Option<&Transaction> {
-        self.stage.machine()?.find(transactional_id)
+        self.state.machine()?.find(transactional_id)
     }
 
     /// All transactional ids of the partition, in order; none while it loads.
     pub fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
-        self.stage.machine().into_iter().flat_map(Transactions::all)
+        self.state.machine().into_iter().flat_map(Transactions::all)
     }
 
     /// This broker leads the partition no longer.
-    pub fn resign(mut self) -> Answers<T> {
-        self.stage.resign()
+    pub fn resign(mut self) -> Responses<T> {
+        self.state.resign()
     }
 
     /// Call this after each step that writes: its outcomes wait until the records are committed.
     fn note_prepared(&mut self) {
-        let Some(runner) = self.stage.active() else { return };
-        let (prepared, end) = (runner.machine_mut().take_prepared(), runner.written());
+        let Some(runtime) = self.state.active() else { return };
+        let (prepared, end) = (runtime.machine_mut().take_prepared(), runtime.written());
         self.decided.extend(prepared.into_iter().map(|transactional_id| (end, transactional_id)));
     }
 }

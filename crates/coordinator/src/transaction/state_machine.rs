@@ -5,11 +5,11 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use env::Instant;
-use machine::{Failure, Machine, Now, Step, Timers};
+use machine::{Now, StateMachine, Step, Timers, WriteFailure};
 use record::ProducerId;
 
 use super::expiration::Timer;
-use super::{Transaction, TransactionAnswer, TransactionConfig, TransactionRecord};
+use super::{Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
 
 pub(crate) struct Transactions<T> {
     pub(super) config: Arc<TransactionConfig>,
@@ -25,16 +25,16 @@ pub(crate) struct Transactions<T> {
     /// Ids whose outcome the last records decide. Their partitions are told once these records are committed.
     prepared: Vec<Arc<str>>,
     /// Producer ids that were given for requests that did not use them. The next requests take them.
-    spares: Vec<ProducerId>,
+    spare_producer_ids: Vec<ProducerId>,
     /// A transaction could not be fenced for want of a producer id.
     pub(super) lacks_producer_id: bool,
-    tickets: PhantomData<T>,
+    handles: PhantomData<T>,
 }
 
-impl<T> Machine for Transactions<T> {
+impl<T> StateMachine for Transactions<T> {
     type Record = TransactionRecord;
-    type Ticket = T;
-    type Answer = TransactionAnswer;
+    type RequestHandle = T;
+    type Response = TransactionResponse;
 
     fn apply(&mut self, record: &TransactionRecord) {
         match &record.value {
@@ -49,12 +49,18 @@ impl<T> Machine for Transactions<T> {
     }
 
     /// Only records change an entry, and clients ask again. A sweep that writes nothing goes on later.
-    fn refused(&mut self, _records: &[TransactionRecord], _failure: Failure, now: Now, _step: &mut Step<Self>) {
+    fn append_failed(
+        &mut self,
+        _records: &[TransactionRecord],
+        _failure: WriteFailure,
+        now: Now,
+        _step: &mut Step<Self>,
+    ) {
         self.timers.set(Timer::Timeouts, now.at + self.config.timeout_check_interval);
         self.timers.set(Timer::Expiration, now.at + self.config.expiration_check_interval);
     }
 
-    fn drain(&mut self) -> Vec<(T, TransactionAnswer)> {
+    fn drain(&mut self) -> Vec<(T, TransactionResponse)> {
         Vec::new()
     }
 }
@@ -70,9 +76,9 @@ impl<T> Transactions<T> {
             expired_up_to: None,
             first_seen: BTreeMap::new(),
             prepared: Vec::new(),
-            spares: Vec::new(),
+            spare_producer_ids: Vec::new(),
             lacks_producer_id: false,
-            tickets: PhantomData,
+            handles: PhantomData,
         }
     }
 
@@ -98,7 +104,7 @@ impl<T> Transactions<T> {
 
     /// Keeps a producer id for the next request that needs one.
     pub fn give_producer_id(&mut self, id: ProducerId) {
-        self.spares.push(id);
+        self.spare_producer_ids.push(id);
     }
 
     /// Whether a transaction could not be aborted for want of a producer id. Each sweep that meets one says so once.
@@ -107,7 +113,7 @@ impl<T> Transactions<T> {
     }
 
     pub(super) fn take_producer_id(&mut self) -> Option<ProducerId> {
-        self.spares.pop()
+        self.spare_producer_ids.pop()
     }
 
     pub(super) fn write(&self, transactional_id: &str, value: Option<Transaction>, step: &mut Step<Self>) {

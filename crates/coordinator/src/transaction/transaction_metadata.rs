@@ -111,7 +111,7 @@ impl Transaction {
     }
 
     /// The producer begins anew, with the next epoch. `last_epoch` is the one that it named, if it named one.
-    pub fn begun_anew(&self, last_epoch: Option<ProducerEpoch>, timeout_ms: i32, now_ms: i64) -> Transaction {
+    pub fn with_bumped_epoch(&self, last_epoch: Option<ProducerEpoch>, timeout_ms: i32, now_ms: i64) -> Transaction {
         let epoch = ProducerEpoch(self.producer.epoch.0 + 1);
         Transaction {
             producer: Producer { epoch, ..self.producer },

@@ -13,22 +13,22 @@ use protocol::txn_offset_commit_request::{
 };
 use record::Offset;
 
-use super::{Asked, Client, Life};
+use super::{Client, Scenario, SentRequest};
 use crate::support::caller;
 
-impl Life {
+impl Scenario {
     /// A client does what is next for it, or something else.
     pub fn act(&mut self, index: usize, counts: &mut BTreeMap<&'static str, usize>) {
         let client = self.clients[index].clone();
         let (group_id, group_instance_id) = (client.group.to_owned(), client.instance_id.clone());
-        let dies = client.ticket.is_some() && self.below(6) == 0;
+        let dies = client.handle.is_some() && self.below(6) == 0;
         if dies {
             // The process is gone, and another starts in its place.
             self.clients[index] =
                 Client { group: client.group, instance_id: client.instance_id, generation: -1, ..Client::default() };
             return;
         }
-        if client.ticket.is_some() {
+        if client.handle.is_some() {
             return;
         }
         let member_id = client.member_id.clone();
@@ -71,7 +71,7 @@ impl Life {
             6..9 if joined || self.below(3) == 0 => {
                 let partition = OffsetCommitRequestPartition {
                     partition_index: self.below(2) as i32,
-                    committed_offset: self.tickets as i64,
+                    committed_offset: self.request_count as i64,
                     ..Default::default()
                 };
                 let topic = OffsetCommitRequestTopic {
@@ -112,8 +112,8 @@ impl Life {
             }
         };
         let (generation, deleted) = (client.generation, self.deleted(client.group));
-        let asked = Asked { client: Some(index), log_end: Offset(0), generation, deleted };
-        self.ask(request, asked, counts);
+        let asked = SentRequest { client: Some(index), log_end: Offset(0), generation, deleted };
+        self.send(request, asked, counts);
     }
 
     /// One of three producers commits an offset, in the name of a member or in nobody's, or its transaction ends.
@@ -137,7 +137,7 @@ impl Life {
                     name: "t".to_owned(),
                     partitions: vec![TxnOffsetCommitRequestPartition {
                         partition_index: self.below(2) as i32,
-                        committed_offset: self.tickets as i64,
+                        committed_offset: self.request_count as i64,
                         ..Default::default()
                     }],
                     ..Default::default()
@@ -151,19 +151,19 @@ impl Life {
             }
             GroupRequest::TxnOffsetCommit { request, guard: 0 }
         };
-        self.ask(request, Asked { client: None, log_end: Offset(0), generation: -1, deleted: 0 }, counts);
+        self.send(request, SentRequest { client: None, log_end: Offset(0), generation: -1, deleted: 0 }, counts);
     }
 
-    fn ask(&mut self, request: GroupRequest, asked: Asked, counts: &mut BTreeMap<&'static str, usize>) {
-        self.tickets += 1;
-        let ticket = self.tickets.to_string();
+    fn send(&mut self, request: GroupRequest, asked: SentRequest, counts: &mut BTreeMap<&'static str, usize>) {
+        self.request_count += 1;
+        let handle = self.request_count.to_string();
         if let Some(client) = asked.client {
-            self.clients[client].ticket = Some(ticket.clone());
+            self.clients[client].handle = Some(handle.clone());
         }
-        self.waiting.insert(ticket.clone(), asked);
-        let answers = self.world.request(&caller(9), request, &ticket);
+        self.waiting.insert(handle.clone(), asked);
+        let answers = self.world.request(&caller(9), request, &handle);
         let log_end = self.world.log.end();
-        self.waiting.get_mut(&ticket).expect("just put in").log_end = log_end;
+        self.waiting.get_mut(&handle).expect("just put in").log_end = log_end;
         self.take(answers, counts);
     }
 }

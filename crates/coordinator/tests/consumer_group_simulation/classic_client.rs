@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator::{Answers, GroupAnswer, GroupRequest};
+use coordinator::{GroupRequest, GroupResponse, Responses};
 use protocol::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, ConsumerProtocolAssignmentView, TopicPartition,
 };
@@ -14,12 +14,12 @@ use protocol::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::{ErrorCode, decode_with_version, encode_with_version};
 
-use super::{Counts, Life, Partition, SESSION};
+use super::{Counts, Partition, SESSION, Scenario};
 use crate::support::consumer::topic_id;
 use crate::support::error_code;
 
 #[derive(Clone, Debug, Default)]
-pub enum Progress {
+pub enum ClassicClientState {
     /// The client has to join, for the first time or again.
     #[default]
     Out,
@@ -30,22 +30,22 @@ pub enum Progress {
     Synced,
 }
 
-impl Life {
+impl Scenario {
     pub fn act_as_classic(&mut self, index: usize, counts: &mut Counts) {
         let client = &self.clients[index];
         let (group_id, member_id) = ("g".to_owned(), client.member_id.clone());
         let (group_instance_id, generation_id) = (client.instance_id.clone(), client.epoch);
         let says_topics = client.says_topics;
         let request = match client.classic.clone() {
-            Progress::Waits(_) => return,
-            Progress::Synced if !says_topics => GroupRequest::Heartbeat(HeartbeatRequest {
+            ClassicClientState::Waits(_) => return,
+            ClassicClientState::Synced if !says_topics => GroupRequest::Heartbeat(HeartbeatRequest {
                 group_id,
                 generation_id,
                 member_id,
                 group_instance_id,
                 ..Default::default()
             }),
-            Progress::Joined(members) => GroupRequest::SyncGroup(SyncGroupRequest {
+            ClassicClientState::Joined(members) => GroupRequest::SyncGroup(SyncGroupRequest {
                 group_id,
                 generation_id,
                 member_id,
@@ -55,11 +55,11 @@ impl Life {
                 assignments: self.assign(&members),
                 ..Default::default()
             }),
-            Progress::Out | Progress::Synced => GroupRequest::JoinGroup(self.join(index)),
+            ClassicClientState::Out | ClassicClientState::Synced => GroupRequest::JoinGroup(self.join(index)),
         };
-        match self.ask(9, request, counts) {
+        match self.send(9, request, counts) {
             Ok(answer) => self.answered(index, answer, counts),
-            Err(ticket) => self.clients[index].classic = Progress::Waits(ticket),
+            Err(handle) => self.clients[index].classic = ClassicClientState::Waits(handle),
         }
     }
 
@@ -110,29 +110,29 @@ impl Life {
     }
 
     /// Hands answers to the clients that have waited for them. A client that is gone hears nothing.
-    pub fn take(&mut self, answers: Answers<String>, counts: &mut Counts) {
-        for (ticket, answer) in answers {
-            let waits = |progress: &Progress| matches!(progress, Progress::Waits(waited) if *waited == ticket);
+    pub fn take(&mut self, answers: Responses<String>, counts: &mut Counts) {
+        for (handle, answer) in answers {
+            let waits = |progress: &ClassicClientState| matches!(progress, ClassicClientState::Waits(waited) if *waited == handle);
             if let Some(index) = self.clients.iter().position(|client| waits(&client.classic)) {
                 self.answered(index, answer, counts);
             }
         }
     }
 
-    fn answered(&mut self, index: usize, answer: GroupAnswer, counts: &mut Counts) {
+    fn answered(&mut self, index: usize, answer: GroupResponse, counts: &mut Counts) {
         let (clock, loses_answer) = (self.clock, self.below(20) == 0 && !self.is_quiet);
         let client = &mut self.clients[index];
         let code = error_code(&answer);
         if loses_answer {
             // The client joins again, with its member id.
-            client.classic = Progress::Out;
+            client.classic = ClassicClientState::Out;
             *counts.entry("lost answers").or_default() += 1;
             return;
         }
         if code != 0 {
-            client.classic = Progress::Out;
+            client.classic = ClassicClientState::Out;
             let lost = [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId, ErrorCode::FencedInstanceId];
-            if let GroupAnswer::JoinGroup(join) = answer
+            if let GroupResponse::JoinGroup(join) = answer
                 && code == ErrorCode::MemberIdRequired.code()
             {
                 client.member_id = join.member_id;
@@ -145,9 +145,9 @@ impl Life {
         }
         client.heard_at = clock;
         match answer {
-            GroupAnswer::JoinGroup(join) => self.joined(index, join, counts),
-            GroupAnswer::SyncGroup(sync) => {
-                client.classic = Progress::Synced;
+            GroupResponse::JoinGroup(join) => self.joined(index, join, counts),
+            GroupResponse::SyncGroup(sync) => {
+                client.classic = ClassicClientState::Synced;
                 let read = decode_with_version::<ConsumerProtocolAssignmentView<'_>>(&sync.assignment);
                 let topics = read.iter().flat_map(|(_, read)| read.assigned_partitions.iter());
                 let assigned: BTreeSet<Partition> = topics
@@ -169,7 +169,7 @@ impl Life {
         let subscriptions: BTreeMap<String, Vec<String>> = subscriptions.collect();
         *counts.entry(if subscriptions.is_empty() { "joined" } else { "led" }).or_default() += 1;
         let client = &mut self.clients[index];
-        client.classic = Progress::Joined(subscriptions);
+        client.classic = ClassicClientState::Joined(subscriptions);
         (client.member_id, client.epoch) = (join.member_id, join.generation_id);
     }
 
@@ -182,7 +182,7 @@ impl Life {
         if is_member && !is_static {
             let member = MemberIdentity { member_id, ..Default::default() };
             let request = LeaveGroupRequest { group_id: "g".to_owned(), members: vec![member], ..Default::default() };
-            self.ask_at_once(5, GroupRequest::LeaveGroup(request), counts);
+            self.send_sync(5, GroupRequest::LeaveGroup(request), counts);
         }
     }
 }

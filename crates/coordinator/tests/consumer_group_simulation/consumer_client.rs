@@ -6,14 +6,14 @@ use coordinator::GroupRequest;
 use protocol::ErrorCode;
 use protocol::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 
-use super::{Counts, Life, Partition};
+use super::{Counts, Partition, Scenario};
 
-impl Life {
-    pub fn beat(&mut self, index: usize, counts: &mut Counts) {
+impl Scenario {
+    pub fn send_heartbeat(&mut self, index: usize, counts: &mut Counts) {
         let loses_answer = self.below(12) == 0;
         let request = self.heartbeat(index);
         let (joins, said_owned) = (request.member_epoch == 0, request.topic_partitions.is_some());
-        let answer = self.ask_at_once(1, GroupRequest::ConsumerGroupHeartbeat(request), counts);
+        let answer = self.send_sync(1, GroupRequest::ConsumerGroupHeartbeat(request), counts);
         let answer = answer.into_consumer_group_heartbeat();
         let client = &mut self.clients[index];
         if loses_answer {
@@ -90,10 +90,10 @@ impl Life {
             ..Default::default()
         };
         client.forget();
-        self.ask_at_once(1, GroupRequest::ConsumerGroupHeartbeat(request), counts);
+        self.send_sync(1, GroupRequest::ConsumerGroupHeartbeat(request), counts);
         if for_a_while {
             *counts.entry("returned").or_default() += 1;
-            self.beat(index, counts);
+            self.send_heartbeat(index, counts);
         }
     }
 }

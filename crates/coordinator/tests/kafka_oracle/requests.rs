@@ -17,12 +17,12 @@ use protocol::txn_offset_commit_request::{
 };
 use protocol::{ApiKey, Uuid, encode_with_version};
 
-use super::{GROUPS, Life, MEMBERS_MAX, PRODUCERS, TOPICS};
-use crate::coordinator_pair::{Asked, encode};
+use super::{GROUPS, MEMBERS_MAX, PRODUCERS, Scenario, TOPICS};
+use crate::coordinator_pair::{EncodedRequest, encode};
 use crate::support::caller;
 
-impl Life {
-    pub fn request(&mut self, die: usize) -> Option<Asked> {
+impl Scenario {
+    pub fn request(&mut self, die: usize) -> Option<EncodedRequest> {
         let group = if self.rng.one_in(30) { "" } else { GROUPS[self.rng.below(2)] };
         let built = match die {
             0..40 => {
@@ -313,7 +313,7 @@ impl Life {
 
     /// Ids of the members, asked of our own coordinator.
     pub fn members(&mut self, group: &str) -> Vec<String> {
-        let answers = self.both.ours.request(&caller(5), GroupRequest::DescribeGroups(vec![group.to_owned()]), "peek");
+        let answers = self.pair.ours.request(&caller(5), GroupRequest::DescribeGroups(vec![group.to_owned()]), "peek");
         let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
         let described = answer.into_describe_groups().remove(0);
         described.members.into_iter().map(|member| member.member_id).collect()

@@ -15,8 +15,8 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::{ApiKey, decode_with_version, encode_with_version};
 
-use super::{GROUP, Life, Member};
-use crate::coordinator_pair::{Asked, encode};
+use super::{GROUP, Member, Scenario};
+use crate::coordinator_pair::{EncodedRequest, encode};
 use crate::support::consumer::topic_id;
 
 const MEMBERS_MAX: usize = 3;
@@ -30,13 +30,13 @@ pub fn partitions_of(assignment: &[u8]) -> Vec<i32> {
     topics.filter(|topic| topic.topic == "t").flat_map(|topic| topic.partitions.iter().collect::<Vec<_>>()).collect()
 }
 
-impl Life {
-    pub fn request(&mut self, die: usize) -> Option<Asked> {
+impl Scenario {
+    pub fn request(&mut self, die: usize) -> Option<EncodedRequest> {
         let members = self.members();
         let (classic, consumers): (Vec<Member>, Vec<Member>) =
             members.iter().cloned().partition(|member| member.is_classic);
         match die {
-            0..34 => self.beat(&consumers),
+            0..34 => self.send_heartbeat(&consumers),
             34..42 if members.len() < MEMBERS_MAX => self.join_as_consumer(&members),
             42..46 => self.leave_as_consumer(&consumers),
             46..61 => self.join(&members, &classic),
@@ -87,7 +87,7 @@ impl Life {
         self.rng.one_in(2).then(|| (*self.rng.pick(&["a", "b"])).to_owned())
     }
 
-    fn beat(&mut self, consumers: &[Member]) -> Option<Asked> {
+    fn send_heartbeat(&mut self, consumers: &[Member]) -> Option<EncodedRequest> {
         let member = self.one_of(consumers)?;
         let epoch = if self.rng.one_in(20) { 0 } else { self.around(member.epoch).max(0) };
         let owned = match self.rng.below(3) {
@@ -99,7 +99,7 @@ impl Life {
         Some(self.heartbeat(member, epoch, owned))
     }
 
-    fn heartbeat(&mut self, member: Member, member_epoch: i32, owned: Option<Vec<i32>>) -> Asked {
+    fn heartbeat(&mut self, member: Member, member_epoch: i32, owned: Option<Vec<i32>>) -> EncodedRequest {
         let says_all = member_epoch == 0 || self.rng.one_in(8);
         let owned = owned.map(|partitions| match partitions.is_empty() {
             true => vec![],
@@ -124,7 +124,7 @@ impl Life {
         topics.iter().map(|topic| (*topic).to_owned()).collect()
     }
 
-    fn join_as_consumer(&mut self, members: &[Member]) -> Option<Asked> {
+    fn join_as_consumer(&mut self, members: &[Member]) -> Option<EncodedRequest> {
         self.ids += 1;
         let instance_id = self.instance();
         // A member that comes in the place of another makes the group larger for a while.
@@ -134,7 +134,7 @@ impl Life {
         (is_free || !self.rng.one_in(3)).then(|| self.heartbeat(member, 0, Some(vec![])))
     }
 
-    fn leave_as_consumer(&mut self, consumers: &[Member]) -> Option<Asked> {
+    fn leave_as_consumer(&mut self, consumers: &[Member]) -> Option<EncodedRequest> {
         let member = self.one_of(consumers)?;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
@@ -147,7 +147,7 @@ impl Life {
         Some((ApiKey::ConsumerGroupHeartbeat, 1, body, GroupRequest::ConsumerGroupHeartbeat(request)))
     }
 
-    fn join(&mut self, members: &[Member], classic: &[Member]) -> Option<Asked> {
+    fn join(&mut self, members: &[Member], classic: &[Member]) -> Option<EncodedRequest> {
         let version = *self.rng.pick(&[3, 5, 9, 9]);
         let is_full = classic.len() >= CLASSIC_MEMBERS_MAX || members.len() >= MEMBERS_MAX;
         let known = self.one_of(classic).filter(|_| is_full || !self.rng.one_in(4));
@@ -198,7 +198,7 @@ impl Life {
     }
 
     /// Every member brings an assignment. Only the leader's counts.
-    fn sync(&mut self, members: &[Member], classic: &[Member]) -> Option<Asked> {
+    fn sync(&mut self, members: &[Member], classic: &[Member]) -> Option<EncodedRequest> {
         let member = self.one_of(classic)?;
         let (count, partitions) = (members.len() as i32, self.partitions);
         let assignments = (0..).zip(members).map(|(place, member)| {
@@ -221,7 +221,7 @@ impl Life {
         Some((ApiKey::SyncGroup, 5, encode(&request, 5), GroupRequest::SyncGroup(request)))
     }
 
-    fn commit(&mut self, members: &[Member]) -> Option<Asked> {
+    fn commit(&mut self, members: &[Member]) -> Option<EncodedRequest> {
         let member = self.one_of(members)?;
         let version = *self.rng.pick(&[8, 9, 9, 9]);
         let owned = self.rng.pick(&[0, 1, 2, 3]);
@@ -245,7 +245,7 @@ impl Life {
         Some((ApiKey::OffsetCommit, version, encode(&request, version), GroupRequest::OffsetCommit(request)))
     }
 
-    fn fetch(&mut self, members: &[Member]) -> Option<Asked> {
+    fn fetch(&mut self, members: &[Member]) -> Option<EncodedRequest> {
         let member = self.one_of(members)?;
         let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0, 1], ..Default::default() };
         let group = OffsetFetchRequestGroup {

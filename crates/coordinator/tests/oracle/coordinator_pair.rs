@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coordinator::{Answers, GroupAnswer, GroupConfig, GroupRecord, GroupRequest};
+use coordinator::{GroupConfig, GroupRecord, GroupRequest, GroupResponse, Responses};
 use protocol::{ApiKey, ErrorCode, Message};
 
 use crate::kafka_process::{Kafka, Outcome};
 use crate::normalization::{api, comparable, outcome, sorted};
-use crate::support::{self, World, caller, formatting};
+use crate::support::{self, TestShard, caller, formatting};
 
 /// A request as bytes for Kafka and as a struct for us.
-pub type Asked = (ApiKey, i16, Vec<u8>, GroupRequest);
+pub type EncodedRequest = (ApiKey, i16, Vec<u8>, GroupRequest);
 
 pub fn encode<M: Message>(request: &M, version: i16) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -20,12 +20,12 @@ pub fn encode<M: Message>(request: &M, version: i16) -> Vec<u8> {
 }
 
 #[derive(Default)]
-pub struct Seen {
+pub struct Coverage {
     pub answers: BTreeMap<(&'static str, &'static str), usize>,
     pub records: usize,
 }
 
-impl Seen {
+impl Coverage {
     /// Prints what has been compared, and checks that all of `wanted` has come up.
     pub fn check(&self, wanted: &[(&'static str, &'static str)]) {
         println!("{} answers, {} records", self.answers.values().sum::<usize>(), self.records);
@@ -38,118 +38,123 @@ impl Seen {
     }
 }
 
-pub struct Both {
-    pub ours: World,
+pub struct CoordinatorPair {
+    pub ours: TestShard,
     /// A consumer group that becomes a classic one has the leader that comes first in Kafka's hash map.
     pub any_leader: bool,
     /// Kafka has answered with an exception that nobody expected: it fails on a classic group that rebalances while a
     /// member does not know the protocol of the last generation. Ours goes on.
     pub is_over: bool,
     seed: u64,
-    tickets: usize,
+    request_count: usize,
     /// API and version of each request that has not been answered by both.
     open: BTreeMap<String, (ApiKey, i16)>,
     /// Tickets that only ours has answered so far, with the error.
     ours_alone: BTreeMap<String, i16>,
     /// The last events, told when something differs.
-    told: Vec<String>,
+    events: Vec<String>,
 }
 
-impl Both {
+impl CoordinatorPair {
     /// `properties` say to Kafka what `config` says to us.
-    pub fn begin(seed: u64, config: GroupConfig, properties: &str, kafka: &mut Kafka) -> Both {
+    pub fn begin(seed: u64, config: GroupConfig, properties: &str, kafka: &mut Kafka) -> CoordinatorPair {
         kafka.begin(properties);
         let (open, ours_alone) = (BTreeMap::new(), BTreeMap::new());
-        Both {
-            ours: World::new(config),
+        CoordinatorPair {
+            ours: TestShard::new(config),
             any_leader: false,
             is_over: false,
             seed,
-            tickets: 0,
+            request_count: 0,
             open,
             ours_alone,
-            told: Vec::new(),
+            events: Vec::new(),
         }
     }
 
-    pub fn request(&mut self, asked: Asked, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
+    pub fn request(&mut self, asked: EncodedRequest, kafka: &mut Kafka, coverage: &mut Coverage) -> Vec<GroupResponse> {
         let (key, version, body, request) = asked;
-        self.tickets += 1;
-        let ticket = format!("{}", self.tickets);
-        self.tell(formatting::shorten(&format!("{ticket}: v{version} {request:?}")));
-        self.open.insert(ticket.clone(), (key, version));
-        let answers = self.ours.request(&caller(version), request, &ticket);
-        let theirs = kafka.request(key.code(), version, &ticket, &body);
-        self.compare(answers, theirs, seen)
+        self.request_count += 1;
+        let handle = format!("{}", self.request_count);
+        self.log_event(formatting::shorten(&format!("{handle}: v{version} {request:?}")));
+        self.open.insert(handle.clone(), (key, version));
+        let answers = self.ours.request(&caller(version), request, &handle);
+        let theirs = kafka.request(key.code(), version, &handle, &body);
+        self.compare(answers, theirs, coverage)
     }
 
-    pub fn advance(&mut self, milliseconds: i64, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
-        self.tell(format!("advance {milliseconds}"));
+    pub fn advance(&mut self, milliseconds: i64, kafka: &mut Kafka, coverage: &mut Coverage) -> Vec<GroupResponse> {
+        self.log_event(format!("advance {milliseconds}"));
         let answers = self.ours.advance(Duration::from_millis(milliseconds as u64));
-        self.compare(answers, kafka.advance(milliseconds), seen)
+        self.compare(answers, kafka.advance(milliseconds), coverage)
     }
 
     /// Loads both coordinators anew. Waiting requests learn that this is the coordinator no longer.
-    pub fn restart(&mut self, kafka: &mut Kafka, seen: &mut Seen) -> Vec<GroupAnswer> {
-        self.tell("restart".to_owned());
-        let unused = World::new(GroupConfig::default()).shard;
+    pub fn restart(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) -> Vec<GroupResponse> {
+        self.log_event("restart".to_owned());
+        let unused = TestShard::new(GroupConfig::default()).shard;
         let mut answers = std::mem::replace(&mut self.ours.shard, unused).resign();
         answers.extend(self.ours.restart());
-        self.compare(answers, kafka.load(), seen)
+        self.compare(answers, kafka.load(), coverage)
     }
 
     /// Compares answers and records. Returns what both have answered.
-    pub fn compare(&mut self, answers: Answers<String>, theirs: Outcome, seen: &mut Seen) -> Vec<GroupAnswer> {
-        let mut ours: BTreeMap<String, GroupAnswer> = answers.into_iter().collect();
+    pub fn compare(
+        &mut self,
+        answers: Responses<String>,
+        theirs: Outcome,
+        coverage: &mut Coverage,
+    ) -> Vec<GroupResponse> {
+        let mut ours: BTreeMap<String, GroupResponse> = answers.into_iter().collect();
         let mut answered = Vec::new();
-        for (ticket, bytes) in theirs.answers {
-            let Some((key, version)) = self.open.remove(&ticket) else {
+        for (handle, bytes) in theirs.answers {
+            let Some((key, version)) = self.open.remove(&handle) else {
                 panic!(
-                    "{}\nKafka alone answers {ticket}; we did with {:?}",
-                    self.story(),
-                    self.ours_alone.get(&ticket)
+                    "{}\nKafka alone answers {handle}; we did with {:?}",
+                    self.history(),
+                    self.ours_alone.get(&handle)
                 );
             };
-            let Some(answer) = ours.remove(&ticket) else {
-                panic!("{}\nKafka alone answers {ticket}: {bytes:?}", self.story());
+            let Some(answer) = ours.remove(&handle) else {
+                panic!("{}\nKafka alone answers {handle}: {bytes:?}", self.history());
             };
             if key == ApiKey::ConsumerGroupHeartbeat && bytes[4..6] == [0xff; 2] {
                 self.is_over = true;
                 return answered;
             }
             answered.push(answer.clone());
-            *seen.answers.entry((api(&answer), outcome(&answer))).or_default() += 1;
+            *coverage.answers.entry((api(&answer), outcome(&answer))).or_default() += 1;
             let (ours, theirs) = comparable(key, version, answer, &bytes);
-            assert!(ours == theirs, "{}\nto {ticket} Kafka says {theirs}\nand we say {ours}", self.story());
+            assert!(ours == theirs, "{}\nto {handle} Kafka says {theirs}\nand we say {ours}", self.history());
         }
         // Kafka drops a join or sync whose member asks again or is gone: the client waits until its request times out.
-        for (ticket, answer) in ours {
+        for (handle, answer) in ours {
             let code = support::error_code(&answer);
             let dropped = [ErrorCode::RebalanceInProgress.code(), ErrorCode::UnknownMemberId.code()].contains(&code)
-                && matches!(answer, GroupAnswer::JoinGroup(_) | GroupAnswer::SyncGroup(_));
-            assert!(dropped, "{}\nwe alone answer {ticket}: {answer:?}", self.story());
-            self.open.remove(&ticket);
-            self.ours_alone.insert(ticket, code);
+                && matches!(answer, GroupResponse::JoinGroup(_) | GroupResponse::SyncGroup(_));
+            assert!(dropped, "{}\nwe alone answer {handle}: {answer:?}", self.history());
+            self.open.remove(&handle);
+            self.ours_alone.insert(handle, code);
         }
         let ours = self.ours.log.appended.drain(..);
         let ours: Vec<GroupRecord> =
             ours.filter(|record| !matches!(record, GroupRecord::TransactionEnd { .. })).collect();
-        seen.records += ours.len();
+        coverage.records += ours.len();
         let comparable = |key, value| sorted(key, value, self.any_leader);
         let ours: BTreeSet<_> = ours.iter().map(|record| comparable(record.key(), record.value())).collect();
         let theirs = theirs.records.into_iter().filter(|(key, value)| !is_left_out(key, value.as_deref()));
         let theirs: BTreeSet<_> = theirs.map(|(key, value)| comparable(key, value)).collect();
-        assert!(ours == theirs, "{}\nKafka writes {theirs:?}\nand we write {ours:?}", self.story());
+        assert!(ours == theirs, "{}\nKafka writes {theirs:?}\nand we write {ours:?}", self.history());
         answered
     }
 
-    pub fn tell(&mut self, event: String) {
-        self.told.push(event);
+    pub fn log_event(&mut self, event: String) {
+        self.events.push(event);
     }
 
-    fn story(&self) -> String {
-        let from = self.told.len().saturating_sub(40);
-        format!("life {}\n{}", self.seed, self.told[from..].join("\n"))
+    fn history(&self) -> String {
+        let from = self.events.len().saturating_sub(40);
+        format!("life {}\n{}", self.seed, self.events[from..].join("\n"))
     }
 }
 

@@ -44,29 +44,29 @@ impl Kafka {
 
     /// Begins a coordinator without groups, with these lines of `server.properties`.
     pub fn begin(&mut self, properties: &str) -> Outcome {
-        self.ask(b'N', |command| put_text(command, properties))
+        self.send(b'N', |command| put_text(command, properties))
     }
 
-    pub fn request(&mut self, key: i16, version: i16, ticket: &str, body: &[u8]) -> Outcome {
-        self.ask(b'Q', |command| {
+    pub fn request(&mut self, key: i16, version: i16, handle: &str, body: &[u8]) -> Outcome {
+        self.send(b'Q', |command| {
             command.extend(key.to_be_bytes());
             command.extend(version.to_be_bytes());
-            put_text(command, ticket);
+            put_text(command, handle);
             command.extend((body.len() as u32).to_be_bytes());
             command.extend(body);
         })
     }
 
     pub fn advance(&mut self, milliseconds: i64) -> Outcome {
-        self.ask(b'T', |command| command.extend(milliseconds.to_be_bytes()))
+        self.send(b'T', |command| command.extend(milliseconds.to_be_bytes()))
     }
 
     pub fn load(&mut self) -> Outcome {
-        self.ask(b'L', |_| {})
+        self.send(b'L', |_| {})
     }
 
     pub fn topic_deleted(&mut self, name: &str, id: [u8; 16]) -> Outcome {
-        self.ask(b'D', |command| {
+        self.send(b'D', |command| {
             command.extend(id);
             put_text(command, name);
         })
@@ -74,7 +74,7 @@ impl Kafka {
 
     /// The cluster has these topics, with their ids and numbers of partitions.
     pub fn set_topics(&mut self, topics: &[(&str, [u8; 16], i32)]) -> Outcome {
-        self.ask(b'M', |command| {
+        self.send(b'M', |command| {
             command.extend((topics.len() as u32).to_be_bytes());
             for (name, id, partitions) in topics {
                 command.extend(id);
@@ -85,13 +85,13 @@ impl Kafka {
     }
 
     pub fn end_transaction(&mut self, producer_id: i64, committed: bool) -> Outcome {
-        self.ask(b'E', |command| {
+        self.send(b'E', |command| {
             command.extend(producer_id.to_be_bytes());
             command.push(u8::from(committed));
         })
     }
 
-    fn ask(&mut self, command: u8, body: impl FnOnce(&mut Vec<u8>)) -> Outcome {
+    fn send(&mut self, command: u8, body: impl FnOnce(&mut Vec<u8>)) -> Outcome {
         let mut bytes = vec![command];
         body(&mut bytes);
         self.commands.write_all(&bytes).and_then(|()| self.commands.flush()).expect("Java reads its commands");

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use coordinator::group::ConsumerChange;
-use coordinator::{GroupAnswer, GroupRecord};
+use coordinator::{GroupRecord, GroupResponse};
 use protocol::consumer_group_describe_response::ConsumerGroupDescribeResponse;
 use protocol::consumer_protocol_assignment::ConsumerProtocolAssignmentView;
 use protocol::delete_groups_response::DeleteGroupsResponse;
@@ -13,7 +13,7 @@ use protocol::{ApiKey, ErrorCode, Message, decode_with_version, encode_with_vers
 use crate::support;
 
 /// Both answers as text, decoded from what would go to the client, members sorted.
-pub fn comparable(key: ApiKey, version: i16, ours: GroupAnswer, theirs: &[u8]) -> (String, String) {
+pub fn comparable(key: ApiKey, version: i16, ours: GroupResponse, theirs: &[u8]) -> (String, String) {
     fn texts<M: Message>(version: i16, ours: &M, theirs: &[u8], sort: impl Fn(&mut M)) -> (String, String) {
         let mut bytes = Vec::new();
         ours.encode(version, &mut bytes).unwrap_or_else(|error| panic!("{error:?}: {ours:?}"));
@@ -117,7 +117,7 @@ fn sort_change(change: &mut ConsumerChange) {
             target.topic_partitions.sort_by_key(|topic| topic.topic_id);
             target.topic_partitions.iter_mut().for_each(|topic| topic.partitions.sort());
         }
-        ConsumerChange::Progress { value: Some(progress), .. } => {
+        ConsumerChange::CurrentAssignment { value: Some(progress), .. } => {
             for topics in [&mut progress.assigned_partitions, &mut progress.partitions_pending_revocation] {
                 topics.sort_by_key(|topic| topic.topic_id);
                 for topic in topics {
@@ -133,42 +133,42 @@ fn sort_change(change: &mut ConsumerChange) {
     }
 }
 
-pub fn api(answer: &GroupAnswer) -> &'static str {
+pub fn api(answer: &GroupResponse) -> &'static str {
     match answer {
-        GroupAnswer::ConsumerGroupDescribe(_) => "ConsumerGroupDescribe",
-        GroupAnswer::ConsumerGroupHeartbeat(_) => "ConsumerGroupHeartbeat",
-        GroupAnswer::DeleteGroups(_) => "DeleteGroups",
-        GroupAnswer::DescribeGroups(_) => "DescribeGroups",
-        GroupAnswer::EndTransaction(_) => "EndTransaction",
-        GroupAnswer::Heartbeat(_) => "Heartbeat",
-        GroupAnswer::JoinGroup(_) => "JoinGroup",
-        GroupAnswer::LeaveGroup(_) => "LeaveGroup",
-        GroupAnswer::ListGroups(_) => "ListGroups",
-        GroupAnswer::OffsetCommit(_) => "OffsetCommit",
-        GroupAnswer::OffsetDelete(_) => "OffsetDelete",
-        GroupAnswer::OffsetFetch(_) => "OffsetFetch",
-        GroupAnswer::ShareGroup(_) => "offsets of share groups",
-        GroupAnswer::ShareGroupDescribe(_) => "ShareGroupDescribe",
-        GroupAnswer::ShareGroupHeartbeat(_) => "ShareGroupHeartbeat",
-        GroupAnswer::StreamsGroupDescribe(_) => "StreamsGroupDescribe",
-        GroupAnswer::StreamsGroupHeartbeat(_) => "StreamsGroupHeartbeat",
-        GroupAnswer::SyncGroup(_) => "SyncGroup",
-        GroupAnswer::TxnOffsetCommit(_) => "TxnOffsetCommit",
+        GroupResponse::ConsumerGroupDescribe(_) => "ConsumerGroupDescribe",
+        GroupResponse::ConsumerGroupHeartbeat(_) => "ConsumerGroupHeartbeat",
+        GroupResponse::DeleteGroups(_) => "DeleteGroups",
+        GroupResponse::DescribeGroups(_) => "DescribeGroups",
+        GroupResponse::EndTransaction(_) => "EndTransaction",
+        GroupResponse::Heartbeat(_) => "Heartbeat",
+        GroupResponse::JoinGroup(_) => "JoinGroup",
+        GroupResponse::LeaveGroup(_) => "LeaveGroup",
+        GroupResponse::ListGroups(_) => "ListGroups",
+        GroupResponse::OffsetCommit(_) => "OffsetCommit",
+        GroupResponse::OffsetDelete(_) => "OffsetDelete",
+        GroupResponse::OffsetFetch(_) => "OffsetFetch",
+        GroupResponse::ShareGroup(_) => "offsets of share groups",
+        GroupResponse::ShareGroupDescribe(_) => "ShareGroupDescribe",
+        GroupResponse::ShareGroupHeartbeat(_) => "ShareGroupHeartbeat",
+        GroupResponse::StreamsGroupDescribe(_) => "StreamsGroupDescribe",
+        GroupResponse::StreamsGroupHeartbeat(_) => "StreamsGroupHeartbeat",
+        GroupResponse::SyncGroup(_) => "SyncGroup",
+        GroupResponse::TxnOffsetCommit(_) => "TxnOffsetCommit",
     }
 }
 
-pub fn outcome(answer: &GroupAnswer) -> &'static str {
+pub fn outcome(answer: &GroupResponse) -> &'static str {
     let (subscribed, unstable) = (ErrorCode::GroupSubscribedToTopic, ErrorCode::UnstableOffsetCommit);
     match answer {
-        GroupAnswer::JoinGroup(join) if join.skip_assignment => "skip_assignment",
-        GroupAnswer::JoinGroup(join) if join.members.len() > 1 => "NONE, leads another",
-        GroupAnswer::SyncGroup(sync) if !sync.assignment.is_empty() => "NONE, assigned",
-        GroupAnswer::OffsetDelete(delete)
+        GroupResponse::JoinGroup(join) if join.skip_assignment => "skip_assignment",
+        GroupResponse::JoinGroup(join) if join.members.len() > 1 => "NONE, leads another",
+        GroupResponse::SyncGroup(sync) if !sync.assignment.is_empty() => "NONE, assigned",
+        GroupResponse::OffsetDelete(delete)
             if delete.topics.iter().any(|topic| topic.partitions[0].error_code == subscribed.code()) =>
         {
             subscribed.name()
         }
-        GroupAnswer::OffsetFetch(fetch)
+        GroupResponse::OffsetFetch(fetch)
             if fetch
                 .topics
                 .iter()
@@ -177,7 +177,7 @@ pub fn outcome(answer: &GroupAnswer) -> &'static str {
         {
             unstable.name()
         }
-        GroupAnswer::OffsetFetch(fetch)
+        GroupResponse::OffsetFetch(fetch)
             if fetch
                 .topics
                 .iter()
@@ -186,11 +186,11 @@ pub fn outcome(answer: &GroupAnswer) -> &'static str {
         {
             "NONE, committed"
         }
-        GroupAnswer::LeaveGroup(leave) if leave.members.iter().any(|member| member.error_code == 0) => "NONE, gone",
+        GroupResponse::LeaveGroup(leave) if leave.members.iter().any(|member| member.error_code == 0) => "NONE, gone",
         _ => error(answer),
     }
 }
 
-fn error(answer: &GroupAnswer) -> &'static str {
+fn error(answer: &GroupResponse) -> &'static str {
     ErrorCode::from_code(support::error_code(answer)).expect("an error of Kafka's").name()
 }

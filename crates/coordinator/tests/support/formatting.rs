@@ -1,12 +1,12 @@
 //! Answers and records as lines of a transcript. Random parts of ids are shortened: the n-th is `#n`.
 
 use super::{consumer, share, streams};
-use coordinator::{GroupAnswer, GroupRecord};
+use coordinator::{GroupRecord, GroupResponse};
 use protocol::ErrorCode;
 use protocol::offset_commit_value::OffsetCommitValue;
 
-pub fn answer(ticket: &str, answer: &GroupAnswer) -> String {
-    shorten(&format!("{ticket}: {}", body(answer)))
+pub fn response(handle: &str, answer: &GroupResponse) -> String {
+    shorten(&format!("{handle}: {}", body(answer)))
 }
 
 pub fn record(record: &GroupRecord) -> String {
@@ -84,15 +84,15 @@ pub fn lengthen(text: &str) -> String {
     }
 }
 
-fn body(answer: &GroupAnswer) -> String {
+fn body(answer: &GroupResponse) -> String {
     match answer {
-        GroupAnswer::ConsumerGroupDescribe(groups) => consumer::described(groups),
-        GroupAnswer::ConsumerGroupHeartbeat(heartbeat) => consumer::heartbeat(heartbeat),
-        GroupAnswer::DeleteGroups(groups) => {
+        GroupResponse::ConsumerGroupDescribe(groups) => consumer::described(groups),
+        GroupResponse::ConsumerGroupHeartbeat(heartbeat) => consumer::heartbeat(heartbeat),
+        GroupResponse::DeleteGroups(groups) => {
             let groups = groups.iter().map(|group| format!("{}={}", group.group_id, error(group.error_code)));
             format!("DeleteGroups {}", groups.collect::<Vec<_>>().join(" "))
         }
-        GroupAnswer::DescribeGroups(groups) => {
+        GroupResponse::DescribeGroups(groups) => {
             let groups = groups.iter().map(|group| {
                 let members = group.members.iter().map(|member| {
                     let instance = member.group_instance_id.as_deref().map(|id| format!("({id})")).unwrap_or_default();
@@ -115,12 +115,12 @@ fn body(answer: &GroupAnswer) -> String {
             });
             format!("DescribeGroups {}", groups.collect::<Vec<_>>().join("; "))
         }
-        GroupAnswer::EndTransaction(outcome) => format!("EndTransaction {}", outcome.name()),
-        GroupAnswer::Heartbeat(heartbeat) => format!("Heartbeat {}", error(heartbeat.error_code)),
-        GroupAnswer::JoinGroup(join) if join.error_code != 0 => {
+        GroupResponse::EndTransaction(outcome) => format!("EndTransaction {}", outcome.name()),
+        GroupResponse::Heartbeat(heartbeat) => format!("Heartbeat {}", error(heartbeat.error_code)),
+        GroupResponse::JoinGroup(join) if join.error_code != 0 => {
             format!("JoinGroup {} id={:?}", error(join.error_code), join.member_id)
         }
-        GroupAnswer::JoinGroup(join) => {
+        GroupResponse::JoinGroup(join) => {
             let members = join.members.iter().map(|member| {
                 let instance = member.group_instance_id.as_deref().map(|id| format!("({id})")).unwrap_or_default();
                 format!("{}{instance}={}", member.member_id, text(&member.metadata))
@@ -136,21 +136,21 @@ fn body(answer: &GroupAnswer) -> String {
                 if join.skip_assignment { " skip_assignment" } else { "" }
             )
         }
-        GroupAnswer::LeaveGroup(leave) => {
+        GroupResponse::LeaveGroup(leave) => {
             let members = leave.members.iter().map(|member| {
                 let instance = member.group_instance_id.as_deref().map(|id| format!("({id})")).unwrap_or_default();
                 format!("{}{instance}={}", member.member_id, error(member.error_code))
             });
             format!("LeaveGroup {} [{}]", error(leave.error_code), members.collect::<Vec<_>>().join(" "))
         }
-        GroupAnswer::ListGroups(list) => {
+        GroupResponse::ListGroups(list) => {
             let groups = list.groups.iter();
             let groups = groups.map(|group| {
                 format!("{} {:?} {} {}", group.group_id, group.protocol_type, group.group_state, group.group_type)
             });
             format!("ListGroups {} [{}]", error(list.error_code), groups.collect::<Vec<_>>().join(", "))
         }
-        GroupAnswer::OffsetCommit(commit) => {
+        GroupResponse::OffsetCommit(commit) => {
             let partitions = commit.topics.iter().flat_map(|topic| {
                 let outcome = |partition: &protocol::offset_commit_response::OffsetCommitResponsePartition| {
                     format!("{}-{}={}", topic.name, partition.partition_index, error(partition.error_code))
@@ -159,7 +159,7 @@ fn body(answer: &GroupAnswer) -> String {
             });
             format!("OffsetCommit {}", partitions.collect::<Vec<_>>().join(" "))
         }
-        GroupAnswer::OffsetDelete(delete) => {
+        GroupResponse::OffsetDelete(delete) => {
             let partitions = delete.topics.iter().flat_map(|topic| {
                 let outcome = |partition: &protocol::offset_delete_response::OffsetDeleteResponsePartition| {
                     format!(" {}-{}={}", topic.name, partition.partition_index, error(partition.error_code))
@@ -168,7 +168,7 @@ fn body(answer: &GroupAnswer) -> String {
             });
             format!("OffsetDelete {}{}", error(delete.error_code), partitions.collect::<String>())
         }
-        GroupAnswer::OffsetFetch(fetch) => {
+        GroupResponse::OffsetFetch(fetch) => {
             let partitions = fetch.topics.iter().flat_map(|topic| {
                 let outcome = |partition: &protocol::offset_fetch_response::OffsetFetchResponsePartitions| {
                     format!(
@@ -185,19 +185,19 @@ fn body(answer: &GroupAnswer) -> String {
             });
             format!("OffsetFetch {} {}:{}", error(fetch.error_code), fetch.group_id, partitions.collect::<String>())
         }
-        GroupAnswer::ShareGroup(answer) => format!("ShareGroup {}", share::answered(answer)),
-        GroupAnswer::ShareGroupDescribe(groups) => share::described(groups),
-        GroupAnswer::ShareGroupHeartbeat(heartbeat) => share::heartbeat(heartbeat),
-        GroupAnswer::StreamsGroupDescribe(groups) => streams::described(groups),
-        GroupAnswer::StreamsGroupHeartbeat(heartbeat) => streams::heartbeat(heartbeat),
-        GroupAnswer::SyncGroup(sync) if sync.error_code != 0 => format!("SyncGroup {}", error(sync.error_code)),
-        GroupAnswer::SyncGroup(sync) => format!(
+        GroupResponse::ShareGroup(answer) => format!("ShareGroup {}", share::answered(answer)),
+        GroupResponse::ShareGroupDescribe(groups) => share::described(groups),
+        GroupResponse::ShareGroupHeartbeat(heartbeat) => share::heartbeat(heartbeat),
+        GroupResponse::StreamsGroupDescribe(groups) => streams::described(groups),
+        GroupResponse::StreamsGroupHeartbeat(heartbeat) => streams::heartbeat(heartbeat),
+        GroupResponse::SyncGroup(sync) if sync.error_code != 0 => format!("SyncGroup {}", error(sync.error_code)),
+        GroupResponse::SyncGroup(sync) => format!(
             "SyncGroup NONE type={:?} protocol={:?} assignment={}",
             sync.protocol_type,
             sync.protocol_name,
             assigned(&sync.assignment)
         ),
-        GroupAnswer::TxnOffsetCommit(commit) => {
+        GroupResponse::TxnOffsetCommit(commit) => {
             let partitions = commit.topics.iter().flat_map(|topic| {
                 let outcome = |partition: &protocol::txn_offset_commit_response::TxnOffsetCommitResponsePartition| {
                     format!("{}-{}={}", topic.name, partition.partition_index, error(partition.error_code))

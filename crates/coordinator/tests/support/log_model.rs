@@ -8,25 +8,25 @@ use record::ProducerId;
 
 /// What a reader of the log makes of one record.
 #[derive(Clone, Debug)]
-pub enum Written {
+pub enum LogEntry {
     Plain { key: Vec<u8>, value: Option<Vec<u8>> },
     InTransaction { producer_id: ProducerId, key: Vec<u8>, value: Option<Vec<u8>> },
     End { producer_id: ProducerId, committed: bool },
 }
 
-impl Written {
-    pub fn of(record: &GroupRecord) -> Written {
+impl LogEntry {
+    pub fn of(record: &GroupRecord) -> LogEntry {
         match record {
             GroupRecord::Consumer { .. }
             | GroupRecord::GroupMetadata { .. }
             | GroupRecord::OffsetCommit { .. }
-            | GroupRecord::Share { .. } => Written::Plain { key: record.key(), value: record.value() },
-            GroupRecord::Streams { .. } => Written::Plain { key: record.key(), value: record.value() },
+            | GroupRecord::Share { .. } => LogEntry::Plain { key: record.key(), value: record.value() },
+            GroupRecord::Streams { .. } => LogEntry::Plain { key: record.key(), value: record.value() },
             GroupRecord::TransactionEnd { producer_id, committed, .. } => {
-                Written::End { producer_id: *producer_id, committed: *committed }
+                LogEntry::End { producer_id: *producer_id, committed: *committed }
             }
             GroupRecord::TransactionalOffsetCommit { producer, .. } => {
-                Written::InTransaction { producer_id: producer.id, key: record.key(), value: record.value() }
+                LogEntry::InTransaction { producer_id: producer.id, key: record.key(), value: record.value() }
             }
         }
     }
@@ -36,13 +36,13 @@ impl Written {
 pub type Found = (Option<ProducerId>, i64);
 
 /// By group and partition, whatever the topic: all offsets behind the last tombstone that are not aborted.
-pub fn offsets(log: &[Written]) -> BTreeMap<(String, i32), Vec<Found>> {
+pub fn offsets(log: &[LogEntry]) -> BTreeMap<(String, i32), Vec<Found>> {
     let mut offsets: BTreeMap<_, Vec<Found>> = BTreeMap::new();
     for written in log {
         let (producer, record) = match written {
-            Written::Plain { key, value } => (None, replay(key, value)),
-            Written::InTransaction { producer_id, key, value } => (Some(*producer_id), replay(key, value)),
-            Written::End { producer_id, committed } => {
+            LogEntry::Plain { key, value } => (None, replay(key, value)),
+            LogEntry::InTransaction { producer_id, key, value } => (Some(*producer_id), replay(key, value)),
+            LogEntry::End { producer_id, committed } => {
                 for of_partition in offsets.values_mut() {
                     of_partition.retain(|(producer, _)| *committed || *producer != Some(*producer_id));
                     let ended = of_partition.iter_mut().filter(|(producer, _)| *producer == Some(*producer_id));
@@ -62,13 +62,13 @@ pub fn offsets(log: &[Written]) -> BTreeMap<(String, i32), Vec<Found>> {
 }
 
 /// The newest generation of a group, or -1.
-pub fn generation(log: &[Written], group: &str) -> i32 {
+pub fn generation(log: &[LogEntry], group: &str) -> i32 {
     let newest = log.iter().rev().find_map(|written| match written {
-        Written::Plain { key, value } => match replay(key, value) {
+        LogEntry::Plain { key, value } => match replay(key, value) {
             GroupRecord::GroupMetadata { group_id, value } if group_id == group => Some(value),
             _ => None,
         },
-        Written::InTransaction { .. } | Written::End { .. } => None,
+        LogEntry::InTransaction { .. } | LogEntry::End { .. } => None,
     });
     newest.flatten().map_or(-1, |value| value.generation)
 }

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use coordinator::group::ShareGroupAnswer;
-use coordinator::{Answers, Caller, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard};
+use coordinator::group::ShareGroupResponse;
+use coordinator::{Caller, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, Responses};
 use env::{Instant, Rng};
-pub use log_model::Written;
-use machine::{AppendError, MachineLog, Now};
+pub use log_model::LogEntry;
+use machine::{AppendError, Now, PartitionWriter};
 use metadata::Image;
 use record::Offset;
 
@@ -25,7 +25,7 @@ pub const START_MS: i64 = 1_000_000;
 
 #[derive(Default)]
 pub struct MemoryLog {
-    pub records: Vec<Written>,
+    pub records: Vec<LogEntry>,
     pub refuse_next: Option<AppendError>,
     /// What was appended since it was last looked at.
     pub appended: Vec<GroupRecord>,
@@ -38,14 +38,14 @@ impl MemoryLog {
     }
 }
 
-impl MachineLog<GroupRecord> for MemoryLog {
+impl PartitionWriter<GroupRecord> for MemoryLog {
     fn append(&mut self, records: &[GroupRecord], _atomic: bool) -> Result<Offset, AppendError> {
         assert!(!records.is_empty(), "a batch of nothing");
         assert!(fit_in_one_batch(records), "one step writes for one producer, or for none: {records:?}");
         if let Some(error) = self.refuse_next.take() {
             return Err(error);
         }
-        self.records.extend(records.iter().map(Written::of));
+        self.records.extend(records.iter().map(LogEntry::of));
         self.appended.extend_from_slice(records);
         self.batches += 1;
         Ok(self.end())
@@ -74,7 +74,7 @@ impl Rng for CountingRng {
     }
 }
 
-pub struct World {
+pub struct TestShard {
     pub config: GroupConfig,
     pub log: MemoryLog,
     pub shard: GroupShard<String>,
@@ -86,32 +86,32 @@ pub struct World {
     rng: Arc<CountingRng>,
 }
 
-impl World {
-    pub fn new(config: GroupConfig) -> World {
+impl TestShard {
+    pub fn new(config: GroupConfig) -> TestShard {
         let rng = Arc::new(CountingRng::default());
         let shard = GroupShard::new(Arc::new(config.clone()), rng.clone(), Arc::default());
         let now = Now { at: Instant(1_000_000_000), wall_ms: START_MS, expiry_ms: START_MS };
         let (log, high_watermark) = (MemoryLog::default(), Offset(0));
-        let mut world = World { config, log, shard, now, held: false, high_watermark, image: Arc::default(), rng };
+        let mut world = TestShard { config, log, shard, now, held: false, high_watermark, image: Arc::default(), rng };
         assert!(world.load().is_empty());
         world
     }
 
     /// A broker that starts: nothing is known but what the log holds.
-    pub fn restart(&mut self) -> Answers<String> {
+    pub fn restart(&mut self) -> Responses<String> {
         self.shard = GroupShard::new(Arc::new(self.config.clone()), self.rng.clone(), self.image.clone());
         self.load()
     }
 
-    pub fn load(&mut self) -> Answers<String> {
+    pub fn load(&mut self) -> Responses<String> {
         for (offset, written) in self.log.records.iter().enumerate() {
             let offset = Offset(offset as i64);
             let replayed = match written {
-                Written::Plain { key, value } => self.shard.replay(offset, Some(key), value.as_deref()),
-                Written::InTransaction { producer_id, key, value } => {
+                LogEntry::Plain { key, value } => self.shard.replay(offset, Some(key), value.as_deref()),
+                LogEntry::InTransaction { producer_id, key, value } => {
                     self.shard.replay_in_transaction(offset, *producer_id, Some(key), value.as_deref())
                 }
-                Written::End { producer_id, committed } => {
+                LogEntry::End { producer_id, committed } => {
                     self.shard.replay_end(*producer_id, *committed);
                     Ok(())
                 }
@@ -123,8 +123,8 @@ impl World {
         self.shard.loaded(&mut self.log, end, end, self.now)
     }
 
-    pub fn request(&mut self, caller: &Caller, request: GroupRequest, ticket: &str) -> Answers<String> {
-        let mut answers = self.shard.request(&mut self.log, caller, request, ticket.to_owned(), self.now);
+    pub fn request(&mut self, caller: &Caller, request: GroupRequest, handle: &str) -> Responses<String> {
+        let mut answers = self.shard.request(&mut self.log, caller, request, handle.to_owned(), self.now);
         answers.extend(self.commit());
         answers
     }
@@ -136,26 +136,26 @@ impl World {
     }
 
     /// Matches the patterns that the groups want matched, as the server does.
-    pub fn match_patterns(&mut self) -> Answers<String> {
+    pub fn match_patterns(&mut self) -> Responses<String> {
         let mut answers = Vec::new();
-        for group in self.shard.take_unmatched() {
+        for group in self.shard.take_unresolved_patterns() {
             let names = |pattern: &str| {
                 let topics = group.image.topics.iter().filter(|topic| metadata::matches_whole(pattern, &topic.name));
                 topics.map(|topic| topic.name.to_string()).collect()
             };
             let matched = group.patterns.iter().map(|pattern| (pattern.clone(), names(pattern))).collect();
-            answers.extend(self.shard.patterns_matched(&mut self.log, &group.group_id, &matched, self.now));
+            answers.extend(self.shard.patterns_resolved(&mut self.log, &group.group_id, &matched, self.now));
         }
         answers
     }
 
-    pub fn release(&mut self) -> Answers<String> {
+    pub fn release(&mut self) -> Responses<String> {
         self.held = false;
         self.commit()
     }
 
     /// The replicas have what the leader has, unless held back.
-    pub fn commit(&mut self) -> Answers<String> {
+    pub fn commit(&mut self) -> Responses<String> {
         if self.held {
             return Vec::new();
         }
@@ -164,7 +164,7 @@ impl World {
     }
 
     /// Time passes, with a stop at every deadline on the way.
-    pub fn advance(&mut self, span: Duration) -> Answers<String> {
+    pub fn advance(&mut self, span: Duration) -> Responses<String> {
         let until = self.now.at + span;
         let mut answers = Vec::new();
         while let Some(deadline) = self.shard.next_deadline().filter(|deadline| *deadline <= until) {
@@ -188,34 +188,34 @@ pub fn caller(version: i16) -> Caller {
 }
 
 /// The error that stands over the whole answer, and how the answer's partitions fared, as numbers of the wire.
-pub fn error_code(answer: &GroupAnswer) -> i16 {
+pub fn error_code(answer: &GroupResponse) -> i16 {
     match answer {
-        GroupAnswer::ConsumerGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),
-        GroupAnswer::ConsumerGroupHeartbeat(heartbeat) => heartbeat.error_code,
-        GroupAnswer::DeleteGroups(groups) => groups.first().map_or(0, |group| group.error_code),
-        GroupAnswer::DescribeGroups(groups) => groups.first().map_or(0, |group| group.error_code),
-        GroupAnswer::EndTransaction(error) => error.code(),
-        GroupAnswer::Heartbeat(heartbeat) => heartbeat.error_code,
-        GroupAnswer::JoinGroup(join) => join.error_code,
-        GroupAnswer::LeaveGroup(leave) => leave.error_code,
-        GroupAnswer::ListGroups(list) => list.error_code,
-        GroupAnswer::OffsetCommit(commit) => commit
+        GroupResponse::ConsumerGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),
+        GroupResponse::ConsumerGroupHeartbeat(heartbeat) => heartbeat.error_code,
+        GroupResponse::DeleteGroups(groups) => groups.first().map_or(0, |group| group.error_code),
+        GroupResponse::DescribeGroups(groups) => groups.first().map_or(0, |group| group.error_code),
+        GroupResponse::EndTransaction(error) => error.code(),
+        GroupResponse::Heartbeat(heartbeat) => heartbeat.error_code,
+        GroupResponse::JoinGroup(join) => join.error_code,
+        GroupResponse::LeaveGroup(leave) => leave.error_code,
+        GroupResponse::ListGroups(list) => list.error_code,
+        GroupResponse::OffsetCommit(commit) => commit
             .topics
             .iter()
             .flat_map(|topic| &topic.partitions)
             .map(|partition| partition.error_code)
             .max()
             .unwrap_or(0),
-        GroupAnswer::OffsetDelete(delete) => delete.error_code,
-        GroupAnswer::OffsetFetch(fetch) => fetch.error_code,
-        GroupAnswer::ShareGroup(ShareGroupAnswer::Refused(error)) => error.code(),
-        GroupAnswer::ShareGroup(_) => 0,
-        GroupAnswer::ShareGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),
-        GroupAnswer::ShareGroupHeartbeat(heartbeat) => heartbeat.error_code,
-        GroupAnswer::StreamsGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),
-        GroupAnswer::StreamsGroupHeartbeat(heartbeat) => heartbeat.response.error_code,
-        GroupAnswer::SyncGroup(sync) => sync.error_code,
-        GroupAnswer::TxnOffsetCommit(commit) => {
+        GroupResponse::OffsetDelete(delete) => delete.error_code,
+        GroupResponse::OffsetFetch(fetch) => fetch.error_code,
+        GroupResponse::ShareGroup(ShareGroupResponse::Refused(error)) => error.code(),
+        GroupResponse::ShareGroup(_) => 0,
+        GroupResponse::ShareGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),
+        GroupResponse::ShareGroupHeartbeat(heartbeat) => heartbeat.error_code,
+        GroupResponse::StreamsGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),
+        GroupResponse::StreamsGroupHeartbeat(heartbeat) => heartbeat.response.error_code,
+        GroupResponse::SyncGroup(sync) => sync.error_code,
+        GroupResponse::TxnOffsetCommit(commit) => {
             let partitions = commit.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.map(|partition| partition.error_code).max().unwrap_or(0)
         }

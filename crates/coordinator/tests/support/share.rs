@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coordinator::group::{Initialization, ShareChange, ShareGroupAnswer, ShareGroupRequest, SharePartitions};
+use coordinator::group::{ShareChange, ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions};
 use protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -95,9 +95,9 @@ fn all(shared: &SharePartitions) -> String {
     partitions(topics.iter().map(|(id, indexes)| (*id, indexes)))
 }
 
-pub fn answered(answer: &ShareGroupAnswer) -> String {
+pub fn answered(answer: &ShareGroupResponse) -> String {
     match answer {
-        ShareGroupAnswer::AlterOffsets(response, initialization) => {
+        ShareGroupResponse::AlterOffsets(response, initialization) => {
             let partitions = response.responses.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| {
                     format!("{}-{}={}", topic.topic_name, partition.partition_index, error(partition.error_code))
@@ -105,26 +105,26 @@ pub fn answered(answer: &ShareGroupAnswer) -> String {
             });
             format!("AlterOffsets {}; {}", partitions.collect::<Vec<_>>().join(" "), initialized(initialization))
         }
-        ShareGroupAnswer::Delete(groups) => {
+        ShareGroupResponse::Delete(groups) => {
             let groups = groups.iter().map(|(group_id, begun)| match begun {
                 Ok(partitions) => format!("{group_id} forget=[{}]", all(partitions)),
                 Err(error) => format!("{group_id} {}", error.name()),
             });
             format!("Delete {}", groups.collect::<Vec<_>>().join("; "))
         }
-        ShareGroupAnswer::DeleteOffsets(partitions, refused) => {
+        ShareGroupResponse::DeleteOffsets(partitions, refused) => {
             let refused = refused.iter().map(|topic| format!(" {}={}", topic.topic_name, error(topic.error_code)));
             format!("DeleteOffsets forget=[{}]{}", all(partitions), refused.collect::<String>())
         }
-        ShareGroupAnswer::OffsetsDeleted => "OffsetsDeleted".to_owned(),
-        ShareGroupAnswer::Partitions(partitions) => format!("Partitions [{}]", all(partitions)),
-        ShareGroupAnswer::Refused(error) => format!("refused {}", error.name()),
+        ShareGroupResponse::OffsetsDeleted => "OffsetsDeleted".to_owned(),
+        ShareGroupResponse::Partitions(partitions) => format!("Partitions [{}]", all(partitions)),
+        ShareGroupResponse::Refused(error) => format!("refused {}", error.name()),
     }
 }
 
 /// What share coordinators are told.
-pub fn initialized(initialization: &Initialization) -> String {
-    let Initialization { group_id, state_epoch, partitions } = initialization;
+pub fn initialized(initialization: &ShareInitialization) -> String {
+    let ShareInitialization { group_id, state_epoch, partitions } = initialization;
     let partitions = partitions.iter().map(|((topic, index), start)| {
         let start = start.map_or("reset".to_owned(), |start| start.to_string());
         format!("{}-{index}@{start}", topic_name(topic))
@@ -140,12 +140,12 @@ pub fn change(group_id: &str, change: &ShareChange) -> String {
             format!("member {member_id} topics=[{}]", value.subscribed_topic_names.join(","))
         }
         ShareChange::Member { member_id, value: None } => format!("member {member_id} deleted"),
-        ShareChange::Progress { member_id, value: Some(value) } => {
+        ShareChange::CurrentAssignment { member_id, value: Some(value) } => {
             let topics = value.assigned_partitions.iter().map(|topic| (&topic.topic_id, &topic.partitions));
             let (epoch, previous) = (value.member_epoch, value.previous_member_epoch);
             format!("member {member_id} at epoch={epoch} previous={previous} has=[{}]", partitions(topics))
         }
-        ShareChange::Progress { member_id, value: None } => format!("member {member_id} is nowhere"),
+        ShareChange::CurrentAssignment { member_id, value: None } => format!("member {member_id} is nowhere"),
         ShareChange::Target { member_id, value: Some(value) } => {
             let topics = value.topic_partitions.iter().map(|topic| (&topic.topic_id, &topic.partitions));
             format!("target of {member_id} [{}]", partitions(topics))

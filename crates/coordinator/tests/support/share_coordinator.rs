@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_state::{
-    Operation, ReadState, ShareKey, ShareStateAnswer, ShareStateConfig, ShareStateRecord, ShareStateRequest,
-    ShareStateShard, StateBatch, Summary, WriteState,
+    ReadState, ShareKey, ShareStateConfig, ShareStateRecord, ShareStateRequest, ShareStateResponse, ShareStateShard,
+    StateBatch, StateOperation, StateSummary, WriteState,
 };
 use env::Instant;
-use machine::{AppendError, MachineLog, Now};
+use machine::{AppendError, Now, PartitionWriter};
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
@@ -29,7 +29,7 @@ impl MemoryLog {
     }
 }
 
-impl MachineLog<ShareStateRecord> for MemoryLog {
+impl PartitionWriter<ShareStateRecord> for MemoryLog {
     fn append(&mut self, records: &[ShareStateRecord], _atomic: bool) -> Result<Offset, AppendError> {
         if let Some(error) = self.refuse_next.take() {
             return Err(error);
@@ -39,28 +39,29 @@ impl MachineLog<ShareStateRecord> for MemoryLog {
     }
 }
 
-pub struct World {
+pub struct TestShard {
     pub config: ShareStateConfig,
     pub log: MemoryLog,
     pub shard: ShareStateShard<u32>,
     pub now: Now,
     /// The high watermark follows the log's end.
     pub is_committing: bool,
-    tickets: u32,
+    request_count: u32,
 }
 
-impl World {
-    pub fn new(updates_per_snapshot: u32) -> World {
+impl TestShard {
+    pub fn new(updates_per_snapshot: u32) -> TestShard {
         let config = ShareStateConfig { updates_per_snapshot, ..ShareStateConfig::default() };
         let shard = ShareStateShard::new(Arc::new(config.clone()));
         let now = Now { at: Instant(1_000_000_000), wall_ms: 1_000_000, expiry_ms: 1_000_000 };
-        let mut world = World { config, log: MemoryLog::default(), shard, now, is_committing: true, tickets: 0 };
-        world.moves();
+        let mut world =
+            TestShard { config, log: MemoryLog::default(), shard, now, is_committing: true, request_count: 0 };
+        world.fail_over();
         world
     }
 
     /// Another broker takes the partition over, with all that its log holds.
-    pub fn moves(&mut self) {
+    pub fn fail_over(&mut self) {
         self.shard = ShareStateShard::new(Arc::new(self.config.clone()));
         for (offset, (key, value)) in self.log.records.iter().enumerate().skip(self.log.start) {
             self.shard.replay(Offset(offset as i64), Some(key), value.as_deref()).expect("our own records can be read");
@@ -69,41 +70,41 @@ impl World {
         self.shard.loaded(&mut self.log, end, end, self.now);
     }
 
-    pub fn request(&mut self, request: &ShareStateRequest) -> ShareStateAnswer {
-        self.tickets += 1;
-        let ticket = self.tickets;
-        let mut answers = self.shard.request(&mut self.log, request, ticket, self.now);
+    pub fn request(&mut self, request: &ShareStateRequest) -> ShareStateResponse {
+        self.request_count += 1;
+        let handle = self.request_count;
+        let mut answers = self.shard.request(&mut self.log, request, handle, self.now);
         answers.extend(self.commit());
-        answers.into_iter().find(|(to, _)| *to == ticket).expect("it is answered").1
+        answers.into_iter().find(|(to, _)| *to == handle).expect("it is answered").1
     }
 
-    pub fn commit(&mut self) -> Vec<(u32, ShareStateAnswer)> {
+    pub fn commit(&mut self) -> Vec<(u32, ShareStateResponse)> {
         if self.is_committing { self.shard.committed(self.log.end()) } else { Vec::new() }
     }
 
-    pub fn ask(&mut self, partition: i32, operation: Operation) -> ShareStateAnswer {
+    pub fn send(&mut self, partition: i32, operation: StateOperation) -> ShareStateResponse {
         self.request(&request(partition, operation))
     }
 
     pub fn initialize(&mut self, state_epoch: i32, start: i64) -> Result<(), ErrorCode> {
         let start_offset = (start >= 0).then_some(Offset(start));
-        done(self.ask(0, Operation::Initialize { state_epoch, start_offset }))
+        done(self.send(0, StateOperation::Initialize { state_epoch, start_offset }))
     }
 
     pub fn read(&mut self, leader_epoch: i32) -> Result<ReadState, ErrorCode> {
-        self.ask(0, Operation::Read { leader_epoch }).into_read().map_err(|error| error.error_code())
+        self.send(0, StateOperation::Read { leader_epoch }).into_read().map_err(|error| error.error_code())
     }
 
-    pub fn write(&mut self, epochs: (i32, i32), start: i64, batches: &[Parts]) -> Result<(), ErrorCode> {
-        done(self.ask(0, Operation::Write(write(epochs, start, -1, batches))))
+    pub fn write(&mut self, epochs: (i32, i32), start: i64, batches: &[BatchTuple]) -> Result<(), ErrorCode> {
+        done(self.send(0, StateOperation::Write(write(epochs, start, -1, batches))))
     }
 
-    pub fn summary(&mut self, partition: i32) -> Summary {
-        self.ask(partition, Operation::ReadSummary).into_summary().expect("it is no error")
+    pub fn summary(&mut self, partition: i32) -> StateSummary {
+        self.send(partition, StateOperation::ReadSummary).into_summary().expect("it is no error")
     }
 
     /// Time passes, and what is due is done. Returns where the log may begin, if that is known now.
-    pub fn passes(&mut self, span: Duration) -> Option<Offset> {
+    pub fn advance(&mut self, span: Duration) -> Option<Offset> {
         self.now.at = self.now.at + span;
         self.now.wall_ms += span.as_millis() as i64;
         self.now.expiry_ms = self.now.wall_ms;
@@ -117,13 +118,13 @@ impl World {
     }
 }
 
-pub fn request(partition: i32, operation: Operation) -> ShareStateRequest {
+pub fn request(partition: i32, operation: StateOperation) -> ShareStateRequest {
     let share = ShareKey { group_id: "g".into(), topic_id: TOPIC, partition };
     ShareStateRequest { share, is_known: true, operation }
 }
 
 /// Epochs are those of the state and of the leader.
-pub fn write(epochs: (i32, i32), start: i64, complete: i32, batches: &[Parts]) -> WriteState {
+pub fn write(epochs: (i32, i32), start: i64, complete: i32, batches: &[BatchTuple]) -> WriteState {
     WriteState {
         state_epoch: epochs.0,
         leader_epoch: epochs.1,
@@ -134,13 +135,13 @@ pub fn write(epochs: (i32, i32), start: i64, complete: i32, batches: &[Parts]) -
 }
 
 /// First and last offset, state and count of deliveries.
-pub type Parts = (i64, i64, i8, i16);
+pub type BatchTuple = (i64, i64, i8, i16);
 
-pub fn batch((first, last, delivery_state, delivery_count): Parts) -> StateBatch {
+pub fn batch((first, last, delivery_state, delivery_count): BatchTuple) -> StateBatch {
     StateBatch { first_offset: Offset(first), last_offset: Offset(last), delivery_state, delivery_count }
 }
 
-pub fn parts(state: &ReadState) -> (i32, Option<i64>, Vec<Parts>) {
+pub fn parts(state: &ReadState) -> (i32, Option<i64>, Vec<BatchTuple>) {
     let batches = state
         .batches
         .iter()
@@ -148,6 +149,6 @@ pub fn parts(state: &ReadState) -> (i32, Option<i64>, Vec<Parts>) {
     (state.state_epoch, state.start_offset.map(|offset| offset.0), batches.collect())
 }
 
-pub fn done(answer: ShareStateAnswer) -> Result<(), ErrorCode> {
+pub fn done(answer: ShareStateResponse) -> Result<(), ErrorCode> {
     answer.into_done().map_err(|error| error.error_code())
 }

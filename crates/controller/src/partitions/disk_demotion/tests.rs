@@ -9,8 +9,8 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use super::*;
-use crate::machine::tests::machine;
-use crate::partitions::{Leaving, alter, lead_as_preferred, leave};
+use crate::controller_state::tests::state;
+use crate::partitions::{ShutdownKind, alter, elect_preferred, leave};
 
 const ID: PartitionId = (TopicId([9; 16]), 0);
 
@@ -19,7 +19,7 @@ fn directory(broker: i32) -> Uuid {
 }
 
 /// Brokers 1 to 3 with good disks, and one partition that the first of its replicas leads.
-fn cluster(replicas: &[i32], min_isr: usize) -> Machine {
+fn cluster(replicas: &[i32], min_isr: usize) -> ControllerState {
     let (version, mut image) = (MetadataVersion::NEWEST, Image::default());
     let mut apply = |record| image.apply(record, &mut Delta::default()).expect("it fits");
     let name = MetadataVersion::FEATURE.to_owned();
@@ -59,64 +59,70 @@ fn cluster(replicas: &[i32], min_isr: usize) -> Machine {
     apply(partition.to_record(ID.0, 0, version).into());
     let (topic, min_isr) = (Resource::topic("flights"), min_isr.to_string());
     apply(metadata::own_configs::config_record(&topic, None, "min.insync.replicas", Some(&min_isr)).into());
-    let mut machine = machine(image);
-    (1..=3).for_each(|broker| report(&mut machine, broker, DiskState::Good));
-    machine
+    let mut state = state(image);
+    (1..=3).for_each(|broker| report(&mut state, broker, DiskState::Good));
+    state
 }
 
 /// Two heartbeats, a second apart.
-fn report(machine: &mut Machine, broker: i32, state: DiskState) {
-    (0..2).for_each(|_| heartbeat(machine, broker, state, None));
+fn report(state: &mut ControllerState, broker: i32, disk_state: DiskState) {
+    (0..2).for_each(|_| heartbeat(state, broker, disk_state, None));
 }
 
-fn heartbeat(machine: &mut Machine, broker: i32, state: DiskState, commit_ms: Option<u32>) {
-    machine.now = machine.now + Duration::from_secs(1);
+fn heartbeat(state: &mut ControllerState, broker: i32, disk_state: DiskState, commit_ms: Option<u32>) {
+    state.now = state.now + Duration::from_secs(1);
     let (directory, path) = (directory(broker), "/data".to_owned());
-    let report =
-        DiskReport { directory, path, state, may_demote: true, commit_ms_low: commit_ms, commit_ms_high: commit_ms };
-    machine.sessions.disks.heard(BrokerId(broker), broker.into(), vec![report], &machine.image, machine.now);
-    let mut draft = Draft::of(&machine.image);
-    demote(machine, &mut draft, BrokerId(broker));
-    commit(machine, draft);
+    let report = DiskReport {
+        directory,
+        path,
+        state: disk_state,
+        may_demote: true,
+        commit_ms_low: commit_ms,
+        commit_ms_high: commit_ms,
+    };
+    state.sessions.disks.on_heartbeat(BrokerId(broker), broker.into(), vec![report], &state.image, state.now);
+    let mut draft = ImageDraft::of(&state.image);
+    demote(state, &mut draft, BrokerId(broker));
+    commit(state, draft);
 }
 
-fn commit(machine: &mut Machine, draft: Draft) {
-    machine.image = draft.finish().expect("the records fit").1;
+fn commit(state: &mut ControllerState, draft: ImageDraft) {
+    state.image = draft.finish().expect("the records fit").1;
 }
 
 /// The leader and the ISR.
-fn state(machine: &Machine) -> (i32, Vec<i32>) {
-    let partition = machine.image.topics.partition(ID).expect("it exists");
+fn leader_and_isr(state: &ControllerState) -> (i32, Vec<i32>) {
+    let partition = state.image.topics.partition(ID).expect("it exists");
     (partition.leader.expect("a leader").0, partition.isr.iter().map(|member| member.0).collect())
 }
 
-fn fence(machine: &mut Machine, broker: i32) {
-    let mut draft = Draft::of(&machine.image);
-    leave(machine, &mut draft, BrokerId(broker), Leaving::Whole, |_| true);
-    commit(machine, draft);
+fn fence(state: &mut ControllerState, broker: i32) {
+    let mut draft = ImageDraft::of(&state.image);
+    leave(state, &mut draft, BrokerId(broker), ShutdownKind::Clean, |_| true);
+    commit(state, draft);
 }
 
 /// The leader asks to add a broker to the ISR.
-fn add(machine: &mut Machine, broker: i32) -> ErrorCode {
-    let (leader, mut new_isr) = state(machine);
+fn add(state: &mut ControllerState, broker: i32) -> ErrorCode {
+    let (leader, mut new_isr) = leader_and_isr(state);
     new_isr.push(broker);
-    let known = machine.image.topics.partition(ID).expect("it exists");
+    let known = state.image.topics.partition(ID).expect("it exists");
     let (leader_epoch, partition_epoch) = (known.leader_epoch.0, known.partition_epoch);
     let partitions = vec![PartitionData { leader_epoch, partition_epoch, new_isr, ..Default::default() }];
     let topics = vec![TopicData { topic_id: Uuid(ID.0.0), partitions, ..Default::default() }];
     let request =
         AlterPartitionRequest { broker_id: leader, broker_epoch: leader.into(), topics, ..Default::default() };
-    let decision = alter(machine, &request);
-    commit(machine, decision.draft);
-    ErrorCode::from_code(decision.answer.topics[0].partitions[0].error_code).expect("an error of Kafka's")
+    let decision = alter(state, &request);
+    commit(state, decision.draft);
+    ErrorCode::from_code(decision.response.topics[0].partitions[0].error_code).expect("an error of Kafka's")
 }
 
 #[test]
 fn a_replica_on_a_failing_disk_resigns_and_leaves_the_isr_only_where_min_isr_and_two_remain() {
     let after_failure = |replicas: &[i32], min_isr| {
-        let mut machine = cluster(replicas, min_isr);
-        report(&mut machine, 1, DiskState::Stuck);
-        state(&machine)
+        let mut state = cluster(replicas, min_isr);
+        report(&mut state, 1, DiskState::Stuck);
+        leader_and_isr(&state)
     };
     assert_eq!(after_failure(&[1, 2, 3], 2), (2, vec![2, 3]));
     assert_eq!(after_failure(&[3, 2, 1], 1), (3, vec![3, 2]));
@@ -127,31 +133,31 @@ fn a_replica_on_a_failing_disk_resigns_and_leaves_the_isr_only_where_min_isr_and
 
 #[test]
 fn only_a_replica_on_a_good_disk_takes_over() {
-    let mut machine = cluster(&[1, 2, 3], 1);
-    (2..=3).for_each(|broker| report(&mut machine, broker, DiskState::Stalling));
-    report(&mut machine, 1, DiskState::Stuck);
-    assert_eq!(state(&machine), (1, vec![1, 2, 3]));
-    assert!(!machine.sessions.disks.is_demoted(BrokerId(1), directory(1)), "all disks stall");
-    report(&mut machine, 3, DiskState::Good);
-    report(&mut machine, 1, DiskState::Stuck);
-    assert_eq!(state(&machine), (3, vec![1, 2, 3]));
+    let mut state = cluster(&[1, 2, 3], 1);
+    (2..=3).for_each(|broker| report(&mut state, broker, DiskState::Stalling));
+    report(&mut state, 1, DiskState::Stuck);
+    assert_eq!(leader_and_isr(&state), (1, vec![1, 2, 3]));
+    assert!(!state.sessions.disks.is_demoted(BrokerId(1), directory(1)), "all disks stall");
+    report(&mut state, 3, DiskState::Good);
+    report(&mut state, 1, DiskState::Stuck);
+    assert_eq!(leader_and_isr(&state), (3, vec![1, 2, 3]));
 }
 
 #[test]
 fn one_report_of_a_failure_is_not_enough() {
-    let mut machine = cluster(&[1, 2, 3], 2);
-    heartbeat(&mut machine, 1, DiskState::Stuck, None);
-    report(&mut machine, 1, DiskState::Good);
-    assert_eq!(state(&machine), (1, vec![1, 2, 3]));
+    let mut state = cluster(&[1, 2, 3], 2);
+    heartbeat(&mut state, 1, DiskState::Stuck, None);
+    report(&mut state, 1, DiskState::Good);
+    assert_eq!(leader_and_isr(&state), (1, vec![1, 2, 3]));
 }
 
 #[test]
 fn a_disk_is_slow_only_in_comparison_with_its_peers() {
     let leader_with = |own_ms, peers_ms| {
-        let mut machine = cluster(&[1, 2, 3], 2);
-        (2..=3).for_each(|broker| heartbeat(&mut machine, broker, DiskState::Good, peers_ms));
-        (0..2).for_each(|_| heartbeat(&mut machine, 1, DiskState::Good, Some(own_ms)));
-        state(&machine).0
+        let mut state = cluster(&[1, 2, 3], 2);
+        (2..=3).for_each(|broker| heartbeat(&mut state, broker, DiskState::Good, peers_ms));
+        (0..2).for_each(|_| heartbeat(&mut state, 1, DiskState::Good, Some(own_ms)));
+        leader_and_isr(&state).0
     };
     assert_eq!(leader_with(300, Some(10)), 2);
     assert_eq!([leader_with(300, Some(100)), leader_with(90, Some(1)), leader_with(300, None)], [1, 1, 1]);
@@ -159,27 +165,27 @@ fn a_disk_is_slow_only_in_comparison_with_its_peers() {
 
 #[test]
 fn a_demoted_replica_rejoins_after_a_backoff_that_doubles_with_each_relapse() {
-    let mut machine = cluster(&[2, 1, 3], 2);
+    let mut state = cluster(&[2, 1, 3], 2);
     for backoff_seconds in [10, 20, 40] {
-        report(&mut machine, 1, DiskState::Full);
-        let failed_at: Instant = machine.now;
-        while add(&mut machine, 1) == ErrorCode::IneligibleReplica {
-            heartbeat(&mut machine, 1, DiskState::Good, None);
-            assert!(machine.now - failed_at < Duration::from_secs(600), "it never returns");
+        report(&mut state, 1, DiskState::Full);
+        let failed_at: Instant = state.now;
+        while add(&mut state, 1) == ErrorCode::IneligibleReplica {
+            heartbeat(&mut state, 1, DiskState::Good, None);
+            assert!(state.now - failed_at < Duration::from_secs(600), "it never returns");
         }
-        assert_eq!((machine.now - failed_at).as_secs(), backoff_seconds);
-        assert_eq!(state(&machine), (2, vec![2, 3, 1]));
+        assert_eq!((state.now - failed_at).as_secs(), backoff_seconds);
+        assert_eq!(leader_and_isr(&state), (2, vec![2, 3, 1]));
     }
 }
 
 #[test]
 fn a_demoted_replica_rejoins_and_leads_if_it_is_needed_but_not_because_it_is_preferred() {
-    let mut machine = cluster(&[1, 2, 3], 2);
-    report(&mut machine, 1, DiskState::Full);
-    fence(&mut machine, 3);
-    assert_eq!(add(&mut machine, 1), ErrorCode::None);
-    assert!(lead_as_preferred(&machine).draft.records().is_empty());
-    fence(&mut machine, 2);
-    report(&mut machine, 1, DiskState::Full);
-    assert_eq!(state(&machine), (1, vec![1]));
+    let mut state = cluster(&[1, 2, 3], 2);
+    report(&mut state, 1, DiskState::Full);
+    fence(&mut state, 3);
+    assert_eq!(add(&mut state, 1), ErrorCode::None);
+    assert!(elect_preferred(&state).draft.records().is_empty());
+    fence(&mut state, 2);
+    report(&mut state, 1, DiskState::Full);
+    assert_eq!(leader_and_isr(&state), (1, vec![1]));
 }

@@ -5,7 +5,7 @@ use protocol::topic_record::TopicRecord;
 use record::{BrokerId, LeaderEpoch, TopicId};
 
 use super::*;
-use crate::machine::tests::machine;
+use crate::controller_state::tests::state;
 
 const TOPIC: TopicId = TopicId([9; 16]);
 
@@ -50,8 +50,8 @@ fn image(leader: Option<i32>, isr: &[i32], active: &[i32]) -> Image {
 fn elected(image: Image, election_type: i8) -> (ErrorCode, Option<(i32, Vec<i32>)>) {
     let topics = vec![TopicPartitions { topic: "flights".into(), partitions: vec![0], ..Default::default() }];
     let request = ElectLeadersRequest { election_type, topic_partitions: Some(topics), ..Default::default() };
-    let Decision { draft, answer, .. } = elect(&machine(image), &request);
-    let code = ErrorCode::from_code(answer.replica_election_results[0].partition_result[0].error_code).unwrap();
+    let Decision { draft, response, .. } = elect(&state(image), &request);
+    let code = ErrorCode::from_code(response.replica_election_results[0].partition_result[0].error_code).unwrap();
     let leads = (!draft.records().is_empty()).then(|| {
         let partition = draft.image().topics.partition((TOPIC, 0)).unwrap();
         assert_eq!((partition.leader_epoch, partition.partition_epoch), (LeaderEpoch(6), 8));
@@ -77,10 +77,10 @@ fn an_unclean_election_is_for_a_partition_without_a_leader_and_prefers_who_lacks
 }
 
 #[test]
-fn of_all_partitions_only_those_are_told_that_needed_an_election() {
+fn electing_all_reports_only_partitions_that_needed_an_election() {
     let request = ElectLeadersRequest { election_type: 0, topic_partitions: None, ..Default::default() };
-    let Decision { draft, answer, .. } = elect(&machine(image(Some(1), &[1, 2], &[1, 2])), &request);
-    assert!(draft.records().is_empty() && answer.replica_election_results[0].partition_result.is_empty());
-    let Decision { draft, answer, .. } = elect(&machine(image(Some(2), &[1, 2], &[1, 2])), &request);
-    assert_eq!((draft.records().len(), answer.replica_election_results[0].partition_result.len()), (1, 1));
+    let Decision { draft, response, .. } = elect(&state(image(Some(1), &[1, 2], &[1, 2])), &request);
+    assert!(draft.records().is_empty() && response.replica_election_results[0].partition_result.is_empty());
+    let Decision { draft, response, .. } = elect(&state(image(Some(2), &[1, 2], &[1, 2])), &request);
+    assert_eq!((draft.records().len(), response.replica_election_results[0].partition_result.len()), (1, 1));
 }

@@ -18,16 +18,16 @@ use super::*;
 use crate::brokers::{self, OldProcess};
 use crate::controller_state::ELIGIBLE_LEADER_REPLICAS;
 use crate::decision::Decision;
-use crate::mutation_quota::Allowance;
+use crate::mutation_quota::MutationQuota;
 use crate::partitions::elect;
-use crate::tests::test_controller::{World, directories, heartbeat, registration};
+use crate::tests::test_controller::{TestController, directories, heartbeat, registration};
 use crate::topics;
 
 const WAIT: Duration = Duration::from_secs(15);
 const NEW_DISK: Uuid = Uuid([200; 16]);
 
 struct Cluster {
-    world: World,
+    world: TestController,
     starts: u64,
     /// What each running broker reports.
     logs: BTreeMap<i32, Option<ReplicaLog>>,
@@ -63,7 +63,7 @@ fn positions(broker: i32, position: i64) -> JournalPositions {
 
 impl Cluster {
     fn new(configs: &[(&str, &str)]) -> Cluster {
-        let mut cluster = Cluster { world: World::new(), starts: 0, logs: BTreeMap::new() };
+        let mut cluster = Cluster { world: TestController::new(), starts: 0, logs: BTreeMap::new() };
         (1..=3).for_each(|broker| cluster.start(broker, Disk::Unknown, up_to(0)));
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).into(),
@@ -79,14 +79,15 @@ impl Cluster {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let created = topics::create(&cluster.world.machine, &request, &Allowance::default());
-        assert_eq!(cluster.world.carry_out(created).topics[0].error_code, 0);
+        let created = topics::create(&cluster.world.state, &request, &MutationQuota::default());
+        assert_eq!(cluster.world.execute(created).topics[0].error_code, 0);
         for broker in 1..=3 {
             let (topic, index) = cluster.id().expect("it was just created");
-            let mut draft = Draft::of(&cluster.world.machine.image);
+            let mut draft = ImageDraft::of(&cluster.world.state.image);
             let moved = Some((BrokerId(broker), directories(BrokerId(broker))[0]));
-            Changing::new(&cluster.world.machine, None).change(&mut draft, (topic, index), |it, _| it.moved = moved);
-            cluster.world.carry_out(Decision { draft, answer: (), note: None });
+            PartitionUpdater::new(&cluster.world.state, None)
+                .change(&mut draft, (topic, index), |it, _| it.moved = moved);
+            cluster.world.execute(Decision { draft, response: (), note: None });
         }
         cluster
     }
@@ -100,11 +101,11 @@ impl Cluster {
     }
 
     fn id(&self) -> Option<PartitionId> {
-        Some((self.world.machine.image.topics.by_name("letters")?.id, 0))
+        Some((self.world.state.image.topics.by_name("letters")?.id, 0))
     }
 
     fn partition(&self) -> &Partition {
-        self.world.machine.image.topics.partition(self.id().expect("it exists")).expect("it exists")
+        self.world.state.image.topics.partition(self.id().expect("it exists")).expect("it exists")
     }
 
     fn leader(&self) -> Option<i32> {
@@ -118,7 +119,7 @@ impl Cluster {
     fn stop(&mut self, broker: i32) {
         self.logs.remove(&broker);
         let epoch = heartbeat(&self.world, BrokerId(broker)).broker_epoch;
-        self.world.carry_out(brokers::suspect(&self.world.machine, BrokerId(broker), epoch));
+        self.world.execute(brokers::suspect(&self.world.state, BrokerId(broker), epoch));
     }
 
     fn start(&mut self, broker: i32, disk: Disk, log: ReplicaLog) {
@@ -136,8 +137,8 @@ impl Cluster {
             LastRun { broker_epoch: epoch, has_crashed: disk != Disk::Stopped, positions }.add_to(&mut request);
         }
         self.logs.insert(broker, (disk != Disk::Kafka).then(|| ReplicaLog { directory: request.log_dirs[0], ..log }));
-        let registered = brokers::register(&self.world.machine, &request, OldProcess::SurelyGone);
-        assert_eq!(self.world.carry_out(registered).error_code, 0);
+        let registered = brokers::register(&self.world.state, &request, OldProcess::Dead);
+        assert_eq!(self.world.execute(registered).error_code, 0);
         self.beat(broker);
     }
 
@@ -150,7 +151,7 @@ impl Cluster {
                 replica_log::set_reports(&mut request, &[report]);
             }
         }
-        self.world.carry_out(brokers::heartbeat(&self.world.machine, &request));
+        self.world.execute(brokers::heartbeat(&self.world.state, &request));
         self.world.check_read_back();
     }
 
@@ -161,7 +162,7 @@ impl Cluster {
 
     fn elect_uncleanly(&mut self) -> ErrorCode {
         let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
-        let response = self.world.carry_out(elect(&self.world.machine, &request));
+        let response = self.world.execute(elect(&self.world.state, &request));
         ErrorCode::from_code(response.replica_election_results[0].partition_result[0].error_code).expect("it is known")
     }
 }
@@ -301,7 +302,7 @@ fn an_undamaged_log_wins_against_a_damaged_one() {
 }
 
 #[test]
-fn a_broker_that_cannot_be_asked_is_elected_by_kafka_s_rule() {
+fn a_broker_that_sends_no_reports_is_elected_by_kafka_s_rule() {
     let mut cluster = Cluster::after_outage(&[]);
     cluster.start(2, Disk::Kafka, up_to(0));
     assert_eq!(cluster.leader(), Some(2));
@@ -310,9 +311,9 @@ fn a_broker_that_cannot_be_asked_is_elected_by_kafka_s_rule() {
 #[test]
 fn without_the_elr_feature_the_last_member_of_the_isr_is_checked_too() {
     let mut cluster = Cluster::new(&[]);
-    let mut draft = Draft::of(&cluster.world.machine.image);
+    let mut draft = ImageDraft::of(&cluster.world.state.image);
     draft.push(FeatureLevelRecord { name: ELIGIBLE_LEADER_REPLICAS.into(), feature_level: 0, ..Default::default() });
-    cluster.world.carry_out(Decision { draft, answer: (), note: None });
+    cluster.world.execute(Decision { draft, response: (), note: None });
     (1..=3).for_each(|broker| cluster.stop(broker));
     cluster.start(3, Disk::OlderCopy, up_to(50));
     cluster.pass(10 * WAIT);

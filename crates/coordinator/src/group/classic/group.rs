@@ -1,4 +1,4 @@
-//! The state of one group, and what follows from that state alone. Knows no timer and no log; [`super::Turn`] changes
+//! The state of one group, and what follows from that state alone. Knows no timer and no log; [`super::GroupContext`] changes
 //! it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,22 +15,22 @@ use protocol::sync_group_response::SyncGroupResponse;
 use protocol::{ErrorCode, HashOrder, View};
 
 use super::member::{Member, Protocol, millis};
-use crate::group::{GroupAnswer, GroupRecord, Timer};
+use crate::group::{GroupRecord, GroupResponse, Timer};
 
 /// The protocol type of members that consume topics. The coordinator reads the metadata of this type only.
 pub(crate) const CONSUMER: &str = "consumer";
 
 #[derive(Debug)]
-pub(crate) struct Group<T> {
+pub(crate) struct ClassicGroup<T> {
     pub id: Arc<str>,
     /// Runs ahead of the log: members learn of the next generation when they have joined, the log when they have synced.
     pub generation: i32,
     pub protocol_type: Option<String>,
     pub protocol_name: Option<String>,
     pub leader: Option<Arc<str>>,
-    pub phase: Phase,
+    pub state: ClassicState,
     /// When the phase began, in wall-clock time. Offsets of an empty group expire from then on.
-    pub phase_since_ms: Option<i64>,
+    pub state_since_ms: Option<i64>,
     pub members: BTreeMap<Arc<str>, Member<T>>,
     // Instance id -> id of a member in `members`.
     static_members: BTreeMap<String, Arc<str>>,
@@ -46,7 +46,7 @@ pub(crate) struct Group<T> {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Phase {
+pub(crate) enum ClassicState {
     /// The group has no members. It lives as long as its offsets.
     Empty,
     /// Members join until all are there, or time is up.
@@ -85,31 +85,31 @@ impl MemberError {
     }
 }
 
-impl Phase {
+impl ClassicState {
     pub fn name(self) -> &'static str {
         match self {
-            Phase::Empty => "Empty",
-            Phase::PreparingRebalance { .. } => "PreparingRebalance",
-            Phase::CompletingRebalance => "CompletingRebalance",
-            Phase::Stable => "Stable",
+            ClassicState::Empty => "Empty",
+            ClassicState::PreparingRebalance { .. } => "PreparingRebalance",
+            ClassicState::CompletingRebalance => "CompletingRebalance",
+            ClassicState::Stable => "Stable",
         }
     }
 
     pub fn is_preparing(self) -> bool {
-        matches!(self, Phase::PreparingRebalance { .. })
+        matches!(self, ClassicState::PreparingRebalance { .. })
     }
 }
 
-impl<T> Group<T> {
-    pub fn new(id: Arc<str>, now_ms: i64) -> Group<T> {
-        Group {
+impl<T> ClassicGroup<T> {
+    pub fn new(id: Arc<str>, now_ms: i64) -> ClassicGroup<T> {
+        ClassicGroup {
             id,
             generation: 0,
             protocol_type: None,
             protocol_name: None,
             leader: None,
-            phase: Phase::Empty,
-            phase_since_ms: Some(now_ms),
+            state: ClassicState::Empty,
+            state_since_ms: Some(now_ms),
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             pending_joins: BTreeSet::new(),
@@ -120,14 +120,14 @@ impl<T> Group<T> {
     }
 
     /// Rebuilds the group from its newest record, which has only the chosen protocol of each member.
-    pub fn from_record(id: Arc<str>, value: &GroupMetadataValue) -> Group<T> {
-        let mut group = Group::new(id, 0);
+    pub fn from_record(id: Arc<str>, value: &GroupMetadataValue) -> ClassicGroup<T> {
+        let mut group = ClassicGroup::new(id, 0);
         group.generation = value.generation;
         group.protocol_type = Some(value.protocol_type.clone()).filter(|protocol_type| !protocol_type.is_empty());
         group.protocol_name.clone_from(&value.protocol);
         group.leader = value.leader.as_deref().map(Arc::from);
-        group.phase = if value.members.is_empty() { Phase::Empty } else { Phase::Stable };
-        group.phase_since_ms = Some(value.current_state_timestamp).filter(|&since| since != -1);
+        group.state = if value.members.is_empty() { ClassicState::Empty } else { ClassicState::Stable };
+        group.state_since_ms = Some(value.current_state_timestamp).filter(|&since| since != -1);
         for member in &value.members {
             group.insert(member_from_record(member, value.protocol.as_deref()));
         }
@@ -139,13 +139,13 @@ impl<T> Group<T> {
     }
 
     /// Makes a classic group from members of a consumer group. They have a protocol in common.
-    pub fn of_consumers(id: Arc<str>, generation: i32, members: Vec<Member<T>>, now_ms: i64) -> Group<T> {
-        let mut group = Group::new(id, now_ms);
+    pub fn of_consumers(id: Arc<str>, generation: i32, members: Vec<Member<T>>, now_ms: i64) -> ClassicGroup<T> {
+        let mut group = ClassicGroup::new(id, now_ms);
         group.generation = generation;
         members.into_iter().for_each(|member| group.add(member, CONSUMER));
         group.protocol_name = group.select_protocol();
         group.find_subscribed_topics();
-        group.phase = Phase::Stable;
+        group.state = ClassicState::Stable;
         group
     }
 
@@ -168,16 +168,16 @@ impl<T> Group<T> {
             generation: self.generation,
             protocol: self.protocol_name.clone(),
             leader: self.leader.as_deref().map(str::to_owned),
-            current_state_timestamp: self.phase_since_ms.unwrap_or(-1),
+            current_state_timestamp: self.state_since_ms.unwrap_or(-1),
             members: members.collect(),
             ..Default::default()
         };
         GroupRecord::GroupMetadata { group_id: self.id.to_string(), value: Some(value) }
     }
 
-    pub fn enter(&mut self, phase: Phase, now_ms: i64) {
-        self.phase = phase;
-        self.phase_since_ms = Some(now_ms);
+    pub fn enter(&mut self, state: ClassicState, now_ms: i64) {
+        self.state = state;
+        self.state_since_ms = Some(now_ms);
     }
 
     pub fn is_leader(&self, member_id: &str) -> bool {
@@ -240,7 +240,7 @@ impl<T> Group<T> {
     }
 
     /// Cancels the timers of a group that is gone, or no longer classic.
-    pub fn forget_timers(&self, timers: &mut Timers<Timer>) {
+    pub fn cancel_timers(&self, timers: &mut Timers<Timer>) {
         timers.cancel(&Timer::Join(self.id.clone()));
         timers.cancel(&Timer::Sync(self.id.clone()));
         for member_id in self.members.keys().chain(&self.pending_joins) {
@@ -249,16 +249,17 @@ impl<T> Group<T> {
     }
 
     /// Takes all requests that wait for the group, each with an answer of `error`.
-    pub fn take_waiting(&mut self, error: ErrorCode) -> Vec<(T, GroupAnswer)> {
+    pub fn take_waiting(&mut self, error: ErrorCode) -> Vec<(T, GroupResponse)> {
         let (error_code, mut waiting) = (error.code(), Vec::new());
         for member in self.members.values_mut() {
-            if let Some(ticket) = member.awaiting_join.take() {
+            if let Some(handle) = member.awaiting_join.take() {
                 let member_id = member.id.to_string();
                 let answer = JoinGroupResponse { error_code, member_id, ..Default::default() };
-                waiting.push((ticket, GroupAnswer::JoinGroup(answer)));
+                waiting.push((handle, GroupResponse::JoinGroup(answer)));
             }
-            if let Some(ticket) = member.awaiting_sync.take() {
-                waiting.push((ticket, GroupAnswer::SyncGroup(SyncGroupResponse { error_code, ..Default::default() })));
+            if let Some(handle) = member.awaiting_sync.take() {
+                waiting
+                    .push((handle, GroupResponse::SyncGroup(SyncGroupResponse { error_code, ..Default::default() })));
             }
         }
         waiting
@@ -279,7 +280,7 @@ impl<T> Group<T> {
 
     /// Whether a member with these protocols fits into the group. An empty group takes anyone who has a protocol.
     pub fn supports_protocols(&self, protocol_type: &str, protocols: &[JoinGroupRequestProtocol]) -> bool {
-        if self.phase == Phase::Empty {
+        if self.state == ClassicState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
@@ -314,8 +315,8 @@ impl<T> Group<T> {
         self.protocol_name = self.select_protocol();
         self.find_subscribed_topics();
         self.unsynced.clear();
-        let phase = if self.members.is_empty() { Phase::Empty } else { Phase::CompletingRebalance };
-        self.enter(phase, now_ms);
+        let state = if self.members.is_empty() { ClassicState::Empty } else { ClassicState::CompletingRebalance };
+        self.enter(state, now_ms);
     }
 
     pub fn uses_consumer_protocol(&self) -> bool {

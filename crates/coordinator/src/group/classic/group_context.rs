@@ -9,20 +9,20 @@ use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::sync_group_response::SyncGroupResponse;
 
-use super::Group;
+use super::ClassicGroup;
 use super::member::Member;
-use crate::group::{GroupAnswer, GroupConfig, Groups, Timer};
+use crate::group::{GroupConfig, GroupResponse, Groups, Timer};
 
-pub(crate) struct Turn<'a, T> {
+pub(crate) struct GroupContext<'a, T> {
     pub config: &'a GroupConfig,
-    pub group: &'a mut Group<T>,
+    pub group: &'a mut ClassicGroup<T>,
     pub now: Now,
     pub rng: &'a dyn Rng,
     pub step: &'a mut Step<Groups<T>>,
     pub timers: &'a mut Timers<Timer>,
 }
 
-impl<T> Turn<'_, T> {
+impl<T> GroupContext<'_, T> {
     /// Begins the session of a member anew, since the member has shown that it lives.
     pub fn extend_session(&mut self, member_id: &str) {
         if let Some(member) = self.group.members.get(member_id) {
@@ -35,26 +35,26 @@ impl<T> Turn<'_, T> {
         self.timers.cancel(&Timer::Session(self.group.id.clone(), Arc::from(member_id)));
     }
 
-    pub fn answer_join_error(&mut self, ticket: T, member_id: &str, error: ErrorCode) {
+    pub fn fail_join(&mut self, handle: T, member_id: &str, error: ErrorCode) {
         let member_id = member_id.to_owned();
         let answer = JoinGroupResponse { error_code: error.code(), member_id, ..Default::default() };
-        self.step.answer(ticket, GroupAnswer::JoinGroup(answer));
+        self.step.respond(handle, GroupResponse::JoinGroup(answer));
     }
 
-    pub fn answer_sync_error(&mut self, ticket: T, error: ErrorCode) {
+    pub fn fail_sync(&mut self, handle: T, error: ErrorCode) {
         let answer = SyncGroupResponse { error_code: error.code(), ..Default::default() };
-        self.step.answer(ticket, GroupAnswer::SyncGroup(answer));
+        self.step.respond(handle, GroupResponse::SyncGroup(answer));
     }
 
     /// Takes a member out, and answers what it waited for.
     pub fn remove_member(&mut self, member_id: &str) {
         if let Some(Member { awaiting_join, awaiting_sync, .. }) = self.group.remove(member_id) {
-            if let Some(ticket) = awaiting_join {
-                self.answer_join_error(ticket, "", ErrorCode::UnknownMemberId);
+            if let Some(handle) = awaiting_join {
+                self.fail_join(handle, "", ErrorCode::UnknownMemberId);
             }
             // Kafka forgets a waiting sync, and the client waits until its request times out.
-            if let Some(ticket) = awaiting_sync {
-                self.answer_sync_error(ticket, ErrorCode::UnknownMemberId);
+            if let Some(handle) = awaiting_sync {
+                self.fail_sync(handle, ErrorCode::UnknownMemberId);
             }
         }
     }

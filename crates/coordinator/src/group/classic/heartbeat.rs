@@ -3,8 +3,8 @@
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;
 
-use super::Turn;
-use super::group::{MemberError, Phase};
+use super::GroupContext;
+use super::group::{ClassicState, MemberError};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum HeartbeatError {
@@ -23,7 +23,7 @@ impl HeartbeatError {
     }
 }
 
-impl<T> Turn<'_, T> {
+impl<T> GroupContext<'_, T> {
     pub fn heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
         let instance_id = request.group_instance_id.as_deref();
         self.group.check_member(&request.member_id, instance_id).map_err(HeartbeatError::Member)?;
@@ -31,9 +31,9 @@ impl<T> Turn<'_, T> {
             return Err(HeartbeatError::IllegalGeneration);
         }
         self.extend_session(&request.member_id);
-        match self.group.phase {
-            Phase::PreparingRebalance { .. } => Err(HeartbeatError::RebalanceInProgress),
-            Phase::Empty | Phase::CompletingRebalance | Phase::Stable => Ok(()),
+        match self.group.state {
+            ClassicState::PreparingRebalance { .. } => Err(HeartbeatError::RebalanceInProgress),
+            ClassicState::Empty | ClassicState::CompletingRebalance | ClassicState::Stable => Ok(()),
         }
     }
 }

@@ -8,10 +8,10 @@ use protocol::ErrorCode;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::join_group_response::JoinGroupResponse;
 
-use super::Turn;
-use super::group::{MemberError, Phase};
+use super::GroupContext;
+use super::group::{ClassicState, MemberError};
 use super::member::{Member, Protocol};
-use crate::group::{Caller, GroupAnswer, Timer};
+use crate::group::{Caller, GroupResponse, Timer};
 
 /// From this version on a client without a member id is given one, and joins with it (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
@@ -46,13 +46,13 @@ impl JoinError {
     }
 }
 
-impl<T> Turn<'_, T> {
-    pub fn join_group(&mut self, caller: &Caller, request: JoinGroupRequest, ticket: T) {
+impl<T> GroupContext<'_, T> {
+    pub fn join_group(&mut self, caller: &Caller, request: JoinGroupRequest, handle: T) {
         let echoed = request.member_id.clone();
         let checked = self.check_join(&request);
         let (error, member_id) = match checked {
-            Ok(()) if request.member_id.is_empty() => return self.join_new_member(caller, request, ticket),
-            Ok(()) => return self.join_known_member(caller, request, ticket),
+            Ok(()) if request.member_id.is_empty() => return self.join_new_member(caller, request, handle),
+            Ok(()) => return self.join_known_member(caller, request, handle),
             Err(JoinError::GroupFull) => {
                 self.remove_member(&request.member_id);
                 (JoinError::GroupFull, "")
@@ -61,11 +61,11 @@ impl<T> Turn<'_, T> {
             Err(JoinError::PendingMemberIsStatic) => (JoinError::PendingMemberIsStatic, ""),
             Err(error) => (error, &*echoed),
         };
-        self.answer_join_error(ticket, member_id, error.error_code());
+        self.fail_join(handle, member_id, error.error_code());
     }
 
     fn check_join(&self, request: &JoinGroupRequest) -> Result<(), JoinError> {
-        if !self.has_room_for(&request.member_id) {
+        if !self.has_capacity_for(&request.member_id) {
             return Err(JoinError::GroupFull);
         }
         if !self.group.supports_protocols(&request.protocol_type, &request.protocols) {
@@ -83,70 +83,70 @@ impl<T> Turn<'_, T> {
     }
 
     /// While members join again, the first to join are the ones that stay.
-    fn has_room_for(&self, member_id: &str) -> bool {
+    fn has_capacity_for(&self, member_id: &str) -> bool {
         let member = self.group.members.get(member_id);
-        match self.group.phase {
-            Phase::Empty => true,
-            Phase::PreparingRebalance { .. } => {
+        match self.group.state {
+            ClassicState::Empty => true,
+            ClassicState::PreparingRebalance { .. } => {
                 member.is_some_and(|member| member.awaiting_join.is_some())
                     || self.group.awaiting_join_count() < self.config.members_max
             }
-            Phase::CompletingRebalance | Phase::Stable => {
+            ClassicState::CompletingRebalance | ClassicState::Stable => {
                 member.is_some() || self.group.members.len() < self.config.members_max
             }
         }
     }
 
-    fn join_new_member(&mut self, caller: &Caller, request: JoinGroupRequest, ticket: T) {
+    fn join_new_member(&mut self, caller: &Caller, request: JoinGroupRequest, handle: T) {
         let instance_id = request.group_instance_id.as_deref();
         let member_id = format!("{}-{}", instance_id.unwrap_or(&caller.client_id), text_of(random_uuid(self.rng)));
         if member_id.len() > protocol::STRING_BYTES_MAX {
-            return self.answer_join_error(ticket, "", JoinError::MemberIdTooLong.error_code());
+            return self.fail_join(handle, "", JoinError::MemberIdTooLong.error_code());
         }
         let member_id: Arc<str> = Arc::from(member_id);
         let known = instance_id.and_then(|instance_id| self.group.static_member(instance_id)).cloned();
         if let Some(old_id) = known {
-            return self.rejoin_static_member(caller, request, ticket, &old_id, member_id);
+            return self.rejoin_static_member(caller, request, handle, &old_id, member_id);
         }
         if instance_id.is_some() || caller.version < MEMBER_ID_REQUIRED_VERSION {
-            return self.add_member(caller, request, ticket, member_id);
+            return self.add_member(caller, request, handle, member_id);
         }
         if self.group.pending_joins.len() >= PENDING_JOINS_MAX {
-            return self.answer_join_error(ticket, "", JoinError::TooManyPending.error_code());
+            return self.fail_join(handle, "", JoinError::TooManyPending.error_code());
         }
         let timeout = super::member::millis(request.session_timeout_ms);
         self.timers.set(Timer::Session(self.group.id.clone(), member_id.clone()), self.now.at + timeout);
-        self.answer_join_error(ticket, &member_id, ErrorCode::MemberIdRequired);
+        self.fail_join(handle, &member_id, ErrorCode::MemberIdRequired);
         self.group.pending_joins.insert(member_id);
     }
 
-    fn join_known_member(&mut self, caller: &Caller, request: JoinGroupRequest, ticket: T) {
+    fn join_known_member(&mut self, caller: &Caller, request: JoinGroupRequest, handle: T) {
         let member_id: Arc<str> = Arc::from(request.member_id.as_str());
         if self.group.pending_joins.contains(&member_id) {
-            return self.add_member(caller, request, ticket, member_id);
+            return self.add_member(caller, request, handle, member_id);
         }
         let is_leader = self.group.is_leader(&member_id);
         let member = &self.group.members[&member_id];
-        let phase = self.group.phase.name();
+        let state = self.group.state.name();
         let reason = if member.matches(&request.protocols) { "joining" } else { "updating metadata" };
-        let why = format!("member {member_id} is {reason} during {phase}; client reason: {}", reason_of(&request));
-        let changes_nothing = match self.group.phase {
+        let why = format!("member {member_id} is {reason} during {state}; client reason: {}", reason_of(&request));
+        let changes_nothing = match self.group.state {
             // The answer to an earlier join may have been lost.
-            Phase::CompletingRebalance => member.matches(&request.protocols),
+            ClassicState::CompletingRebalance => member.matches(&request.protocols),
             // A leader that joins wants a new assignment: it may know of more partitions.
-            Phase::Stable => !is_leader && member.matches(&request.protocols),
-            Phase::Empty | Phase::PreparingRebalance { .. } => false,
+            ClassicState::Stable => !is_leader && member.matches(&request.protocols),
+            ClassicState::Empty | ClassicState::PreparingRebalance { .. } => false,
         };
         if changes_nothing {
             let answer = self.group.joined(&member_id, is_leader);
-            return self.step.answer(ticket, GroupAnswer::JoinGroup(answer));
+            return self.step.respond(handle, GroupResponse::JoinGroup(answer));
         }
-        self.update_member(&member_id, request, Some(ticket));
+        self.update_member(&member_id, request, Some(handle));
         self.rebalance_or_complete_join(&why);
     }
 
-    fn add_member(&mut self, caller: &Caller, request: JoinGroupRequest, ticket: T, member_id: Arc<str>) {
-        if matches!(self.group.phase, Phase::PreparingRebalance { from_empty: true, .. }) {
+    fn add_member(&mut self, caller: &Caller, request: JoinGroupRequest, handle: T, member_id: Arc<str>) {
+        if matches!(self.group.state, ClassicState::PreparingRebalance { from_empty: true, .. }) {
             self.group.member_added = true;
         }
         let why = format!(
@@ -163,7 +163,7 @@ impl<T> Turn<'_, T> {
             session_timeout_ms: request.session_timeout_ms,
             protocols: protocols_of(request.protocols),
             assignment: Default::default(),
-            awaiting_join: Some(ticket),
+            awaiting_join: Some(handle),
             awaiting_sync: None,
             is_new: true,
         };
@@ -178,13 +178,13 @@ impl<T> Turn<'_, T> {
         &mut self,
         caller: &Caller,
         request: JoinGroupRequest,
-        ticket: T,
+        handle: T,
         old_id: &Arc<str>,
         new_id: Arc<str>,
     ) {
         let leader_before = self.group.leader.clone();
         let (join, sync) = self.group.replace_static_member(old_id, new_id.clone());
-        if let Some(ticket) = join {
+        if let Some(handle) = join {
             let error_code = ErrorCode::FencedInstanceId.code();
             let fenced = JoinGroupResponse {
                 error_code,
@@ -192,37 +192,37 @@ impl<T> Turn<'_, T> {
                 protocol_name: None,
                 ..Default::default()
             };
-            self.step.answer(ticket, GroupAnswer::JoinGroup(fenced));
+            self.step.respond(handle, GroupResponse::JoinGroup(fenced));
         }
-        if let Some(ticket) = sync {
-            self.answer_sync_error(ticket, ErrorCode::FencedInstanceId);
+        if let Some(handle) = sync {
+            self.fail_sync(handle, ErrorCode::FencedInstanceId);
         }
         self.cancel_session(old_id);
         self.extend_session(&new_id);
         let why = format!("static member {new_id} took the place of {old_id}; client reason: {}", reason_of(&request));
-        match self.group.phase {
-            Phase::Stable => {
+        match self.group.state {
+            ClassicState::Stable => {
                 self.update_member(&new_id, request, None);
                 if self.group.select_protocol() == self.group.protocol_name {
-                    self.keep_generation(caller, ticket, &new_id, leader_before);
+                    self.keep_generation(caller, handle, &new_id, leader_before);
                 } else {
-                    self.await_join(&new_id, ticket);
+                    self.await_join(&new_id, handle);
                     self.prepare_rebalance(&why);
                 }
             }
-            Phase::CompletingRebalance => {
-                self.update_member(&new_id, request, Some(ticket));
+            ClassicState::CompletingRebalance => {
+                self.update_member(&new_id, request, Some(handle));
                 self.prepare_rebalance(&why);
             }
-            Phase::Empty | Phase::PreparingRebalance { .. } => {
-                self.update_member(&new_id, request, Some(ticket));
-                self.complete_join_if_all_are_there();
+            ClassicState::Empty | ClassicState::PreparingRebalance { .. } => {
+                self.update_member(&new_id, request, Some(handle));
+                self.try_complete_join();
             }
         }
     }
 
     /// Answers a static member that has returned. Only the log has to learn the new id.
-    fn keep_generation(&mut self, caller: &Caller, ticket: T, member_id: &str, leader_before: Option<Arc<str>>) {
+    fn keep_generation(&mut self, caller: &Caller, handle: T, member_id: &str, leader_before: Option<Arc<str>>) {
         let members = self.group.members.values();
         let assignments = members.map(|member| (member.id.clone(), member.assignment.clone())).collect();
         self.step.record(self.group.to_record(&assignments));
@@ -235,25 +235,25 @@ impl<T> Turn<'_, T> {
             // An older client that learned that it leads would compute an assignment that nobody waits for.
             answer.leader = leader_before.as_deref().unwrap_or_default().to_owned();
         }
-        self.step.answer(ticket, GroupAnswer::JoinGroup(answer));
+        self.step.respond(handle, GroupResponse::JoinGroup(answer));
     }
 
-    fn update_member(&mut self, member_id: &str, request: JoinGroupRequest, ticket: Option<T>) {
+    fn update_member(&mut self, member_id: &str, request: JoinGroupRequest, handle: Option<T>) {
         let member = self.group.members.get_mut(member_id).expect("the caller has found it");
         member.protocols = protocols_of(request.protocols);
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
-        if let Some(ticket) = ticket {
-            self.await_join(member_id, ticket);
+        if let Some(handle) = handle {
+            self.await_join(member_id, handle);
         }
     }
 
     /// Lets a member wait for the rebalance. If an earlier join of the member waits, it gets an error; Kafka never
     /// answers it.
-    fn await_join(&mut self, member_id: &str, ticket: T) {
+    fn await_join(&mut self, member_id: &str, handle: T) {
         let member = self.group.members.get_mut(member_id).expect("the caller has found it");
-        if let Some(before) = member.awaiting_join.replace(ticket) {
-            self.answer_join_error(before, member_id, ErrorCode::RebalanceInProgress);
+        if let Some(before) = member.awaiting_join.replace(handle) {
+            self.fail_join(before, member_id, ErrorCode::RebalanceInProgress);
         }
     }
 }

@@ -4,21 +4,21 @@ use protocol::ErrorCode;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
 
-use super::Turn;
-use super::group::{MemberError, Phase};
+use super::GroupContext;
+use super::group::{ClassicState, MemberError};
 
-impl<T> Turn<'_, T> {
+impl<T> GroupContext<'_, T> {
     pub fn leave_group(&mut self, members: &[MemberIdentity]) -> Vec<MemberResponse> {
         let left: Vec<MemberResponse> = members.iter().map(|member| left(member, self.leave(member))).collect();
         let gone = left.iter().filter(|member| member.error_code == ErrorCode::None.code());
         let gone: Vec<&str> = gone.map(|member| member.member_id.as_str()).collect();
         if !gone.is_empty() {
-            match self.group.phase {
-                Phase::CompletingRebalance | Phase::Stable => {
+            match self.group.state {
+                ClassicState::CompletingRebalance | ClassicState::Stable => {
                     self.prepare_rebalance(&format!("explicit LeaveGroup request for {gone:?} members"));
                 }
-                Phase::PreparingRebalance { .. } => self.complete_join_if_all_are_there(),
-                Phase::Empty => {}
+                ClassicState::PreparingRebalance { .. } => self.try_complete_join(),
+                ClassicState::Empty => {}
             }
         }
         left

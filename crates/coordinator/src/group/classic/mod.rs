@@ -12,8 +12,8 @@ mod rebalance;
 mod replay;
 mod sync_group;
 
-pub(crate) use group::{CONSUMER, Group, MemberError, Phase};
-pub(crate) use group_context::Turn;
+pub(crate) use group::{CONSUMER, ClassicGroup, ClassicState, MemberError};
+pub(crate) use group_context::GroupContext;
 pub(crate) use heartbeat::HeartbeatError;
 pub(crate) use join_group::{MEMBER_ID_REQUIRED_VERSION, random_uuid};
 pub(crate) use leave_group::left;

@@ -8,22 +8,22 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 
-use super::Turn;
-use super::group::{Group, InitialDelay, Phase};
-use crate::group::{GroupAnswer, Timer};
+use super::GroupContext;
+use super::group::{ClassicGroup, ClassicState, InitialDelay};
+use crate::group::{GroupResponse, Timer};
 
-impl<T> Turn<'_, T> {
+impl<T> GroupContext<'_, T> {
     /// A member has come, gone or changed.
     pub fn rebalance_or_complete_join(&mut self, reason: &str) {
-        if self.group.phase.is_preparing() {
-            self.complete_join_if_all_are_there();
+        if self.group.state.is_preparing() {
+            self.try_complete_join();
         } else {
             self.prepare_rebalance(reason);
         }
     }
 
-    pub fn complete_join_if_all_are_there(&mut self) {
-        let waits = matches!(self.group.phase, Phase::PreparingRebalance { from_empty: false, .. });
+    pub fn try_complete_join(&mut self) {
+        let waits = matches!(self.group.state, ClassicState::PreparingRebalance { from_empty: false, .. });
         if waits && self.group.has_all_members_joined() {
             self.complete_join();
         }
@@ -31,7 +31,7 @@ impl<T> Turn<'_, T> {
 
     /// Calls all members to join again.
     pub fn prepare_rebalance(&mut self, reason: &str) {
-        if self.group.phase == Phase::CompletingRebalance {
+        if self.group.state == ClassicState::CompletingRebalance {
             self.discard_assignment();
         }
         self.group.unsynced.clear();
@@ -39,16 +39,16 @@ impl<T> Turn<'_, T> {
         tracing::info!(
             group = &*self.group.id,
             generation = self.group.generation,
-            phase = self.group.phase.name(),
+            phase = self.group.state.name(),
             "preparing to rebalance: {reason}"
         );
-        if self.group.phase == Phase::Empty {
+        if self.group.state == ClassicState::Empty {
             let delay = self.config.initial_rebalance_delay;
             let remaining = self.group.rebalance_timeout().saturating_sub(delay);
             self.set_join_timer(delay);
             self.await_first_members(delay, remaining);
         } else {
-            self.enter(Phase::PreparingRebalance { from_empty: false, initial: None });
+            self.enter(ClassicState::PreparingRebalance { from_empty: false, initial: None });
             if self.group.has_all_members_joined() {
                 self.complete_join();
             } else {
@@ -59,16 +59,16 @@ impl<T> Turn<'_, T> {
 
     /// The time to join is up.
     pub fn join_timer(&mut self) {
-        match self.group.phase {
-            Phase::PreparingRebalance { initial: Some(initial), .. } => self.initial_delay_passed(initial),
-            Phase::PreparingRebalance { initial: None, .. } => self.complete_join(),
-            Phase::Empty | Phase::CompletingRebalance | Phase::Stable => {}
+        match self.group.state {
+            ClassicState::PreparingRebalance { initial: Some(initial), .. } => self.initial_delay_passed(initial),
+            ClassicState::PreparingRebalance { initial: None, .. } => self.complete_join(),
+            ClassicState::Empty | ClassicState::CompletingRebalance | ClassicState::Stable => {}
         }
     }
 
     /// The time to ask for an assignment is up: members that have not asked are removed.
     pub fn sync_timer(&mut self) {
-        let asked_for = matches!(self.group.phase, Phase::CompletingRebalance | Phase::Stable);
+        let asked_for = matches!(self.group.state, ClassicState::CompletingRebalance | ClassicState::Stable);
         if !asked_for || self.group.unsynced.is_empty() {
             return;
         }
@@ -93,7 +93,7 @@ impl<T> Turn<'_, T> {
         }
         tracing::info!(group = &*self.group.id, member = member_id, "the member's session has expired");
         self.remove_member(member_id);
-        if matches!(self.group.phase, Phase::Stable | Phase::CompletingRebalance) {
+        if matches!(self.group.state, ClassicState::Stable | ClassicState::CompletingRebalance) {
             self.prepare_rebalance(&format!("removing member {member_id} on heartbeat expiration."));
         } else {
             self.complete_join_if_last_was_missing();
@@ -102,14 +102,14 @@ impl<T> Turn<'_, T> {
 
     /// Ends the join if only the removed member was missing. Kafka does not spare a new group's initial delay here.
     fn complete_join_if_last_was_missing(&mut self) {
-        if self.group.phase.is_preparing() && self.group.has_all_members_joined() {
+        if self.group.state.is_preparing() && self.group.has_all_members_joined() {
             self.complete_join();
         }
     }
 
     /// The log has refused the assignment. Members that waited for it got an error, and join again.
     pub fn assignment_refused(&mut self) {
-        if self.group.phase == Phase::CompletingRebalance {
+        if self.group.state == ClassicState::CompletingRebalance {
             self.prepare_rebalance("the assignment could not be stored");
         }
     }
@@ -126,7 +126,7 @@ impl<T> Turn<'_, T> {
 
     fn await_first_members(&mut self, delay: Duration, remaining: Duration) {
         let initial = InitialDelay { delay, remaining };
-        self.enter(Phase::PreparingRebalance { from_empty: true, initial: Some(initial) });
+        self.enter(ClassicState::PreparingRebalance { from_empty: true, initial: Some(initial) });
     }
 
     fn complete_join(&mut self) {
@@ -137,19 +137,19 @@ impl<T> Turn<'_, T> {
             tracing::warn!(group = &*self.group.id, "could not complete the rebalance because no member joined again");
             let timeout = self.group.rebalance_timeout();
             self.set_join_timer(timeout);
-            if let Phase::PreparingRebalance { initial, .. } = &mut self.group.phase {
+            if let ClassicState::PreparingRebalance { initial, .. } = &mut self.group.state {
                 *initial = None;
             }
             return;
         }
         self.group.begin_generation(self.now.wall_ms);
         let (group, generation) = (&*self.group.id, self.group.generation);
-        if self.group.phase == Phase::Empty {
+        if self.group.state == ClassicState::Empty {
             tracing::info!(group, generation, "the group is empty");
             self.step.record(self.group.to_record(&Default::default()));
         } else {
             tracing::info!(group, generation, members = self.group.members.len(), "stabilized the group");
-            self.answer_joins();
+            self.respond_to_joins();
             let timeout = self.group.rebalance_timeout();
             self.timers.set(Timer::Sync(self.group.id.clone()), self.now.at + timeout);
         }
@@ -179,14 +179,14 @@ impl<T> Turn<'_, T> {
     }
 
     /// Answers all joins with the generation. Only the leader is told who is in it.
-    fn answer_joins(&mut self) {
+    fn respond_to_joins(&mut self) {
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let is_leader = self.group.is_leader(&member_id);
             let answer = self.group.joined(&member_id, is_leader);
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
             member.is_new = false;
-            if let Some(ticket) = member.awaiting_join.take() {
-                self.step.answer(ticket, GroupAnswer::JoinGroup(answer));
+            if let Some(handle) = member.awaiting_join.take() {
+                self.step.respond(handle, GroupResponse::JoinGroup(answer));
             }
             self.extend_session(&member_id);
             self.group.unsynced.insert(member_id);
@@ -198,15 +198,15 @@ impl<T> Turn<'_, T> {
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
             member.assignment = Bytes::new();
-            if let Some(ticket) = member.awaiting_sync.take() {
-                self.answer_sync_error(ticket, ErrorCode::RebalanceInProgress);
+            if let Some(handle) = member.awaiting_sync.take() {
+                self.fail_sync(handle, ErrorCode::RebalanceInProgress);
                 self.extend_session(&member_id);
             }
         }
     }
 
-    fn enter(&mut self, phase: Phase) {
-        self.group.enter(phase, self.now.wall_ms);
+    fn enter(&mut self, state: ClassicState) {
+        self.group.enter(state, self.now.wall_ms);
     }
 
     fn set_join_timer(&mut self, timeout: Duration) {
@@ -214,7 +214,7 @@ impl<T> Turn<'_, T> {
     }
 }
 
-impl<T> Group<T> {
+impl<T> ClassicGroup<T> {
     /// The answer to a member of this generation.
     pub fn joined(&self, member_id: &str, with_members: bool) -> JoinGroupResponse {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();

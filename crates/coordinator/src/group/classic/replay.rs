@@ -4,11 +4,11 @@
 use bytes::Bytes;
 use protocol::group_metadata_value::GroupMetadataValue;
 
-use super::group::{Group, Phase};
+use super::group::{ClassicGroup, ClassicState};
 
-impl<T> Group<T> {
+impl<T> ClassicGroup<T> {
     pub fn confirm(&mut self, value: &GroupMetadataValue) {
-        let completes = self.phase == Phase::CompletingRebalance
+        let completes = self.state == ClassicState::CompletingRebalance
             && self.generation == value.generation
             && !value.members.is_empty();
         if !completes {
@@ -20,6 +20,6 @@ impl<T> Group<T> {
                 member.assignment = written.assignment.clone();
             }
         }
-        self.phase = Phase::Stable;
+        self.state = ClassicState::Stable;
     }
 }

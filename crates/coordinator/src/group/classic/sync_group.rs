@@ -8,9 +8,9 @@ use protocol::ErrorCode;
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::sync_group_response::SyncGroupResponse;
 
-use super::Turn;
-use super::group::{MemberError, Phase};
-use crate::group::{GroupAnswer, Timer};
+use super::GroupContext;
+use super::group::{ClassicState, MemberError};
+use crate::group::{GroupResponse, Timer};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SyncError {
@@ -31,20 +31,20 @@ impl SyncError {
     }
 }
 
-impl<T> Turn<'_, T> {
-    pub fn sync_group(&mut self, request: SyncGroupRequest, ticket: T) {
+impl<T> GroupContext<'_, T> {
+    pub fn sync_group(&mut self, request: SyncGroupRequest, handle: T) {
         if let Err(error) = self.check_sync(&request) {
-            return self.answer_sync_error(ticket, error.error_code());
+            return self.fail_sync(handle, error.error_code());
         }
         self.has_synced(&request.member_id);
-        if self.group.phase == Phase::Stable {
+        if self.group.state == ClassicState::Stable {
             let member = &self.group.members[&*request.member_id];
             let answer = self.synced(member.assignment.clone());
-            return self.step.answer(ticket, answer);
+            return self.step.respond(handle, answer);
         }
         let member = self.group.members.get_mut(&*request.member_id).expect("it has been checked");
-        if let Some(before) = member.awaiting_sync.replace(ticket) {
-            self.answer_sync_error(before, ErrorCode::RebalanceInProgress);
+        if let Some(before) = member.awaiting_sync.replace(handle) {
+            self.fail_sync(before, ErrorCode::RebalanceInProgress);
         }
         if self.group.is_leader(&request.member_id) {
             self.assign(request.assignments);
@@ -52,7 +52,7 @@ impl<T> Turn<'_, T> {
     }
 
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<(), SyncError> {
-        if self.group.phase == Phase::Empty {
+        if self.group.state == ClassicState::Empty {
             return Err(SyncError::Member(MemberError::UnknownMemberId));
         }
         let instance_id = request.group_instance_id.as_deref();
@@ -65,7 +65,7 @@ impl<T> Turn<'_, T> {
         {
             return Err(SyncError::InconsistentProtocol);
         }
-        if self.group.phase.is_preparing() { Err(SyncError::RebalanceInProgress) } else { Ok(()) }
+        if self.group.state.is_preparing() { Err(SyncError::RebalanceInProgress) } else { Ok(()) }
     }
 
     fn has_synced(&mut self, member_id: &str) {
@@ -80,18 +80,18 @@ impl<T> Turn<'_, T> {
         let assigned = assigned.into_iter().map(|part| (Arc::from(part.member_id), part.assignment));
         let assignments: BTreeMap<Arc<str>, Bytes> = assigned.collect();
         self.step.record(self.group.to_record(&assignments));
-        self.group.phase_since_ms = Some(self.now.wall_ms); // The record still has the time of the last phase.
+        self.group.state_since_ms = Some(self.now.wall_ms); // The record still has the time of the last phase.
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
-            let Some(ticket) = member.awaiting_sync.take() else { continue };
+            let Some(handle) = member.awaiting_sync.take() else { continue };
             let answer = self.synced(assignments.get(&member_id).cloned().unwrap_or_default());
-            self.step.answer(ticket, answer);
+            self.step.respond(handle, answer);
             self.extend_session(&member_id);
         }
     }
 
-    fn synced(&self, assignment: Bytes) -> GroupAnswer {
-        GroupAnswer::SyncGroup(SyncGroupResponse {
+    fn synced(&self, assignment: Bytes) -> GroupResponse {
+        GroupResponse::SyncGroup(SyncGroupResponse {
             protocol_type: self.group.protocol_type.clone(),
             protocol_name: self.group.protocol_name.clone(),
             assignment,

@@ -4,7 +4,7 @@ use machine::Step;
 
 use super::ConsumerGroup;
 use super::record::ConsumerChange;
-use crate::group::{Group, GroupRecord, Groups};
+use crate::group::{ClassicGroup, GroupRecord, Groups};
 
 impl ConsumerGroup {
     pub fn delete(&self, group_id: &str) -> Vec<GroupRecord> {
@@ -17,22 +17,22 @@ impl ConsumerGroup {
     pub(super) fn end(&self) -> Vec<ConsumerChange> {
         let of_members = |end: fn(String) -> ConsumerChange| self.members.keys().map(move |id| end(id.to_string()));
         let patterns = self.patterns.keys().map(|pattern| pattern.to_string());
-        let progress = of_members(|member_id| ConsumerChange::Progress { member_id, value: None });
+        let current = of_members(|member_id| ConsumerChange::CurrentAssignment { member_id, value: None });
         let targets = of_members(|member_id| ConsumerChange::Target { member_id, value: None });
         let members = of_members(|member_id| ConsumerChange::Member { member_id, value: None });
         let patterns = patterns.map(|pattern| ConsumerChange::Pattern { pattern, value: None });
         let targets = targets.chain([ConsumerChange::TargetEpoch(None)]);
-        progress.chain(targets).chain(members).chain(patterns).chain([ConsumerChange::Group(None)]).collect()
+        current.chain(targets).chain(members).chain(patterns).chain([ConsumerChange::Group(None)]).collect()
     }
 }
 
 impl<T> Groups<T> {
     /// Lets a client of the classic protocol join: a consumer or streams group without members becomes a classic one,
     /// and keeps its offsets.
-    pub fn make_way_for_classic(&self, group_id: &str, now_ms: i64, step: &mut Step<Self>) {
+    pub fn convert_empty_to_classic(&self, group_id: &str, now_ms: i64, step: &mut Step<Self>) {
         if let Some(group) = self.consumers.get(group_id).filter(|group| group.members.is_empty()) {
             group.delete(group_id).into_iter().for_each(|record| step.record(record));
-            let classic = Group::<T>::new(group_id.into(), now_ms);
+            let classic = ClassicGroup::<T>::new(group_id.into(), now_ms);
             step.record(classic.to_record(&Default::default()));
         } else if self.streams.get(group_id).is_some_and(|group| group.members.is_empty()) {
             self.delete_group(group_id, step);

@@ -31,7 +31,7 @@ impl<T> Groups<T> {
         let default = self.config.of_consumer_group(&self.image, group_id).default_assignor();
         DescribedGroup {
             group_id: group_id.to_owned(),
-            group_state: group.phase().name().to_owned(),
+            group_state: group.state().name().to_owned(),
             group_epoch: group.epoch,
             assignment_epoch: group.assignment_epoch,
             assignor_name: group.assignor(default).name().to_owned(),
@@ -43,14 +43,14 @@ impl<T> Groups<T> {
 
 impl ConsumerGroup {
     fn describe(&self, member_id: &str, member: &Member, image: &Image) -> DescribedMember {
-        let (metadata, progress) = (&member.metadata, &member.progress);
-        let mut held: Vec<&Partition> = progress.assigned.keys().chain(progress.revoking.keys()).collect();
+        let (metadata, current) = (&member.metadata, &member.current);
+        let mut held: Vec<&Partition> = current.assigned.keys().chain(current.revoking.keys()).collect();
         held.sort();
         DescribedMember {
             member_id: member_id.to_owned(),
             instance_id: metadata.instance_id.clone(),
             rack_id: metadata.rack_id.clone(),
-            member_epoch: progress.epoch,
+            member_epoch: current.epoch,
             client_id: metadata.client_id.clone(),
             client_host: metadata.client_host.clone(),
             subscribed_topic_names: metadata.subscribed_topic_names.clone(),

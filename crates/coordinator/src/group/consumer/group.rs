@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use metadata::Tree;
 
-use super::member::{Member, Partition, Partitions, Progress};
+use super::member::{CurrentAssignment, Member, Partition, Partitions};
 use super::record::ConsumerChange;
-use crate::group::modern::{MemberState, Roster};
+use crate::group::modern::{MemberState, Members};
 
 /// A clone costs nearly nothing: each heartbeat that changes a large group makes one.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,36 +16,36 @@ pub(crate) struct ConsumerGroup {
     pub epoch: i32,
     /// The hash of the topics that the members subscribe to, as they were at `epoch`. 0 if none exists.
     pub metadata_hash: u64,
-    pub members: Roster<Member>,
+    pub members: Members<Member>,
     /// The epoch that the target was computed for. assignment_epoch <= epoch
     pub assignment_epoch: i32,
     /// When the target was computed; 0 if the next one need not wait.
     pub assignment_ms: i64,
     targets: Tree<Arc<str>, Arc<Partitions>>,
-    pub patterns: BTreeMap<Box<str>, Arc<Resolved>>,
+    pub patterns: BTreeMap<Box<str>, Arc<ResolvedPattern>>,
 }
 
 /// The topics that matched a pattern at the last look.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedPattern {
     pub topics: BTreeSet<Box<str>>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum ConsumerPhase {
+pub(crate) enum ConsumerGroupState {
     Assigning,
     Empty,
     Reconciling,
     Stable,
 }
 
-impl ConsumerPhase {
+impl ConsumerGroupState {
     pub fn name(self) -> &'static str {
         match self {
-            ConsumerPhase::Assigning => "Assigning",
-            ConsumerPhase::Empty => "Empty",
-            ConsumerPhase::Reconciling => "Reconciling",
-            ConsumerPhase::Stable => "Stable",
+            ConsumerGroupState::Assigning => "Assigning",
+            ConsumerGroupState::Empty => "Empty",
+            ConsumerGroupState::Reconciling => "Reconciling",
+            ConsumerGroupState::Stable => "Stable",
         }
     }
 }
@@ -55,7 +55,7 @@ impl Default for ConsumerGroup {
         ConsumerGroup {
             epoch: 1, // The first member so gets epoch 2 (KAFKA-20268).
             metadata_hash: 0,
-            members: Roster::default(),
+            members: Members::default(),
             assignment_epoch: 0,
             assignment_ms: 0,
             targets: Tree::default(),
@@ -65,14 +65,15 @@ impl Default for ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    pub fn phase(&self) -> ConsumerPhase {
-        let is_there =
-            |progress: &Progress| progress.state == MemberState::Stable && progress.epoch == self.assignment_epoch;
+    pub fn state(&self) -> ConsumerGroupState {
+        let is_there = |current: &CurrentAssignment| {
+            current.state == MemberState::Stable && current.epoch == self.assignment_epoch
+        };
         match () {
-            () if self.members.is_empty() => ConsumerPhase::Empty,
-            () if self.epoch > self.assignment_epoch => ConsumerPhase::Assigning,
-            () if self.members.values().all(|member| is_there(&member.progress)) => ConsumerPhase::Stable,
-            () => ConsumerPhase::Reconciling,
+            () if self.members.is_empty() => ConsumerGroupState::Empty,
+            () if self.epoch > self.assignment_epoch => ConsumerGroupState::Assigning,
+            () if self.members.values().all(|member| is_there(&member.current)) => ConsumerGroupState::Stable,
+            () => ConsumerGroupState::Reconciling,
         }
     }
 
@@ -83,7 +84,7 @@ impl ConsumerGroup {
 
     /// Whether another member has the partition, or has not confirmed that it gave it up.
     pub fn is_taken(&self, partition: &Partition, but_for: &str) -> bool {
-        self.members.iter().any(|(id, member)| **id != *but_for && member.progress.holds(partition))
+        self.members.iter().any(|(id, member)| **id != *but_for && member.current.holds(partition))
     }
 
     /// The names of the topics that a member subscribes to, even if they do not exist.
@@ -114,16 +115,16 @@ impl ConsumerGroup {
             ConsumerChange::Member { member_id, value: None } => self.members.remove(member_id),
             ConsumerChange::Pattern { pattern, value: Some(value) } => {
                 let topics = value.topics.iter().map(|topic| topic.as_str().into()).collect();
-                let resolved = Resolved { topics };
+                let resolved = ResolvedPattern { topics };
                 self.patterns.insert(pattern.as_str().into(), Arc::new(resolved));
             }
             ConsumerChange::Pattern { pattern, value: None } => _ = self.patterns.remove(pattern.as_str()),
-            ConsumerChange::Progress { member_id, value: Some(value) } => {
-                self.members.change(member_id, |member| member.progress = Progress::from_record(value));
+            ConsumerChange::CurrentAssignment { member_id, value: Some(value) } => {
+                self.members.change(member_id, |member| member.current = CurrentAssignment::from_record(value));
             }
-            ConsumerChange::Progress { member_id, value: None } => {
+            ConsumerChange::CurrentAssignment { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
-                    self.members.change(member_id, |member| member.progress = Progress::default());
+                    self.members.change(member_id, |member| member.current = CurrentAssignment::default());
                 }
             }
             ConsumerChange::Target { member_id, value: Some(value) } => {

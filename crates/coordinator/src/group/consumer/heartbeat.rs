@@ -13,13 +13,15 @@ use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataV
 
 use super::ConsumerGroup;
 use super::heartbeat_validation::{check, is_full, owned, random_member_id, refused};
-use super::member::{Assigned, Partitions, Progress, by_topic, pattern_of};
-use super::member_removal::forget_timers;
+use super::member::{AssignedPartitions, CurrentAssignment, Partitions, by_topic, pattern_of};
+use super::member_removal::cancel_timers;
 use super::record::ConsumerChange;
-use super::record_helpers::Draft;
-use crate::group::classic::Phase;
-use crate::group::modern::{AWAY, HeartbeatError, JOINS, LEAVES, MemberState, Sender, hash_topics};
-use crate::group::{Caller, GroupAnswer, GroupRecord, Groups, Timer};
+use super::record_helpers::GroupDraft;
+use crate::group::classic::ClassicState;
+use crate::group::modern::{
+    HeartbeatError, HeartbeatSender, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, hash_topics,
+};
+use crate::group::{Caller, GroupRecord, GroupResponse, Groups, Timer};
 use crate::planted_bugs::{Mutant, has};
 
 impl<T> Groups<T> {
@@ -27,7 +29,7 @@ impl<T> Groups<T> {
         &mut self,
         caller: &Caller,
         mut request: ConsumerGroupHeartbeatRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
@@ -36,14 +38,14 @@ impl<T> Groups<T> {
             request.member_id = random_member_id(&*self.rng);
         }
         let answer = checked.and_then(|()| match request.member_epoch {
-            LEAVES | AWAY => self.leave_consumer_group(&request, now, step),
-            _ => self.heartbeat_of_consumer(caller, &request, now, step),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.leave_consumer_group(&request, now, step),
+            _ => self.handle_consumer_heartbeat(caller, &request, now, step),
         });
         let answer = answer.unwrap_or_else(|error| refused(error, &request, self));
-        step.answer(ticket, GroupAnswer::ConsumerGroupHeartbeat(answer));
+        step.respond(handle, GroupResponse::ConsumerGroupHeartbeat(answer));
     }
 
-    fn heartbeat_of_consumer(
+    fn handle_consumer_heartbeat(
         &mut self,
         caller: &Caller,
         request: &ConsumerGroupHeartbeatRequest,
@@ -53,14 +55,14 @@ impl<T> Groups<T> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
         let config = self.config.of_consumer_group(&self.image, group_id);
         let group = self.consumers.get(group_id);
-        let is_of_another_kind = self.shares.contains(group_id) || self.streams.contains(group_id);
-        if group.is_none() && (request.member_epoch != JOINS || is_of_another_kind) {
+        let is_of_another_type = self.shares.contains(group_id) || self.streams.contains(group_id);
+        if group.is_none() && (request.member_epoch != JOIN_EPOCH || is_of_another_type) {
             return Err(HeartbeatError::GroupNotFound);
         }
-        let (owned, mut draft) = (owned(request), Draft::of(group_id, group));
+        let (owned, mut draft) = (owned(request), GroupDraft::of(group_id, group));
         let classic = self.groups.get_mut(group_id);
         let (was_classic, mut is_new) = (classic.is_some(), group.is_none());
-        if let Some(classic) = classic.filter(|classic| classic.phase != Phase::Empty) {
+        if let Some(classic) = classic.filter(|classic| classic.state != ClassicState::Empty) {
             draft.upgrade(classic, &config, &self.image, step)?;
             is_new = false;
         }
@@ -68,9 +70,9 @@ impl<T> Groups<T> {
         let sender = draft.sender(request, owned.as_ref(), config.members_max)?;
         let metadata = updated(draft.metadata_of(&sender, member_id), caller, request);
         draft.check_pattern(&metadata)?;
-        if let Sender::Returning(old_id) = &sender {
+        if let HeartbeatSender::Returning(old_id) = &sender {
             draft.replace_static_member(old_id, member_id);
-            forget_timers(&mut self.timers, group_id, old_id);
+            cancel_timers(&mut self.timers, group_id, old_id);
         }
         let is_news = draft.members.get(member_id).is_none_or(|member| member.metadata != metadata);
         // All members are asked, so only news are worth it.
@@ -83,7 +85,7 @@ impl<T> Groups<T> {
             draft.write_group(epoch, draft.metadata_hash);
         }
         draft.renew_target(&config, &self.image, now);
-        let before = group.and_then(|group| group.members.get(member_id)).map(|member| &member.progress.assigned);
+        let before = group.and_then(|group| group.members.get(member_id)).map(|member| &member.current.assigned);
         let assigned_before = before.cloned().unwrap_or_default();
         let moved = draft.reconcile(member_id, owned.as_ref(), changed.member, &self.image);
 
@@ -100,41 +102,42 @@ impl<T> Groups<T> {
         self.timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));
         self.timers.cancel(&Timer::ConsumerSync(group_id.clone(), member_id.clone()));
         let revocation = Timer::ConsumerRevocation(group_id.clone(), member_id.clone());
-        if member.progress.state != MemberState::Unrevoked {
+        if member.current.state != MemberState::Unrevoked {
             self.timers.cancel(&revocation);
         } else if moved {
             self.timers.set(revocation, now.at + member.rebalance_timeout());
         }
-        let tells = request.member_epoch == JOINS || is_full(request) || member.progress.assigned != assigned_before;
-        let is_unsaid = member.progress.assigned.is_empty() && has(Mutant::EmptyAssignmentUnsaid);
+        let tells =
+            request.member_epoch == JOIN_EPOCH || is_full(request) || member.current.assigned != assigned_before;
+        let is_unsaid = member.current.assigned.is_empty() && has(Mutant::EmptyAssignmentUnsaid);
         let answer = ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id.to_string()),
-            member_epoch: member.progress.epoch,
+            member_epoch: member.current.epoch,
             heartbeat_interval_ms: config.heartbeat_interval.as_millis() as i32,
-            assignment: (tells && !is_unsaid).then(|| assignment(&member.progress.assigned)),
+            assignment: (tells && !is_unsaid).then(|| assignment(&member.current.assigned)),
             ..Default::default()
         };
-        let is_unmatched = member.pattern().is_some_and(|pattern| !draft.patterns.contains_key(pattern));
+        let is_unresolved = member.pattern().is_some_and(|pattern| !draft.patterns.contains_key(pattern));
         let has_matched = !draft.patterns.is_empty();
         if was_classic {
             step.record(GroupRecord::GroupMetadata { group_id: group_id.to_string(), value: None });
         }
         draft.commit(step);
         self.stale.remove(&group_id);
-        self.note_patterns(&group_id, is_unmatched, has_matched, &caller.sight, now);
+        self.maybe_resolve_patterns(&group_id, is_unresolved, has_matched, &caller.visible_topics, now);
         Ok(answer)
     }
 }
 
 /// The effects of a member's new metadata.
-pub(super) struct Changed {
+pub(super) struct MemberChanges {
     /// The group needs another target.
     pub group: bool,
     /// The member may have partitions that it does not want any more. While its pattern is unmatched, it wants none.
     pub member: bool,
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Moves a static member that was away, and what it had, to the id of its new process.
     pub(super) fn replace_static_member(&mut self, old_id: &str, new_id: &str) {
         let (member, target) = (self.members[old_id].clone(), self.target(old_id));
@@ -142,12 +145,15 @@ impl Draft<'_> {
         let value = Some(member.metadata.clone());
         self.write(ConsumerChange::Member { member_id: new_id.to_owned(), value });
         self.write_target(new_id, &target);
-        self.write_progress(new_id, &Progress { epoch: JOINS, previous_epoch: 0, ..member.progress.clone() });
+        self.write_current_assignment(
+            new_id,
+            &CurrentAssignment { epoch: JOIN_EPOCH, previous_epoch: 0, ..member.current.clone() },
+        );
     }
 
     /// The stored metadata of the sender.
-    fn metadata_of(&self, sender: &Sender, member_id: &str) -> Option<&ConsumerGroupMemberMetadataValue> {
-        let id = if let Sender::Returning(old_id) = sender { &**old_id } else { member_id };
+    fn metadata_of(&self, sender: &HeartbeatSender, member_id: &str) -> Option<&ConsumerGroupMemberMetadataValue> {
+        let id = if let HeartbeatSender::Returning(old_id) = sender { &**old_id } else { member_id };
         self.members.get(id).map(|member| &member.metadata)
     }
 
@@ -158,10 +164,14 @@ impl Draft<'_> {
         invalid.map_or(Ok(()), |pattern| Err(HeartbeatError::InvalidPattern(pattern.to_owned())))
     }
 
-    pub(super) fn write_member(&mut self, member_id: &str, metadata: ConsumerGroupMemberMetadataValue) -> Changed {
+    pub(super) fn write_member(
+        &mut self,
+        member_id: &str,
+        metadata: ConsumerGroupMemberMetadataValue,
+    ) -> MemberChanges {
         let before = self.members.get(member_id).cloned();
         if before.as_ref().is_some_and(|member| member.metadata == metadata) {
-            return Changed { group: false, member: false };
+            return MemberChanges { group: false, member: false };
         }
         let before = before.unwrap_or_default();
         let names_changed = before.metadata.subscribed_topic_names != metadata.subscribed_topic_names;
@@ -169,8 +179,11 @@ impl Draft<'_> {
         let pattern_changed = before.pattern() != pattern;
         let is_settled = pattern.is_none_or(|pattern| self.patterns.contains_key(pattern));
         self.write(ConsumerChange::Member { member_id: member_id.to_owned(), value: Some(metadata) });
-        self.forget_unused_patterns();
-        Changed { group: names_changed || pattern_changed && is_settled, member: names_changed || pattern_changed }
+        self.remove_unused_patterns();
+        MemberChanges {
+            group: names_changed || pattern_changed && is_settled,
+            member: names_changed || pattern_changed,
+        }
     }
 
     /// Begins the next epoch if anything has changed that a target depends on. `is_stale`: the topics may have changed
@@ -192,7 +205,7 @@ impl Draft<'_> {
         image: &metadata::Image,
     ) -> bool {
         let member = self.members[member_id].clone();
-        let is_settled = member.progress.state == MemberState::Stable && member.progress.epoch == self.assignment_epoch;
+        let is_settled = member.current.state == MemberState::Stable && member.current.epoch == self.assignment_epoch;
         if is_settled && !subscription_changed {
             return false;
         }
@@ -200,8 +213,8 @@ impl Draft<'_> {
         let subscribed: BTreeSet<Uuid> = topics.iter().map(|topic| Uuid(topic.id.0)).collect();
         let mut wanted = Arc::unwrap_or_clone(self.target(member_id));
         wanted.retain(|(topic_id, _)| subscribed.contains(topic_id));
-        let next = self.next_progress(member_id, &wanted, &subscribed, owned, subscription_changed);
-        next.inspect(|next| self.write_progress(member_id, next)).is_some()
+        let next = self.next_assignment(member_id, &wanted, &subscribed, owned, subscription_changed);
+        next.inspect(|next| self.write_current_assignment(member_id, next)).is_some()
     }
 }
 
@@ -211,17 +224,17 @@ impl ConsumerGroup {
         request: &ConsumerGroupHeartbeatRequest,
         owned: Option<&Partitions>,
         members_max: usize,
-    ) -> Result<Sender, HeartbeatError> {
+    ) -> Result<HeartbeatSender, HeartbeatError> {
         let (member_id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
-        let joins = request.member_epoch == JOINS;
-        if self.members.len() >= members_max && self.members.needs_place(member_id, instance_id) {
+        let joins = request.member_epoch == JOIN_EPOCH;
+        if self.members.len() >= members_max && self.members.is_new_member(member_id, instance_id) {
             return Err(HeartbeatError::GroupFull { members_max });
         }
         let sender = self.members.sender(member_id, instance_id, joins)?;
-        let member = self.members.get(member_id).filter(|_| sender == Sender::Member && !joins);
-        match member.map(|member| &member.progress) {
-            Some(progress) if !progress.accepts(request.member_epoch, owned) => {
-                Err(HeartbeatError::FencedEpoch { current: progress.epoch, previous: progress.previous_epoch })
+        let member = self.members.get(member_id).filter(|_| sender == HeartbeatSender::Member && !joins);
+        match member.map(|member| &member.current) {
+            Some(current) if !current.accepts(request.member_epoch, owned) => {
+                Err(HeartbeatError::FencedEpoch { current: current.epoch, previous: current.previous_epoch })
             }
             _ => Ok(sender),
         }
@@ -232,7 +245,7 @@ impl ConsumerGroup {
     }
 }
 
-impl Progress {
+impl CurrentAssignment {
     /// Whether the member may name this epoch. The answer that raised it may have been lost: the epoch before counts
     /// while the member claims no more than it may own.
     fn accepts(&self, epoch: i32, owned: Option<&Partitions>) -> bool {
@@ -248,7 +261,7 @@ impl Progress {
 
 /// The metadata of a member that has said nothing yet. The message's own defaults are empty texts instead of null,
 /// which is right for the pattern only.
-pub(super) fn unsaid() -> ConsumerGroupMemberMetadataValue {
+pub(super) fn default_metadata() -> ConsumerGroupMemberMetadataValue {
     ConsumerGroupMemberMetadataValue {
         instance_id: None,
         rack_id: None,
@@ -265,7 +278,7 @@ fn updated(
     caller: &Caller,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupMemberMetadataValue {
-    let mut metadata = before.cloned().unwrap_or_else(unsaid);
+    let mut metadata = before.cloned().unwrap_or_else(default_metadata);
     metadata.classic_member_metadata = None;
     (metadata.client_id, metadata.client_host) = (caller.client_id.clone(), caller.host.clone());
     let take = |field: &mut Option<String>, news: &Option<String>| {
@@ -288,7 +301,7 @@ fn updated(
     metadata
 }
 
-fn assignment(assigned: &Assigned) -> Assignment {
+fn assignment(assigned: &AssignedPartitions) -> Assignment {
     let topics = by_topic(assigned.keys()).into_iter();
     let topics = topics.map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions, ..Default::default() });
     Assignment { topic_partitions: topics.collect(), ..Default::default() }

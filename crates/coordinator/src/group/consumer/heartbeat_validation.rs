@@ -9,7 +9,7 @@ use super::assignor::Assignor;
 use super::member::Partitions;
 use crate::group::Groups;
 use crate::group::classic::random_uuid;
-use crate::group::modern::{AWAY, GroupType, HeartbeatError, JOINS, LEAVES, RefusedHeartbeat};
+use crate::group::modern::{GroupType, HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, RefusedHeartbeat, STATIC_LEAVE_EPOCH};
 
 /// From this version on clients make their member ids themselves, and may subscribe by pattern.
 const CLIENT_MAKES_ID_VERSION: i16 = 1;
@@ -40,7 +40,7 @@ pub(super) fn check(
     assignors: &[Assignor],
 ) -> Result<(), HeartbeatError> {
     let epoch = request.member_epoch;
-    let names_itself = version >= CLIENT_MAKES_ID_VERSION || epoch > JOINS || epoch == LEAVES;
+    let names_itself = version >= CLIENT_MAKES_ID_VERSION || epoch > JOIN_EPOCH || epoch == LEAVE_EPOCH;
     let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
     let invalid = match () {
@@ -48,15 +48,15 @@ pub(super) fn check(
         () if request.group_id.is_empty() => "GroupId can't be empty.",
         () if request.instance_id.as_deref() == Some("") => "InstanceId can't be empty.",
         () if request.rack_id.as_deref() == Some("") => "RackId can't be empty.",
-        () if epoch == JOINS && request.rebalance_timeout_ms == -1 => {
+        () if epoch == JOIN_EPOCH && request.rebalance_timeout_ms == -1 => {
             "RebalanceTimeoutMs must be provided in first request."
         }
-        () if epoch == JOINS && !owns_nothing => "TopicPartitions must be empty when (re-)joining.",
-        () if epoch == JOINS && !subscribes => {
+        () if epoch == JOIN_EPOCH && !owns_nothing => "TopicPartitions must be empty when (re-)joining.",
+        () if epoch == JOIN_EPOCH && !subscribes => {
             "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
         }
-        () if epoch == AWAY && request.instance_id.is_none() => "InstanceId can't be null.",
-        () if epoch < AWAY => "MemberEpoch is invalid.",
+        () if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() => "InstanceId can't be null.",
+        () if epoch < STATIC_LEAVE_EPOCH => "MemberEpoch is invalid.",
         () => return request.server_assignor.as_deref().map_or(Ok(()), |name| check_assignor(name, assignors)),
     };
     Err(HeartbeatError::Invalid(invalid.to_owned()))
@@ -71,7 +71,7 @@ fn check_assignor(name: &str, assignors: &[Assignor]) -> Result<(), HeartbeatErr
     served.sort_unstable_by(|one, other| other.cmp(one));
     let served = served.join(", ");
     let message = format!("ServerAssignor {name} is not supported. Supported assignors: {served}.");
-    Err(HeartbeatError::AssignorNotServed(message))
+    Err(HeartbeatError::UnsupportedAssignor(message))
 }
 
 /// An id for a member that does not make its own: a UUID in Kafka's text form, without a dash.

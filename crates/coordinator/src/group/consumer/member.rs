@@ -9,42 +9,42 @@ use protocol::consumer_group_current_member_assignment_value::{
 };
 use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
 
-use crate::group::modern::{AWAY, Enrolled, MemberState};
+use crate::group::modern::{MemberState, ModernMember, STATIC_LEAVE_EPOCH};
 
 /// A topic's id and a partition's index.
 pub(crate) type Partition = (Uuid, i32);
 pub(crate) type Partitions = BTreeSet<Partition>;
 /// Each partition with the member epoch in which it was assigned.
-pub(crate) type Assigned = BTreeMap<Partition, i32>;
+pub(crate) type AssignedPartitions = BTreeMap<Partition, i32>;
 
 /// The number of the state `Stable` in records.
 const STABLE: i8 = 0;
 
 /// Where a member is on the way to its target.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Progress {
+pub(crate) struct CurrentAssignment {
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
-    pub assigned: Assigned,
+    pub assigned: AssignedPartitions,
     /// Partitions that the member has to give up, and has not confirmed. Empty unless the state is `Unrevoked`.
-    pub revoking: Assigned,
+    pub revoking: AssignedPartitions,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Member {
     pub metadata: ConsumerGroupMemberMetadataValue,
-    pub progress: Progress,
+    pub current: CurrentAssignment,
 }
 
-impl Enrolled for Member {
+impl ModernMember for Member {
     fn instance_id(&self) -> Option<&str> {
         self.metadata.instance_id.as_deref()
     }
 
     /// A member of the classic protocol is never away, and gives way at any time.
-    fn gives_way(&self) -> bool {
-        self.progress.epoch == AWAY || self.classic().is_some()
+    fn is_replaceable(&self) -> bool {
+        self.current.epoch == STATIC_LEAVE_EPOCH || self.classic().is_some()
     }
 }
 
@@ -63,15 +63,15 @@ pub(crate) fn pattern_of(metadata: &ConsumerGroupMemberMetadataValue) -> Option<
     metadata.subscribed_topic_regex.as_deref().filter(|pattern| !pattern.is_empty())
 }
 
-impl Progress {
+impl CurrentAssignment {
     /// Whether nobody else may get the partition.
     pub fn holds(&self, partition: &Partition) -> bool {
         self.assigned.contains_key(partition) || self.revoking.contains_key(partition)
     }
 
-    pub fn from_record(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Progress {
+    pub fn from_record(value: &ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
         let epoch = value.member_epoch;
-        Progress {
+        CurrentAssignment {
             epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::from_number(value.state, STABLE),
@@ -93,7 +93,7 @@ impl Progress {
 }
 
 /// Before Kafka 4.3 a record did not say in which epoch a partition was assigned.
-fn assigned_from_record(topics: &[CurrentTopic], member_epoch: i32) -> Assigned {
+fn assigned_from_record(topics: &[CurrentTopic], member_epoch: i32) -> AssignedPartitions {
     let partitions = topics.iter().flat_map(|topic| {
         let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();
         let epoch_of = move |at: usize| epochs.get(at).copied().unwrap_or(member_epoch.max(0));
@@ -102,7 +102,7 @@ fn assigned_from_record(topics: &[CurrentTopic], member_epoch: i32) -> Assigned 
     partitions.collect()
 }
 
-fn assigned_to_record(assigned: &Assigned) -> Vec<CurrentTopic> {
+fn assigned_to_record(assigned: &AssignedPartitions) -> Vec<CurrentTopic> {
     let mut topics: Vec<CurrentTopic> = Vec::new();
     for (&(topic_id, index), &epoch) in assigned {
         if topics.last().is_none_or(|topic| topic.topic_id != topic_id) {

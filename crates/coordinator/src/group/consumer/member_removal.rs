@@ -7,10 +7,10 @@ use machine::{Now, Step, Timers};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
-use super::member::{Assigned, Progress};
+use super::member::{AssignedPartitions, CurrentAssignment};
 use super::record::ConsumerChange;
-use super::record_helpers::Draft;
-use crate::group::modern::{AWAY, HeartbeatError, MemberState, hash_topics};
+use super::record_helpers::GroupDraft;
+use crate::group::modern::{HeartbeatError, MemberState, STATIC_LEAVE_EPOCH, hash_topics};
 use crate::group::{Groups, Timer};
 use crate::planted_bugs::{Mutant, has};
 
@@ -23,7 +23,7 @@ impl<T> Groups<T> {
     ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {
         let group = self.consumers.get(request.group_id.as_str()).ok_or(HeartbeatError::GroupNotFound)?;
         let (member_id, member) = group.members.leaving(&request.member_id, request.instance_id.as_deref())?;
-        if request.member_epoch == AWAY {
+        if request.member_epoch == STATIC_LEAVE_EPOCH {
             // The session goes on: a static member that does not return by then is removed. Nobody waits for the
             // partitions that it had to give up.
             let revocation = Timer::ConsumerRevocation(request.group_id.as_str().into(), member_id.clone());
@@ -32,10 +32,15 @@ impl<T> Groups<T> {
                 let session = Timer::ConsumerSession(request.group_id.as_str().into(), member_id.clone());
                 self.timers.set(session, now.at + self.config.consumer.session_timeout);
             }
-            let assigned = member.progress.assigned.keys().map(|partition| (*partition, 0)).collect();
-            let away = Progress { epoch: AWAY, assigned, revoking: Assigned::new(), ..member.progress.clone() };
-            let mut draft = Draft::of(&request.group_id, Some(group));
-            draft.write_progress(member_id, &away);
+            let assigned = member.current.assigned.keys().map(|partition| (*partition, 0)).collect();
+            let away = CurrentAssignment {
+                epoch: STATIC_LEAVE_EPOCH,
+                assigned,
+                revoking: AssignedPartitions::new(),
+                ..member.current.clone()
+            };
+            let mut draft = GroupDraft::of(&request.group_id, Some(group));
+            draft.write_current_assignment(member_id, &away);
             draft.commit(step);
         } else {
             let leaving = BTreeSet::from([member_id.clone()]);
@@ -56,7 +61,7 @@ impl<T> Groups<T> {
     /// The timer is cancelled once the member has given up what it was told to.
     pub fn consumer_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
         let member = self.consumers.get(group_id).and_then(|group| group.members.get(member_id));
-        if member.is_some_and(|member| member.progress.state == MemberState::Unrevoked) {
+        if member.is_some_and(|member| member.current.state == MemberState::Unrevoked) {
             tracing::info!(group_id, %member_id, "a member did not give up its partitions in time, and is removed");
             self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
         }
@@ -76,15 +81,20 @@ impl<T> Groups<T> {
         if leaving.is_empty() {
             return;
         }
-        leaving.iter().for_each(|member_id| forget_timers(&mut self.timers, group_id, member_id));
-        let mut draft = Draft::of(group_id, Some(group));
-        if group.ends_without(&leaving, &self.config) {
+        leaving.iter().for_each(|member_id| cancel_timers(&mut self.timers, group_id, member_id));
+        let mut draft = GroupDraft::of(group_id, Some(group));
+        if group.downgrades_without(&leaving, &self.config) {
             let classic = draft.downgrade(&leaving, group.epoch, &self.image, now, step);
             let why = Some("the last member of the consumer protocol has left");
-            return self.go_on_as_classic(classic, why.filter(|_| !has(Mutant::DowngradeWithoutRebalance)), now, step);
+            return self.continue_as_classic(
+                classic,
+                why.filter(|_| !has(Mutant::DowngradeWithoutRebalance)),
+                now,
+                step,
+            );
         }
         leaving.iter().for_each(|member_id| draft.remove_member(member_id));
-        draft.forget_unused_patterns();
+        draft.remove_unused_patterns();
         draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
         if draft.members.is_empty() {
             draft.write_target_epoch(0); // The next member need not wait for its assignment.
@@ -98,7 +108,7 @@ impl<T> Groups<T> {
         let session_timeout = self.config.of_consumer_group(&self.image, group_id).session_timeout;
         for (member_id, member) in group.members.iter() {
             self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
-            if member.progress.state == MemberState::Unrevoked && !has(Mutant::RevocationUntimedAfterLoad) {
+            if member.current.state == MemberState::Unrevoked && !has(Mutant::RevocationUntimedAfterLoad) {
                 let timer = Timer::ConsumerRevocation(group_id.clone(), member_id.clone());
                 self.timers.set(timer, now.at + member.rebalance_timeout());
             }
@@ -107,7 +117,7 @@ impl<T> Groups<T> {
 }
 
 /// Cancels the timers of a member that is gone, or whose group is no longer a consumer group.
-pub(crate) fn forget_timers(timers: &mut Timers<Timer>, group_id: &str, member_id: &Arc<str>) {
+pub(crate) fn cancel_timers(timers: &mut Timers<Timer>, group_id: &str, member_id: &Arc<str>) {
     let group_id: Arc<str> = Arc::from(group_id);
     timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));
     timers.cancel(&Timer::ConsumerRevocation(group_id.clone(), member_id.clone()));
@@ -115,8 +125,8 @@ pub(crate) fn forget_timers(timers: &mut Timers<Timer>, group_id: &str, member_i
     timers.cancel(&Timer::ConsumerSync(group_id, member_id.clone()));
 }
 
-impl Draft<'_> {
-    pub(super) fn forget_unused_patterns(&mut self) {
+impl GroupDraft<'_> {
+    pub(super) fn remove_unused_patterns(&mut self) {
         let used = self.used_patterns();
         let unused = self.patterns.keys().filter(|pattern| !used.contains(&***pattern));
         for pattern in unused.map(|pattern| pattern.to_string()).collect::<Vec<_>>() {

@@ -23,7 +23,7 @@ pub use assignor::Assignor;
 pub use config::ConsumerGroupConfig;
 pub use migration::MigrationPolicy;
 pub use record::ConsumerChange;
-pub use regex_subscription::{Matched, Unmatched};
+pub use regex_subscription::{PatternMatches, UnresolvedPatterns};
 
-pub(crate) use group::{ConsumerGroup, ConsumerPhase};
-pub(crate) use member_removal::forget_timers;
+pub(crate) use group::{ConsumerGroup, ConsumerGroupState};
+pub(crate) use member_removal::cancel_timers;

@@ -3,8 +3,8 @@
 use protocol::{ErrorCode, Uuid};
 
 use super::ConsumerGroup;
-use super::member::{Member, Partition, Progress};
-use crate::group::modern::{self, Standing};
+use super::member::{CurrentAssignment, Member, Partition};
+use crate::group::modern::{self, EpochInfo};
 use crate::group::offsets::Committer;
 use crate::planted_bugs::{Mutant, has};
 
@@ -15,24 +15,24 @@ impl ConsumerGroup {
         partitions: impl IntoIterator<Item = Partition>,
     ) -> Result<(), ErrorCode> {
         let member = self.members.get(committer.member_id);
-        let had = |partition| member.is_some_and(|member| member.progress.had(&partition, committer.generation));
+        let had = |partition| member.is_some_and(|member| member.current.had(&partition, committer.generation));
         let had_all = || has(Mutant::CommitInAnyEpoch) || partitions.into_iter().all(had);
-        let standing = member.map(|member| member.standing());
-        modern::check_commit(committer, self.members.is_empty(), standing, had_all)
+        let epoch_info = member.map(|member| member.epoch_info());
+        modern::check_commit(committer, self.members.is_empty(), epoch_info, had_all)
     }
 
     pub fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
-        modern::check_fetch(member_id, epoch, |member_id| Some(self.members.get(member_id)?.standing()))
+        modern::check_fetch(member_id, epoch, |member_id| Some(self.members.get(member_id)?.epoch_info()))
     }
 }
 
 impl Member {
-    fn standing(&self) -> Standing {
-        Standing { epoch: self.progress.epoch, is_classic: self.classic().is_some() }
+    fn epoch_info(&self) -> EpochInfo {
+        EpochInfo { epoch: self.current.epoch, is_classic: self.classic().is_some() }
     }
 }
 
-impl Progress {
+impl CurrentAssignment {
     /// Whether it has had the partition since this epoch or one before.
     fn had(&self, partition: &(Uuid, i32), epoch: i32) -> bool {
         let since = self.assigned.get(partition).or_else(|| self.revoking.get(partition));

@@ -6,51 +6,57 @@ use std::collections::BTreeSet;
 use protocol::Uuid;
 
 use super::ConsumerGroup;
-use super::member::{Assigned, Partition, Partitions, Progress};
+use super::member::{AssignedPartitions, CurrentAssignment, Partition, Partitions};
 use crate::group::modern::MemberState;
 use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
     /// `owned` is what the member says it has, if it says so: the only proof that it gave something up. `wanted` is its
     /// target without topics that are not `subscribed`. None if nothing changes.
-    pub fn next_progress(
+    pub fn next_assignment(
         &self,
         member_id: &str,
         wanted: &Partitions,
         subscribed: &BTreeSet<Uuid>,
         owned: Option<&Partitions>,
         subscription_changed: bool,
-    ) -> Option<Progress> {
-        let progress = &self.members.get(member_id)?.progress;
-        let gave_up = |given_up: &Assigned| match owned {
+    ) -> Option<CurrentAssignment> {
+        let current = &self.members.get(member_id)?.current;
+        let gave_up = |given_up: &AssignedPartitions| match owned {
             Some(owned) => !given_up.keys().any(|partition| owned.contains(partition)),
             None => has(Mutant::SilenceProvesRevocation),
         };
-        let stays = match progress.state {
-            MemberState::Stable => progress.epoch == self.assignment_epoch,
-            MemberState::Unrevoked => !gave_up(&progress.revoking),
+        let stays = match current.state {
+            MemberState::Stable => current.epoch == self.assignment_epoch,
+            MemberState::Unrevoked => !gave_up(&current.revoking),
             MemberState::Unreleased | MemberState::Unknown => false,
         };
         let next = if stays {
-            progress.without_topics(subscribed, gave_up).filter(|_| subscription_changed)?
+            current.without_topics(subscribed, gave_up).filter(|_| subscription_changed)?
         } else {
             let is_wanted = |(partition, _): &(Partition, i32)| wanted.contains(partition);
-            let (assigned, revoking): (Assigned, Assigned) = progress.pairs().partition(is_wanted);
+            let (assigned, revoking): (AssignedPartitions, AssignedPartitions) = current.pairs().partition(is_wanted);
             match revoking.is_empty() || gave_up(&revoking) {
-                true => self.advance(member_id, progress, assigned, wanted),
+                true => self.advance(member_id, current, assigned, wanted),
                 false => {
                     let goes_on = has(Mutant::EpochPrecedesRevocation);
-                    let epoch = if goes_on { self.assignment_epoch } else { progress.epoch };
-                    let previous_epoch = progress.epoch;
-                    Progress { epoch, previous_epoch, state: MemberState::Unrevoked, assigned, revoking }
+                    let epoch = if goes_on { self.assignment_epoch } else { current.epoch };
+                    let previous_epoch = current.epoch;
+                    CurrentAssignment { epoch, previous_epoch, state: MemberState::Unrevoked, assigned, revoking }
                 }
             }
         };
-        (next != *progress).then_some(next)
+        (next != *current).then_some(next)
     }
 
     /// With nothing left to give up, the member reaches the epoch of its target, and gets what nobody else has.
-    fn advance(&self, member_id: &str, progress: &Progress, mut assigned: Assigned, wanted: &Partitions) -> Progress {
+    fn advance(
+        &self,
+        member_id: &str,
+        current: &CurrentAssignment,
+        mut assigned: AssignedPartitions,
+        wanted: &Partitions,
+    ) -> CurrentAssignment {
         let mut state = MemberState::Stable;
         for partition in wanted {
             if assigned.contains_key(partition) {
@@ -62,26 +68,34 @@ impl ConsumerGroup {
                 assigned.insert(*partition, self.assignment_epoch);
             }
         }
-        let (epoch, previous_epoch) = (self.assignment_epoch, progress.epoch);
-        Progress { epoch, previous_epoch, state, assigned, revoking: Assigned::new() }
+        let (epoch, previous_epoch) = (self.assignment_epoch, current.epoch);
+        CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: AssignedPartitions::new() }
     }
 }
 
-impl Progress {
+impl CurrentAssignment {
     fn pairs(&self) -> impl Iterator<Item = (Partition, i32)> {
         self.assigned.iter().map(|(partition, epoch)| (*partition, *epoch))
     }
 
     /// Takes away topics that the member no longer subscribes to, even before there is a target without them. None if
     /// it has no such partition.
-    fn without_topics(&self, subscribed: &BTreeSet<Uuid>, gave_up: impl Fn(&Assigned) -> bool) -> Option<Progress> {
+    fn without_topics(
+        &self,
+        subscribed: &BTreeSet<Uuid>,
+        gave_up: impl Fn(&AssignedPartitions) -> bool,
+    ) -> Option<CurrentAssignment> {
         let is_subscribed = |((topic_id, _), _): &(Partition, i32)| subscribed.contains(topic_id);
-        let (assigned, unwanted): (Assigned, Assigned) = self.pairs().partition(is_subscribed);
+        let (assigned, unwanted): (AssignedPartitions, AssignedPartitions) = self.pairs().partition(is_subscribed);
         if unwanted.is_empty() {
             return None;
         }
-        let next = Progress { previous_epoch: self.epoch, assigned, ..self.clone() };
+        let next = CurrentAssignment { previous_epoch: self.epoch, assigned, ..self.clone() };
         let revoking = self.revoking.iter().map(|(partition, epoch)| (*partition, *epoch)).chain(unwanted).collect();
-        if gave_up(&revoking) { Some(next) } else { Some(Progress { state: MemberState::Unrevoked, revoking, ..next }) }
+        if gave_up(&revoking) {
+            Some(next)
+        } else {
+            Some(CurrentAssignment { state: MemberState::Unrevoked, revoking, ..next })
+        }
     }
 }

@@ -41,13 +41,13 @@ const GROUP: i16 = 3;
 const MEMBER: i16 = 5;
 const TARGET_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
-const PROGRESS: i16 = 8;
+const CURRENT_ASSIGNMENT: i16 = 8;
 const PATTERN: i16 = 16;
 const VERSION: i16 = 0;
 
 /// What a record changes in its group; without a value the record is a tombstone.
 ///
-/// Kafka loads a log only if a member's `Progress` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka loads a log only if a member's `CurrentAssignment` and `Target` go before its `Member`, and all of them before the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConsumerChange {
     Group(Option<ConsumerGroupMetadataValue>),
@@ -60,7 +60,7 @@ pub enum ConsumerChange {
         pattern: String,
         value: Option<ConsumerGroupRegularExpressionValue>,
     },
-    Progress {
+    CurrentAssignment {
         member_id: String,
         value: Option<ConsumerGroupCurrentMemberAssignmentValue>,
     },
@@ -77,7 +77,7 @@ impl ConsumerChange {
             ConsumerChange::Group(value) => value.is_none(),
             ConsumerChange::Member { value, .. } => value.is_none(),
             ConsumerChange::Pattern { value, .. } => value.is_none(),
-            ConsumerChange::Progress { value, .. } => value.is_none(),
+            ConsumerChange::CurrentAssignment { value, .. } => value.is_none(),
             ConsumerChange::Target { value, .. } => value.is_none(),
             ConsumerChange::TargetEpoch(value) => value.is_none(),
         }
@@ -95,9 +95,12 @@ impl ConsumerChange {
                 let regular_expression = pattern.clone();
                 key(PATTERN, &ConsumerGroupRegularExpressionKey { group_id, regular_expression, ..Default::default() })
             }
-            ConsumerChange::Progress { member_id, .. } => {
+            ConsumerChange::CurrentAssignment { member_id, .. } => {
                 let member_id = member_id.clone();
-                key(PROGRESS, &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() })
+                key(
+                    CURRENT_ASSIGNMENT,
+                    &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() },
+                )
             }
             ConsumerChange::Target { member_id, .. } => {
                 let member_id = member_id.clone();
@@ -114,7 +117,7 @@ impl ConsumerChange {
             ConsumerChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Pattern { value, .. } => encode_with_version(value.as_ref()?, VERSION),
-            ConsumerChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            ConsumerChange::CurrentAssignment { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ConsumerChange::TargetEpoch(value) => encode_with_version(value.as_ref()?, VERSION),
         })
@@ -149,11 +152,11 @@ impl ConsumerChange {
                 let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
                 (key.group_id, ConsumerChange::Target { member_id, value })
             }
-            PROGRESS => {
+            CURRENT_ASSIGNMENT => {
                 let key = ConsumerGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
                 let value = read::<ConsumerGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
                 let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Progress { member_id, value })
+                (key.group_id, ConsumerChange::CurrentAssignment { member_id, value })
             }
             PATTERN => {
                 let key = ConsumerGroupRegularExpressionKeyView::decode(0, key).map_err(ReplayError::BadKey)?;

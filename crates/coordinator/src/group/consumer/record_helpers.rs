@@ -7,14 +7,14 @@ use protocol::consumer_group_target_assignment_member_value::{
 use protocol::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 
 use super::ConsumerGroup;
-use super::member::{Partitions, Progress, by_topic};
+use super::member::{CurrentAssignment, Partitions, by_topic};
 use super::record::ConsumerChange;
 use crate::group::GroupRecord;
-use crate::group::modern::{self, Recorded};
+use crate::group::modern::{self, ModernGroup};
 
-pub(super) type Draft<'a> = modern::Draft<'a, ConsumerGroup>;
+pub(super) type GroupDraft<'a> = modern::GroupDraft<'a, ConsumerGroup>;
 
-impl Recorded for ConsumerGroup {
+impl ModernGroup for ConsumerGroup {
     type Change = ConsumerChange;
 
     fn apply(&mut self, change: &ConsumerChange) {
@@ -26,7 +26,7 @@ impl Recorded for ConsumerGroup {
     }
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     pub fn write_group(&mut self, epoch: i32, metadata_hash: u64) {
         let metadata_hash = metadata_hash.cast_signed();
         self.write(ConsumerChange::Group(Some(ConsumerGroupMetadataValue {
@@ -36,9 +36,9 @@ impl Draft<'_> {
         })));
     }
 
-    pub fn write_progress(&mut self, member_id: &str, progress: &Progress) {
-        let value = Some(progress.to_record());
-        self.write(ConsumerChange::Progress { member_id: member_id.to_owned(), value });
+    pub fn write_current_assignment(&mut self, member_id: &str, current: &CurrentAssignment) {
+        let value = Some(current.to_record());
+        self.write(ConsumerChange::CurrentAssignment { member_id: member_id.to_owned(), value });
     }
 
     pub fn write_target(&mut self, member_id: &str, target: &Partitions) {
@@ -60,7 +60,7 @@ impl Draft<'_> {
     /// Removes a member's records in the only order that Kafka loads.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
-        self.write(ConsumerChange::Progress { member_id: member_id.clone(), value: None });
+        self.write(ConsumerChange::CurrentAssignment { member_id: member_id.clone(), value: None });
         self.write(ConsumerChange::Target { member_id: member_id.clone(), value: None });
         self.write(ConsumerChange::Member { member_id, value: None });
     }

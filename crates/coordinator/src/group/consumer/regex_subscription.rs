@@ -11,25 +11,25 @@ use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpre
 
 use super::ConsumerGroup;
 use super::record::ConsumerChange;
-use super::record_helpers::Draft;
+use super::record_helpers::GroupDraft;
 use crate::group::modern::hash_topics;
-use crate::group::{Groups, Sight};
+use crate::group::{Groups, VisibleTopics};
 
 /// How long a group that has matched patterns waits before its next look at all topics.
-const PAUSE: Duration = Duration::from_secs(10);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Patterns of a group that are to be matched with the topics of `image`.
 #[derive(Clone, Debug)]
-pub struct Unmatched {
+pub struct UnresolvedPatterns {
     pub group_id: Arc<str>,
     pub patterns: Vec<String>,
     /// What the client may see whose heartbeat has asked for the match.
-    pub sight: Sight,
+    pub visible_topics: VisibleTopics,
     pub image: Arc<Image>,
 }
 
 /// The names that each pattern matches.
-pub type Matched = BTreeMap<String, BTreeSet<String>>;
+pub type PatternMatches = BTreeMap<String, BTreeSet<String>>;
 
 impl ConsumerGroup {
     pub(super) fn used_patterns(&self) -> BTreeSet<&str> {
@@ -39,39 +39,39 @@ impl ConsumerGroup {
 
 impl<T> Groups<T> {
     /// After a heartbeat: asks for a match if a pattern has never been matched, or not since topics came or went.
-    pub(super) fn note_patterns(
+    pub(super) fn maybe_resolve_patterns(
         &mut self,
         group_id: &Arc<str>,
-        is_unmatched: bool,
+        is_unresolved: bool,
         has_matched: bool,
-        sight: &Sight,
+        visible_topics: &VisibleTopics,
         now: Now,
     ) {
         let is_outdated = has_matched && self.outdated.contains(group_id);
-        if !is_unmatched && !is_outdated {
+        if !is_unresolved && !is_outdated {
             return;
         }
-        let rests = self.matched_at.get(group_id).is_some_and(|at| now.at < *at + PAUSE);
+        let rests = self.resolved_at.get(group_id).is_some_and(|at| now.at < *at + REFRESH_INTERVAL);
         if !(rests && has_matched) {
-            self.matched_at.insert(group_id.clone(), now.at);
+            self.resolved_at.insert(group_id.clone(), now.at);
             self.outdated.remove(group_id);
-            self.unmatched.insert(group_id.clone(), sight.clone());
+            self.unresolved.insert(group_id.clone(), visible_topics.clone());
         }
     }
 
-    pub fn take_unmatched(&mut self) -> Vec<Unmatched> {
-        let groups = std::mem::take(&mut self.unmatched).into_iter().filter_map(|(group_id, sight)| {
+    pub fn take_unresolved_patterns(&mut self) -> Vec<UnresolvedPatterns> {
+        let groups = std::mem::take(&mut self.unresolved).into_iter().filter_map(|(group_id, visible_topics)| {
             let patterns = self.consumers.get(&group_id)?.used_patterns();
             let patterns = patterns.into_iter().map(str::to_owned).collect();
-            Some(Unmatched { group_id, patterns, sight, image: self.image.clone() })
+            Some(UnresolvedPatterns { group_id, patterns, visible_topics, image: self.image.clone() })
         });
         groups.collect()
     }
 
     /// Writes the topics that patterns match. The group may be gone by now, or have other patterns.
-    pub fn patterns_matched(&mut self, group_id: &str, matched: &Matched, now: Now, step: &mut Step<Self>) {
+    pub fn patterns_resolved(&mut self, group_id: &str, matched: &PatternMatches, now: Now, step: &mut Step<Self>) {
         let Some(group) = self.consumers.get(group_id) else { return };
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         let (used, mut has_news) = (group.used_patterns(), false);
         for (pattern, topics) in matched.iter().filter(|(pattern, _)| used.contains(pattern.as_str())) {
             let known = group.patterns.get(pattern.as_str()).map(|resolved| &resolved.topics);

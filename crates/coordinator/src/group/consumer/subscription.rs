@@ -28,7 +28,7 @@ impl ConsumerGroup {
                 instance_id: member.metadata.instance_id.clone(),
                 topics: topics.iter().map(|topic| Uuid(topic.id.0)).collect(),
                 target: match has(Mutant::AssignorForgetsTarget) {
-                    true => Arc::new(member.progress.assigned.keys().copied().collect()),
+                    true => Arc::new(member.current.assigned.keys().copied().collect()),
                     false => self.target(member_id),
                 },
             };

@@ -6,11 +6,11 @@ use metadata::Image;
 
 use super::assignor::Assignor;
 use super::config::ConsumerGroupConfig;
-use super::record_helpers::Draft;
+use super::record_helpers::GroupDraft;
 use crate::group::modern::is_time_for_target;
 use crate::planted_bugs::{Mutant, has};
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Computes the target if the group needs another, and the last one is old enough.
     pub fn renew_target(&mut self, config: &ConsumerGroupConfig, image: &Image, now: Now) {
         let interval_ms = config.assignment_interval.as_millis() as i64;

@@ -1,11 +1,11 @@
 //! Epochs and states of members, and when a group may get its next target.
 
 /// The epoch of a member that leaves for good.
-pub(crate) const LEAVES: i32 = -1;
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a member that joins.
-pub(crate) const JOINS: i32 = 0;
+pub(crate) const JOIN_EPOCH: i32 = 0;
 /// The epoch of a static member that is away for a while.
-pub(crate) const AWAY: i32 = -2;
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) enum MemberState {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::ErrorCode;
 
-use super::JOINS;
+use super::JOIN_EPOCH;
 use crate::group::Groups;
 
 /// The longest string that Kafka's clients read. A message names ids, and each of them may be that long.
@@ -13,7 +13,7 @@ const MESSAGE_BYTES_MAX: usize = i16::MAX as usize;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum HeartbeatError {
-    AssignorNotServed(String),
+    UnsupportedAssignor(String),
     /// The member has another epoch than it names, or has lost what it claims to own.
     FencedEpoch {
         current: i32,
@@ -31,9 +31,9 @@ pub(crate) enum HeartbeatError {
     /// The topics of a streams application do not fit together.
     InvalidTopology(String),
     /// A classic group with members does not become a consumer group, for this reason.
-    StaysClassic(&'static str),
+    UpgradeRefused(&'static str),
     /// Kafka fails on such a request, and answers an unknown error.
-    Unintelligible(&'static str),
+    Unexpected(&'static str),
     UnknownInstance,
     UnknownMember,
     /// A later version has written the state of this member of a streams group.
@@ -61,15 +61,15 @@ pub(crate) struct RefusedHeartbeat<'a> {
 impl HeartbeatError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            HeartbeatError::AssignorNotServed(_) => ErrorCode::UnsupportedAssignor,
+            HeartbeatError::UnsupportedAssignor(_) => ErrorCode::UnsupportedAssignor,
             HeartbeatError::FencedEpoch { .. } | HeartbeatError::UnknownState => ErrorCode::FencedMemberEpoch,
             HeartbeatError::FencedInstance(_) => ErrorCode::FencedInstanceId,
             HeartbeatError::GroupFull { .. } => ErrorCode::GroupMaxSizeReached,
-            HeartbeatError::GroupNotFound | HeartbeatError::StaysClassic(_) => ErrorCode::GroupIdNotFound,
+            HeartbeatError::GroupNotFound | HeartbeatError::UpgradeRefused(_) => ErrorCode::GroupIdNotFound,
             HeartbeatError::Invalid(_) => ErrorCode::InvalidRequest,
             HeartbeatError::InvalidPattern(_) => ErrorCode::InvalidRegularExpression,
             HeartbeatError::InvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
-            HeartbeatError::Unintelligible(_) => ErrorCode::UnknownServerError,
+            HeartbeatError::Unexpected(_) => ErrorCode::UnknownServerError,
             HeartbeatError::UnknownInstance | HeartbeatError::UnknownMember => ErrorCode::UnknownMemberId,
             HeartbeatError::UnreleasedInstance(_) => ErrorCode::UnreleasedInstanceId,
         }
@@ -84,7 +84,7 @@ impl HeartbeatError {
             GroupType::Streams => ("streams", "Streams"),
         };
         let mut message = match self {
-            HeartbeatError::AssignorNotServed(message)
+            HeartbeatError::UnsupportedAssignor(message)
             | HeartbeatError::Invalid(message)
             | HeartbeatError::InvalidTopology(message) => message,
             HeartbeatError::FencedEpoch { current, previous } => {
@@ -107,19 +107,19 @@ impl HeartbeatError {
                 format!("The {kind} group has reached its maximum capacity of {members_max} members.")
             }
             HeartbeatError::GroupNotFound => {
-                match groups.is_of_another_kind(group_id) || groups.shares.contains(group_id) {
+                match groups.is_of_another_type(group_id) || groups.shares.contains(group_id) {
                     true => format!("Group {group_id} is not a {kind} group."),
-                    false if member_epoch < JOINS => format!("Group {group_id} not found."),
+                    false if member_epoch < JOIN_EPOCH => format!("Group {group_id} not found."),
                     false => format!("{capitalized} group {group_id} not found."),
                 }
             }
             HeartbeatError::InvalidPattern(pattern) => format!(
                 "SubscribedTopicRegex `{pattern}` is not a valid regular expression: the syntax is that of RE2."
             ),
-            HeartbeatError::StaysClassic(reason) => {
+            HeartbeatError::UpgradeRefused(reason) => {
                 format!("Cannot upgrade classic group {group_id} to consumer group because {reason}.")
             }
-            HeartbeatError::Unintelligible(message) => message.to_owned(),
+            HeartbeatError::Unexpected(message) => message.to_owned(),
             HeartbeatError::UnknownInstance => format!("Instance id {instance_id} is unknown."),
             HeartbeatError::UnknownMember => format!("Member {member_id} is not a member of group {group_id}."),
             HeartbeatError::UnknownState => {

@@ -7,36 +7,36 @@ use metadata::Tree;
 
 use super::HeartbeatError;
 
-pub(crate) trait Enrolled: Clone + Default {
+pub(crate) trait ModernMember: Clone + Default {
     fn instance_id(&self) -> Option<&str>;
 
     /// Whether a new process with the same instance id may take the member's place.
-    fn gives_way(&self) -> bool;
+    fn is_replaceable(&self) -> bool;
 }
 
 /// A clone costs nearly nothing: each heartbeat that changes a large group makes one.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Roster<M> {
+pub(crate) struct Members<M> {
     members: Tree<Arc<str>, Arc<M>>,
     /// Instance id -> id of a member in `members`.
     static_members: Tree<Box<str>, Arc<str>>,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum Sender {
+pub(crate) enum HeartbeatSender {
     Member,
     New,
     /// A static member that takes the place of its last process, which had this id.
     Returning(Arc<str>),
 }
 
-impl<M> Default for Roster<M> {
+impl<M> Default for Members<M> {
     fn default() -> Self {
-        Roster { members: Tree::default(), static_members: Tree::default() }
+        Members { members: Tree::default(), static_members: Tree::default() }
     }
 }
 
-impl<M> Deref for Roster<M> {
+impl<M> Deref for Members<M> {
     type Target = Tree<Arc<str>, Arc<M>>;
 
     fn deref(&self) -> &Self::Target {
@@ -44,7 +44,7 @@ impl<M> Deref for Roster<M> {
     }
 }
 
-impl<M: Enrolled> Roster<M> {
+impl<M: ModernMember> Members<M> {
     /// Changes a member, or makes it if it does not exist.
     pub fn change(&mut self, member_id: &str, change: impl FnOnce(&mut M)) {
         let id = self.id_of(member_id);
@@ -83,22 +83,27 @@ impl<M: Enrolled> Roster<M> {
     }
 
     /// Finds the sender of a heartbeat. The caller checks the sender's epoch.
-    pub fn sender(&self, member_id: &str, instance_id: Option<&str>, joins: bool) -> Result<Sender, HeartbeatError> {
+    pub fn sender(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+        joins: bool,
+    ) -> Result<HeartbeatSender, HeartbeatError> {
         let known = instance_id.and_then(|instance_id| self.static_member(instance_id));
         match known {
-            None if instance_id.is_none() && self.members.contains_key(member_id) => Ok(Sender::Member),
-            None if joins => Ok(Sender::New),
+            None if instance_id.is_none() && self.members.contains_key(member_id) => Ok(HeartbeatSender::Member),
+            None if joins => Ok(HeartbeatSender::New),
             None if instance_id.is_some() => Err(HeartbeatError::UnknownInstance),
             None => Err(HeartbeatError::UnknownMember),
-            Some(id) if joins && self.members[id].gives_way() => Ok(Sender::Returning(id.clone())),
+            Some(id) if joins && self.members[id].is_replaceable() => Ok(HeartbeatSender::Returning(id.clone())),
             Some(id) if joins => Err(HeartbeatError::UnreleasedInstance(id.clone())),
             Some(id) if **id != *member_id => Err(HeartbeatError::FencedInstance(id.clone())),
-            Some(_) => Ok(Sender::Member),
+            Some(_) => Ok(HeartbeatSender::Member),
         }
     }
 
     /// Whether the group grows if this member joins. It may be back, perhaps under another id.
-    pub fn needs_place(&self, member_id: &str, instance_id: Option<&str>) -> bool {
+    pub fn is_new_member(&self, member_id: &str, instance_id: Option<&str>) -> bool {
         let is_static = instance_id.is_some_and(|instance_id| self.static_members.contains_key(instance_id));
         !is_static && !self.members.contains_key(member_id)
     }

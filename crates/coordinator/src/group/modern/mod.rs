@@ -9,9 +9,9 @@ mod metadata_hash;
 mod offset_validation;
 mod pending_records;
 
-pub(crate) use epoch::{AWAY, JOINS, LEAVES, MemberState, is_time_for_target};
+pub(crate) use epoch::{JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, is_time_for_target};
 pub(crate) use heartbeat_error::{GroupType, HeartbeatError, RefusedHeartbeat};
-pub(crate) use members::{Enrolled, Roster, Sender};
+pub(crate) use members::{HeartbeatSender, Members, ModernMember};
 pub(crate) use metadata_hash::hash_topics;
-pub(crate) use offset_validation::{Standing, check_commit, check_fetch};
-pub(crate) use pending_records::{Draft, Recorded};
+pub(crate) use offset_validation::{EpochInfo, check_commit, check_fetch};
+pub(crate) use pending_records::{GroupDraft, ModernGroup};

@@ -11,13 +11,13 @@ const STALE_EPOCH_VERSION: i16 = 6;
 
 /// A member as far as its offsets are concerned.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct EpochInfo {
     pub epoch: i32,
     /// The member speaks the classic protocol, in which an epoch is a generation, and has errors of its own.
     pub is_classic: bool,
 }
 
-impl Standing {
+impl EpochInfo {
     fn wrong_epoch(self) -> ErrorCode {
         if self.is_classic { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
     }
@@ -28,7 +28,7 @@ impl Standing {
 pub(crate) fn check_commit(
     committer: &Committer<'_>,
     is_empty: bool,
-    member: Option<Standing>,
+    member: Option<EpochInfo>,
     had_all: impl FnOnce() -> bool,
 ) -> Result<(), ErrorCode> {
     let &Committer { generation: epoch, member_id, instance_id, in_transaction, version, .. } = committer;
@@ -51,7 +51,7 @@ pub(crate) fn check_commit(
 pub(crate) fn check_fetch(
     member_id: Option<&str>,
     epoch: i32,
-    member: impl FnOnce(&str) -> Option<Standing>,
+    member: impl FnOnce(&str) -> Option<EpochInfo>,
 ) -> Result<(), ErrorCode> {
     let member_id = member_id.unwrap_or_default();
     if member_id.is_empty() && epoch < 0 {

@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 use std::ops::Deref;
 
-use machine::{Machine, Step};
+use machine::{StateMachine, Step};
 
 use crate::group::GroupRecord;
 
 /// The hard state of a group, and how the log tells of its changes.
-pub(crate) trait Recorded: Clone + Default {
+pub(crate) trait ModernGroup: Clone + Default {
     type Change;
 
     fn apply(&mut self, change: &Self::Change);
@@ -17,13 +17,13 @@ pub(crate) trait Recorded: Clone + Default {
     fn record(group_id: &str, change: Self::Change) -> GroupRecord;
 }
 
-pub(crate) struct Draft<'a, G: Recorded> {
+pub(crate) struct GroupDraft<'a, G: ModernGroup> {
     group_id: &'a str,
     group: Cow<'a, G>,
     changes: Vec<G::Change>,
 }
 
-impl<G: Recorded> Deref for Draft<'_, G> {
+impl<G: ModernGroup> Deref for GroupDraft<'_, G> {
     type Target = G;
 
     fn deref(&self) -> &G {
@@ -31,11 +31,11 @@ impl<G: Recorded> Deref for Draft<'_, G> {
     }
 }
 
-impl<'a, G: Recorded> Draft<'a, G> {
+impl<'a, G: ModernGroup> GroupDraft<'a, G> {
     /// Without a `group`, the draft is of a new one.
-    pub fn of(group_id: &'a str, group: Option<&'a G>) -> Draft<'a, G> {
+    pub fn of(group_id: &'a str, group: Option<&'a G>) -> GroupDraft<'a, G> {
         let group = group.map_or_else(|| Cow::Owned(G::default()), Cow::Borrowed);
-        Draft { group_id, group, changes: Vec::new() }
+        GroupDraft { group_id, group, changes: Vec::new() }
     }
 
     pub fn group_id(&self) -> &'a str {
@@ -47,7 +47,7 @@ impl<'a, G: Recorded> Draft<'a, G> {
         self.changes.push(change);
     }
 
-    pub fn commit<M: Machine<Record = GroupRecord> + ?Sized>(self, step: &mut Step<M>) {
+    pub fn commit<M: StateMachine<Record = GroupRecord> + ?Sized>(self, step: &mut Step<M>) {
         for change in self.changes {
             step.record(G::record(self.group_id, change));
         }

@@ -10,9 +10,9 @@ use protocol::offset_commit_response::{
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::{ErrorCode, Uuid};
 
-use crate::group::classic::{Group, MemberError, Phase};
+use crate::group::classic::{ClassicGroup, ClassicState, MemberError};
 use crate::group::error_responses::commit_refused;
-use crate::group::{Caller, GroupAnswer, GroupRecord, Groups};
+use crate::group::{Caller, GroupRecord, GroupResponse, Groups};
 
 /// From this version on OffsetCommit has an error for an unknown group.
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
@@ -52,7 +52,7 @@ impl<T> Groups<T> {
         &mut self,
         caller: &Caller,
         request: OffsetCommitRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
@@ -68,12 +68,12 @@ impl<T> Groups<T> {
         let partitions = topics
             .flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, topic.topic_id, one.partition_index)));
         if let Err(error) = self.check_commit(&request.group_id, &committer, partitions) {
-            return step.answer(ticket, GroupAnswer::OffsetCommit(commit_refused(&request, error)));
+            return step.respond(handle, GroupResponse::OffsetCommit(commit_refused(&request, error)));
         }
-        if let Some(mut turn) = self.turn(&request.group_id, now, step)
-            && matches!(turn.group.phase, Phase::Stable | Phase::PreparingRebalance { .. })
+        if let Some(mut context) = self.context(&request.group_id, now, step)
+            && matches!(context.group.state, ClassicState::Stable | ClassicState::PreparingRebalance { .. })
         {
-            turn.extend_session(&request.member_id);
+            context.extend_session(&request.member_id);
         }
         let expire_ms = match request.retention_time_ms {
             -1 => -1,
@@ -110,8 +110,8 @@ impl<T> Groups<T> {
             let (name, topic_id) = (topic.name, topic.topic_id);
             response.topics.push(OffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() });
         }
-        self.make_unseen_if_new(&request.group_id, now, step);
-        step.answer(ticket, GroupAnswer::OffsetCommit(response));
+        self.create_unrecorded_if_new(&request.group_id, now, step);
+        step.respond(handle, GroupResponse::OffsetCommit(response));
     }
 
     pub(super) fn check_commit<'p>(
@@ -145,19 +145,19 @@ impl<T> Groups<T> {
     }
 
     /// Makes a new group even if nothing of its first commit is written, as Kafka does.
-    pub(super) fn make_unseen_if_new(&mut self, group_id: &str, now: Now, step: &Step<Self>) {
+    pub(super) fn create_unrecorded_if_new(&mut self, group_id: &str, now: Now, step: &Step<Self>) {
         let exists = self.find(group_id).is_some() || self.consumers.contains_key(group_id);
         if step.records().is_empty() && !exists && !self.streams.contains(group_id) {
             self.find_or_create(group_id, now.wall_ms);
-            self.unseen.insert(Arc::from(group_id));
+            self.unrecorded.insert(Arc::from(group_id));
         }
     }
 }
 
-impl<T> Group<T> {
+impl<T> ClassicGroup<T> {
     fn check_commit(&self, committer: &Committer<'_>) -> Result<(), CommitError> {
         let &Committer { generation, member_id, instance_id, in_transaction, .. } = committer;
-        if generation < 0 && self.phase == Phase::Empty {
+        if generation < 0 && self.state == ClassicState::Empty {
             return Ok(());
         }
         if generation >= 0 || !member_id.is_empty() || instance_id.is_some() {
@@ -169,12 +169,12 @@ impl<T> Group<T> {
             // A consumer that assigns itself may not commit to a group that has members.
             return Err(CommitError::Member(MemberError::UnknownMemberId));
         }
-        match self.phase {
+        match self.state {
             // Kafka asks no more of a transaction: before version 3 its commits do not even name a member.
             _ if in_transaction => Ok(()),
             // The member has joined a generation without knowing yet what it owns in it.
-            Phase::CompletingRebalance => Err(CommitError::RebalanceInProgress),
-            Phase::Empty | Phase::PreparingRebalance { .. } | Phase::Stable => Ok(()),
+            ClassicState::CompletingRebalance => Err(CommitError::RebalanceInProgress),
+            ClassicState::Empty | ClassicState::PreparingRebalance { .. } | ClassicState::Stable => Ok(()),
         }
     }
 }

@@ -7,9 +7,9 @@ use protocol::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
-use super::{DeletedTopic, OfPartition, Offsets, tombstone};
-use crate::group::classic::Phase;
-use crate::group::{GroupAnswer, GroupRecord, Groups};
+use super::{DeletedTopic, Offsets, PartitionOffsets, tombstone};
+use crate::group::classic::ClassicState;
+use crate::group::{GroupRecord, GroupResponse, Groups};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum DeleteOffsetsError {
@@ -28,11 +28,11 @@ impl DeleteOffsetsError {
 }
 
 impl<T> Groups<T> {
-    pub fn delete_offsets(&self, request: &OffsetDeleteRequest, ticket: T, step: &mut Step<Self>) {
+    pub fn delete_offsets(&self, request: &OffsetDeleteRequest, handle: T, step: &mut Step<Self>) {
         if let Err(error) = self.check_delete_offsets(&request.group_id) {
             let error_code = error.error_code().code();
             let answer = OffsetDeleteResponse { error_code, ..Default::default() };
-            return step.answer(ticket, GroupAnswer::OffsetDelete(answer));
+            return step.respond(handle, GroupResponse::OffsetDelete(answer));
         }
         let mut response = OffsetDeleteResponse::default();
         for topic in &request.topics {
@@ -55,7 +55,7 @@ impl<T> Groups<T> {
                 ..Default::default()
             });
         }
-        step.answer(ticket, GroupAnswer::OffsetDelete(response));
+        step.respond(handle, GroupResponse::OffsetDelete(response));
     }
 
     /// Where the coordinator assigns, the subscriptions of a group are always known.
@@ -64,8 +64,8 @@ impl<T> Groups<T> {
             return Ok(());
         }
         let group = self.find(group_id).ok_or(DeleteOffsetsError::GroupIdNotFound)?;
-        match group.phase {
-            Phase::Empty => Ok(()),
+        match group.state {
+            ClassicState::Empty => Ok(()),
             _ if group.uses_consumer_protocol() => Ok(()),
             _ => Err(DeleteOffsetsError::NonEmptyGroup),
         }
@@ -102,7 +102,7 @@ impl Offsets {
     }
 }
 
-impl OfPartition {
+impl PartitionOffsets {
     /// A tombstone deletes pending offsets, too. Kafka writes it if any offset is of the topic, and may so lose one
     /// that a transaction commits to the younger topic.
     fn is_only_of(&self, topic: &DeletedTopic) -> bool {

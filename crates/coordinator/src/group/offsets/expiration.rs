@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use machine::{Now, Step};
 
-use super::{Committed, OfPartition, tombstone};
-use crate::group::classic::{Group, Phase};
+use super::{OffsetAndMetadata, PartitionOffsets, tombstone};
+use crate::group::classic::{ClassicGroup, ClassicState};
 use crate::group::{Groups, Timer};
 
 /// A sweep pauses after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
-const PAUSE: Duration = Duration::from_millis(1);
+const CONTINUE_DELAY: Duration = Duration::from_millis(1);
 
 /// Since when an offset counts as unused.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -25,7 +25,7 @@ enum UnusedSince {
 impl<T> Groups<T> {
     /// Sweeps all groups, or as many as one step may.
     pub fn expire(&mut self, now: Now, step: &mut Step<Self>) {
-        step.may_be_split();
+        step.set_non_atomic();
         let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
         let mut next = self.first_group(from);
         while let Some(group_id) = next.cloned() {
@@ -36,7 +36,7 @@ impl<T> Groups<T> {
             }
             next = self.first_group(Bound::Excluded(group_id));
         }
-        let pause = if self.expired_up_to.is_some() { PAUSE } else { self.config.retention_check_interval };
+        let pause = if self.expired_up_to.is_some() { CONTINUE_DELAY } else { self.config.retention_check_interval };
         self.timers.set(Timer::Expiry, now.at + pause);
     }
 
@@ -54,7 +54,7 @@ impl<T> Groups<T> {
         let consumers = self.consumers.get(group_id).map(|group| group.members.is_empty());
         let assigned = consumers.or_else(|| self.streams.get(group_id).map(|group| group.members.is_empty()));
         let (since, is_empty) = match (self.find(group_id), assigned) {
-            (Some(group), _) => (group.offsets_unused_since(), group.phase == Phase::Empty),
+            (Some(group), _) => (group.offsets_unused_since(), group.state == ClassicState::Empty),
             (None, Some(is_empty)) => (Some(UnusedSince::Commit), is_empty),
             (None, None) => return,
         };
@@ -79,21 +79,21 @@ impl<T> Groups<T> {
     }
 }
 
-impl<T> Group<T> {
+impl<T> ClassicGroup<T> {
     /// None while all offsets are in use, or may be.
     fn offsets_unused_since(&self) -> Option<UnusedSince> {
-        match self.phase {
+        match self.state {
             _ if self.protocol_type.is_none() => Some(UnusedSince::Commit), // Its consumers assign themselves.
-            Phase::Empty => Some(UnusedSince::Empty(self.phase_since_ms)),
-            Phase::Stable if self.uses_consumer_protocol() && self.knows_subscribed_topics() => {
+            ClassicState::Empty => Some(UnusedSince::Empty(self.state_since_ms)),
+            ClassicState::Stable if self.uses_consumer_protocol() && self.knows_subscribed_topics() => {
                 Some(UnusedSince::Commit)
             }
-            Phase::Stable | Phase::PreparingRebalance { .. } | Phase::CompletingRebalance => None,
+            ClassicState::Stable | ClassicState::PreparingRebalance { .. } | ClassicState::CompletingRebalance => None,
         }
     }
 }
 
-impl OfPartition {
+impl PartitionOffsets {
     /// Nothing expires while an offset is pending: the tombstone would delete that one, too.
     fn has_expired(&self, since: UnusedSince, now_ms: i64, retention_ms: i64) -> bool {
         let committed = self.committed.as_ref().filter(|_| self.pending.is_empty());
@@ -101,7 +101,7 @@ impl OfPartition {
     }
 }
 
-impl Committed {
+impl OffsetAndMetadata {
     fn has_expired(&self, since: UnusedSince, now_ms: i64, retention_ms: i64) -> bool {
         if let Some(expire_ms) = self.expire_ms {
             return now_ms >= expire_ms;

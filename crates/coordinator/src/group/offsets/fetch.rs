@@ -6,7 +6,7 @@ use protocol::offset_fetch_response::{
 };
 use protocol::{ErrorCode, Uuid};
 
-use super::{Committed, Offsets};
+use super::{OffsetAndMetadata, Offsets};
 use crate::group::Groups;
 use crate::group::error_responses::{fetch_refused, no_offset};
 
@@ -50,7 +50,7 @@ impl Offsets {
             }
             let committed = found.and_then(|found| found.committed.as_ref());
             match committed.filter(|committed| !committed.is_of_another_topic(topic.topic_id)) {
-                Some(committed) => committed.answer(index),
+                Some(committed) => committed.response(index),
                 None => no_offset(index, ErrorCode::None),
             }
         });
@@ -69,7 +69,11 @@ impl Offsets {
             let partitions = partitions.iter().filter_map(|(&index, found)| {
                 let committed = found.committed.as_ref()?;
                 let unstable = require_stable && !found.pending.is_empty();
-                Some(if unstable { no_offset(index, ErrorCode::UnstableOffsetCommit) } else { committed.answer(index) })
+                Some(if unstable {
+                    no_offset(index, ErrorCode::UnstableOffsetCommit)
+                } else {
+                    committed.response(index)
+                })
             });
             let (name, partitions) = (topic.to_string(), partitions.collect());
             OffsetFetchResponseTopics { name, partitions, ..Default::default() }
@@ -78,13 +82,13 @@ impl Offsets {
     }
 }
 
-impl Committed {
+impl OffsetAndMetadata {
     /// Whether the offset is of a deleted topic of the same name. A client that names no id gets any offset.
     fn is_of_another_topic(&self, expected: Uuid) -> bool {
         !self.topic_id.is_zero() && !expected.is_zero() && self.topic_id != expected
     }
 
-    fn answer(&self, partition_index: i32) -> OffsetFetchResponsePartitions {
+    fn response(&self, partition_index: i32) -> OffsetFetchResponsePartitions {
         OffsetFetchResponsePartitions {
             partition_index,
             committed_offset: self.offset,

@@ -24,7 +24,7 @@ pub struct DeletedTopic {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Committed {
+pub(crate) struct OffsetAndMetadata {
     pub offset: i64,
     pub leader_epoch: i32,
     pub metadata: Box<str>,
@@ -39,29 +39,29 @@ pub(crate) struct Committed {
 
 /// The offsets that a group has committed for one partition.
 #[derive(Debug, Default)]
-pub(crate) struct OfPartition {
-    pub committed: Option<Committed>,
+pub(crate) struct PartitionOffsets {
+    pub committed: Option<OffsetAndMetadata>,
     /// Offsets that count once the transaction of their producer is committed.
-    pub pending: BTreeMap<ProducerId, Committed>,
+    pub pending: BTreeMap<ProducerId, OffsetAndMetadata>,
 }
 
-type OfTopic = BTreeMap<i32, OfPartition>;
-type OfGroup = BTreeMap<Box<str>, OfTopic>;
+type TopicOffsets = BTreeMap<i32, PartitionOffsets>;
+type GroupOffsets = BTreeMap<Box<str>, TopicOffsets>;
 /// Group, topic and partition.
-type Place = (Arc<str>, Box<str>, i32);
+type OffsetKey = (Arc<str>, Box<str>, i32);
 
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     /// By group, topic and partition. No entry is empty.
-    groups: BTreeMap<Arc<str>, OfGroup>,
+    groups: BTreeMap<Arc<str>, GroupOffsets>,
     /// Where each open transaction has committed offsets. They are pending there, or have been deleted since.
-    transactions: BTreeMap<ProducerId, BTreeSet<Place>>,
+    transactions: BTreeMap<ProducerId, BTreeSet<OffsetKey>>,
     /// How many offsets the log has brought so far.
     count: u64,
 }
 
 impl Offsets {
-    pub fn of_group(&self, group_id: &str) -> Option<&OfGroup> {
+    pub fn of_group(&self, group_id: &str) -> Option<&GroupOffsets> {
         self.groups.get(group_id)
     }
 
@@ -75,7 +75,7 @@ impl Offsets {
         })
     }
 
-    fn find(&self, group_id: &str, topic: &str, partition: i32) -> Option<&OfPartition> {
+    fn find(&self, group_id: &str, topic: &str, partition: i32) -> Option<&PartitionOffsets> {
         self.groups.get(group_id)?.get(topic)?.get(&partition)
     }
 
@@ -89,9 +89,9 @@ impl Offsets {
         }
     }
 
-    fn number(&mut self, value: &OffsetCommitValue) -> Committed {
+    fn number(&mut self, value: &OffsetCommitValue) -> OffsetAndMetadata {
         self.count += 1;
-        Committed {
+        OffsetAndMetadata {
             offset: value.offset,
             leader_epoch: value.leader_epoch,
             metadata: value.metadata.as_str().into(),
@@ -103,7 +103,7 @@ impl Offsets {
     }
 
     /// `change` must leave an offset.
-    fn change(&mut self, group_id: &str, topic: &str, partition: i32, change: impl FnOnce(&mut OfPartition)) {
+    fn change(&mut self, group_id: &str, topic: &str, partition: i32, change: impl FnOnce(&mut PartitionOffsets)) {
         let of_group = match self.groups.get_mut(group_id) {
             Some(of_group) => of_group,
             None => self.groups.entry(Arc::from(group_id)).or_default(),
@@ -129,7 +129,7 @@ impl Offsets {
     }
 }
 
-impl OfPartition {
+impl PartitionOffsets {
     fn is_empty(&self) -> bool {
         self.committed.is_none() && self.pending.is_empty()
     }

@@ -14,7 +14,7 @@ use record::ProducerId;
 
 use super::{Committer, Offsets};
 use crate::group::error_responses::transactional_commit_refused;
-use crate::group::{Caller, GroupAnswer, GroupRecord, Groups, TransactionalProducer};
+use crate::group::{Caller, GroupRecord, GroupResponse, Groups, TransactionalProducer};
 
 /// From this version on TxnOffsetCommit has an error for an unknown group.
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 6;
@@ -25,7 +25,7 @@ impl<T> Groups<T> {
         caller: &Caller,
         request: TxnOffsetCommitRequest,
         guard: u64,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
@@ -42,7 +42,7 @@ impl<T> Groups<T> {
             .flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, topic.topic_id, one.partition_index)));
         if let Err(error) = self.check_commit(&request.group_id, &committer, partitions) {
             let answer = transactional_commit_refused(&request, error);
-            return step.answer(ticket, GroupAnswer::TxnOffsetCommit(answer));
+            return step.respond(handle, GroupResponse::TxnOffsetCommit(answer));
         }
         let (id, epoch) = (request.producer_id.into(), request.producer_epoch.into());
         let producer = TransactionalProducer { id, epoch, guard };
@@ -77,8 +77,8 @@ impl<T> Groups<T> {
             let (name, topic_id) = (topic.name, topic.topic_id);
             response.topics.push(TxnOffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() });
         }
-        self.make_unseen_if_new(&request.group_id, now, step);
-        step.answer(ticket, GroupAnswer::TxnOffsetCommit(response));
+        self.create_unrecorded_if_new(&request.group_id, now, step);
+        step.respond(handle, GroupResponse::TxnOffsetCommit(response));
     }
 
     pub fn apply_in_transaction(
@@ -89,7 +89,7 @@ impl<T> Groups<T> {
         partition: i32,
         value: &OffsetCommitValue,
     ) {
-        self.find_or_make_simple(group_id, value.commit_timestamp);
+        self.find_or_create_simple(group_id, value.commit_timestamp);
         self.offsets.put_pending(producer_id, group_id, topic, partition, value);
     }
 }

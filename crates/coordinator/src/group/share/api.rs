@@ -9,7 +9,7 @@ use protocol::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest
 use protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use protocol::{ErrorCode, Uuid};
 
-use super::Initialization;
+use super::ShareInitialization;
 
 /// Indexes of partitions, by topic.
 pub type SharePartitions = BTreeMap<Uuid, BTreeSet<i32>>;
@@ -32,9 +32,9 @@ pub enum ShareGroupRequest {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum ShareGroupAnswer {
+pub enum ShareGroupResponse {
     /// The answer if the share coordinators agree, and what they are to be told.
-    AlterOffsets(AlterShareGroupOffsetsResponse, Initialization),
+    AlterOffsets(AlterShareGroupOffsetsResponse, ShareInitialization),
     /// The partitions that share coordinators are to forget first, by group.
     Delete(BTreeMap<String, Result<SharePartitions, ErrorCode>>),
     /// The partitions that share coordinators are to forget, and the answers for topics that have no offsets.

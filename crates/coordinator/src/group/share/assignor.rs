@@ -31,7 +31,7 @@ pub(super) fn assign(members: &Subscribers, assignable: &Partitions) -> Targets 
     if subscriptions.all(|topics| Some(topics) == first) {
         let wanted = |(topic, _): &&(Uuid, i32)| first.is_some_and(|topics| topics.contains(topic));
         let partitions: Vec<_> = assignable.iter().filter(wanted).copied().collect();
-        share_out(&partitions, &members.iter().collect::<Vec<_>>(), &mut targets);
+        distribute(&partitions, &members.iter().collect::<Vec<_>>(), &mut targets);
         return targets;
     }
     // Shares out each topic alone, among its subscribers.
@@ -39,13 +39,13 @@ pub(super) fn assign(members: &Subscribers, assignable: &Partitions) -> Targets 
     for topic in topics {
         let partitions: Vec<_> = assignable.range((topic, i32::MIN)..=(topic, i32::MAX)).copied().collect();
         let subscribers: Vec<_> = members.iter().filter(|(_, member)| member.topics.contains(&topic)).collect();
-        share_out(&partitions, &subscribers, &mut targets);
+        distribute(&partitions, &subscribers, &mut targets);
     }
     targets
 }
 
 /// Shares out partitions among `members`, of which there is at least one, and adds them to `targets`.
-fn share_out(partitions: &[(Uuid, i32)], members: &[(&Arc<str>, &Subscriber)], targets: &mut Targets) {
+fn distribute(partitions: &[(Uuid, i32)], members: &[(&Arc<str>, &Subscriber)], targets: &mut Targets) {
     let (places, count) = (partitions.len(), members.len());
     if places == 0 {
         return;

@@ -8,10 +8,10 @@ use record::TopicId;
 
 use super::initialization::topic_name;
 use super::record::ShareChange;
-use super::record_helpers::Draft;
+use super::record_helpers::GroupDraft;
 use super::state_partition_metadata::ShareTopics;
 use super::{ShareGroup, SharePartitions};
-use crate::group::modern::Recorded;
+use crate::group::modern::ModernGroup;
 use crate::group::{DeletedTopic, GroupRecord, Groups};
 
 impl<T> Groups<T> {
@@ -31,7 +31,7 @@ impl<T> Groups<T> {
             let Some(topics) = group.topics.as_deref().filter(|_| !begun.contains_key(group_id)) else { continue };
             let partitions = self.all_partitions(topics);
             let deleting = partitions.keys().map(|topic_id| (*topic_id, topic_name(&self.image, *topic_id)));
-            let mut draft = Draft::of(group_id, Some(group));
+            let mut draft = GroupDraft::of(group_id, Some(group));
             draft.write_topics(&ShareTopics { deleting: deleting.collect(), ..ShareTopics::default() });
             draft.commit(step);
             begun.insert(group_id.clone(), Ok(partitions));
@@ -58,12 +58,12 @@ impl<T> Groups<T> {
     }
 
     /// Forgets topics that are gone. Their share coordinators find out for themselves.
-    pub fn forget_topics_of_shares(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
+    pub fn remove_share_topics(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
         let deleted: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
         for (group_id, group) in self.shares.iter() {
             let Some(mut topics) = group.topics.as_deref().cloned() else { continue };
             if topics.forget(&deleted) {
-                let mut draft = Draft::of(group_id, Some(group));
+                let mut draft = GroupDraft::of(group_id, Some(group));
                 draft.write_topics(&topics);
                 draft.commit(step);
             }

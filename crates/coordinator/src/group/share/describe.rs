@@ -13,7 +13,7 @@ use crate::group::Groups;
 impl<T> Groups<T> {
     pub fn describe_share_group(&self, group_id: &str) -> DescribedGroup {
         let Some(group) = self.shares.get(group_id) else {
-            let what = if self.is_of_another_kind(group_id) { "is not a share group" } else { "not found" };
+            let what = if self.is_of_another_type(group_id) { "is not a share group" } else { "not found" };
             return DescribedGroup {
                 error_code: ErrorCode::GroupIdNotFound.code(),
                 error_message: Some(format!("Group {group_id} {what}.")),

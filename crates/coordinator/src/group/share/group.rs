@@ -9,7 +9,7 @@ use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 use super::record::ShareChange;
 use super::state_partition_metadata::ShareTopics;
 use crate::group::GroupRecord;
-use crate::group::modern::Recorded;
+use crate::group::modern::ModernGroup;
 
 /// Topics' ids and indexes of partitions.
 pub(super) type Partitions = BTreeSet<(Uuid, i32)>;
@@ -53,7 +53,7 @@ impl Default for ShareGroup {
     }
 }
 
-impl Recorded for ShareGroup {
+impl ModernGroup for ShareGroup {
     type Change = ShareChange;
 
     /// Applies a record. A compacted log may begin with any record, and may have tombstones for records that are gone.
@@ -67,7 +67,7 @@ impl Recorded for ShareGroup {
                 self.change(member_id, |member| member.metadata = value.clone());
             }
             ShareChange::Member { member_id, value: None } => _ = self.members.remove(member_id.as_str()),
-            ShareChange::Progress { member_id, value: Some(value) } => {
+            ShareChange::CurrentAssignment { member_id, value: Some(value) } => {
                 let topics = value.assigned_partitions.iter();
                 let assigned = topics.flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index)));
                 let assigned = assigned.collect();
@@ -76,7 +76,7 @@ impl Recorded for ShareGroup {
                     member.assigned = assigned;
                 });
             }
-            ShareChange::Progress { member_id, value: None } => {
+            ShareChange::CurrentAssignment { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
                     let gone = |member: &mut Member| {
                         *member = Member { metadata: std::mem::take(&mut member.metadata), ..Member::default() };

@@ -9,8 +9,8 @@ use machine::Now;
 use protocol::list_groups_response::ListedGroup;
 
 use super::record::ShareChange;
-use super::{Initialization, ShareGroup};
-use crate::group::modern::Recorded;
+use super::{ShareGroup, ShareInitialization};
+use crate::group::modern::ModernGroup;
 use crate::group::{GroupState, GroupSummary, Groups};
 
 /// The type of share groups, and the protocol type of their members.
@@ -24,7 +24,7 @@ pub(crate) struct ShareGroups {
     /// When each group last asked for a state of new partitions.
     initialized_at: BTreeMap<Arc<str>, Instant>,
     /// Initializations for the share coordinators, once their records are committed.
-    uninitialized: Vec<Initialization>,
+    uninitialized: Vec<ShareInitialization>,
 }
 
 impl ShareGroups {
@@ -54,7 +54,7 @@ impl ShareGroups {
         self.stale.contains(group_id)
     }
 
-    pub fn has_looked(&mut self, group_id: &str) {
+    pub fn mark_refreshed(&mut self, group_id: &str) {
         self.stale.remove(group_id);
     }
 
@@ -68,7 +68,7 @@ impl ShareGroups {
     }
 
     /// Takes note of an initialization whose records are being written.
-    pub fn initialize(&mut self, initialization: Initialization, now: Instant) {
+    pub fn initialize(&mut self, initialization: ShareInitialization, now: Instant) {
         self.note_initialization(&initialization.group_id, now);
         self.uninitialized.push(initialization);
     }
@@ -77,7 +77,7 @@ impl ShareGroups {
         !self.uninitialized.is_empty()
     }
 
-    pub fn take_uninitialized(&mut self) -> Vec<Initialization> {
+    pub fn take_uninitialized(&mut self) -> Vec<ShareInitialization> {
         std::mem::take(&mut self.uninitialized)
     }
 
@@ -135,7 +135,7 @@ impl<T> Groups<T> {
         self.shares.stale.insert(group_id);
     }
 
-    pub fn is_of_another_kind(&self, group_id: &str) -> bool {
+    pub fn is_of_another_type(&self, group_id: &str) -> bool {
         self.groups.contains_key(group_id) || self.consumers.contains_key(group_id) || self.streams.contains(group_id)
     }
 }

@@ -15,28 +15,28 @@ use super::assignor::{Subscriber, assign};
 use super::group::{Member, Partitions};
 use super::heartbeat_validation::{check, refused};
 use super::record::ShareChange;
-use super::record_helpers::{Draft, by_topic};
-use crate::group::modern::{HeartbeatError, JOINS, LEAVES, hash_topics, is_time_for_target};
-use crate::group::{Caller, GroupAnswer, Groups, Timer};
+use super::record_helpers::{GroupDraft, by_topic};
+use crate::group::modern::{HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, hash_topics, is_time_for_target};
+use crate::group::{Caller, GroupResponse, Groups, Timer};
 
 impl<T> Groups<T> {
     pub fn share_heartbeat(
         &mut self,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
         let answer = check(request).and_then(|()| match request.member_epoch {
-            LEAVES => self.leave_share_group(request, step),
-            _ => self.heartbeat_of_sharer(caller, request, now, step),
+            LEAVE_EPOCH => self.leave_share_group(request, step),
+            _ => self.handle_share_heartbeat(caller, request, now, step),
         });
         let answer = answer.unwrap_or_else(|error| refused(error, request, self));
-        step.answer(ticket, GroupAnswer::ShareGroupHeartbeat(answer));
+        step.respond(handle, GroupResponse::ShareGroupHeartbeat(answer));
     }
 
-    fn heartbeat_of_sharer(
+    fn handle_share_heartbeat(
         &mut self,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
@@ -47,10 +47,10 @@ impl<T> Groups<T> {
         let config = self.config.of_share_group(&self.image, group_id);
         let group = self.shares.get(group_id);
         // Groups of other kinds are never converted, not even without members.
-        if group.is_none() && (request.member_epoch != JOINS || self.is_of_another_kind(group_id)) {
+        if group.is_none() && (request.member_epoch != JOIN_EPOCH || self.is_of_another_type(group_id)) {
             return Err(HeartbeatError::GroupNotFound);
         }
-        let mut draft = Draft::of(group_id, group);
+        let mut draft = GroupDraft::of(group_id, group);
         draft.check_member(request, config.members_max)?;
         let assigned_before = draft.members.get(member_id).map(|member| member.assigned.clone()).unwrap_or_default();
         let mut has_changed = draft.update_member(caller, request);
@@ -72,11 +72,11 @@ impl<T> Groups<T> {
         let timer = Timer::ShareSession(group_id.into(), member_id.into());
         self.timers.set(timer, now.at + config.session_timeout);
         let is_full = request.subscribed_topic_names.is_some();
-        let tells = request.member_epoch == JOINS || is_full || member.assigned != assigned_before;
+        let tells = request.member_epoch == JOIN_EPOCH || is_full || member.assigned != assigned_before;
         let is_under_way = self.shares.initializes(group_id, config.initialize_retry_interval, now.at);
         let initialization = draft.initialize_topics(group_id, is_under_way, &self.image);
         draft.commit(step);
-        self.shares.has_looked(group_id);
+        self.shares.mark_refreshed(group_id);
         if let Some(initialization) = initialization {
             self.shares.initialize(initialization, now.at);
         }
@@ -90,12 +90,12 @@ impl<T> Groups<T> {
     }
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Updates a member. Returns whether its topics have changed.
     fn update_member(&mut self, caller: &Caller, request: &ShareGroupHeartbeatRequest) -> bool {
         let member_id = request.member_id.as_str();
         let before = self.members.get(member_id).map(|member| member.metadata.clone());
-        let mut metadata = before.clone().unwrap_or_else(unsaid);
+        let mut metadata = before.clone().unwrap_or_else(default_metadata);
         (metadata.client_id, metadata.client_host) = (caller.client_id.clone(), caller.host.clone());
         if request.rack_id.is_some() {
             metadata.rack_id.clone_from(&request.rack_id);
@@ -108,7 +108,7 @@ impl Draft<'_> {
         if before.as_ref() == Some(&metadata) {
             return false;
         }
-        let before = before.unwrap_or_else(unsaid);
+        let before = before.unwrap_or_else(default_metadata);
         let topics_changed = before.subscribed_topic_names != metadata.subscribed_topic_names;
         self.write(ShareChange::Member { member_id: member_id.to_owned(), value: Some(metadata) });
         topics_changed
@@ -144,7 +144,7 @@ impl Draft<'_> {
             (next.epoch, next.previous_epoch) = (self.assignment_epoch, member.epoch);
         }
         if next != **member {
-            self.write_progress(member_id, &next);
+            self.write_current_assignment(member_id, &next);
         }
     }
 }
@@ -156,7 +156,7 @@ impl ShareGroup {
             return Err(HeartbeatError::GroupFull { members_max });
         }
         match (member, request.member_epoch) {
-            (_, JOINS) => Ok(()),
+            (_, JOIN_EPOCH) => Ok(()),
             (None, _) => Err(HeartbeatError::UnknownMember),
             // The answer that raised the epoch may have been lost.
             (Some(member), epoch) if epoch == member.epoch => Ok(()),
@@ -169,7 +169,7 @@ impl ShareGroup {
 }
 
 /// The metadata of a member that has said nothing yet. The message's own defaults are empty texts instead of null.
-fn unsaid() -> ShareGroupMemberMetadataValue {
+fn default_metadata() -> ShareGroupMemberMetadataValue {
     ShareGroupMemberMetadataValue { rack_id: None, ..Default::default() }
 }
 

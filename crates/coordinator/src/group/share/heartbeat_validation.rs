@@ -4,7 +4,7 @@ use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 
 use crate::group::Groups;
-use crate::group::modern::{GroupType, HeartbeatError, JOINS, LEAVES, RefusedHeartbeat};
+use crate::group::modern::{GroupType, HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, RefusedHeartbeat};
 
 /// Checks what can be told without a look at the group, in Kafka's order (`GroupCoordinatorService`).
 pub(super) fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
@@ -13,8 +13,8 @@ pub(super) fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Heartbea
         _ if request.member_id.is_empty() => "MemberId can't be empty.",
         _ if request.group_id.is_empty() => "GroupId can't be empty.",
         _ if request.rack_id.as_deref() == Some("") => "RackId can't be empty.",
-        JOINS if !subscribes => "SubscribedTopicNames must be set in first request.",
-        epoch if epoch < LEAVES => "MemberEpoch is invalid.",
+        JOIN_EPOCH if !subscribes => "SubscribedTopicNames must be set in first request.",
+        epoch if epoch < LEAVE_EPOCH => "MemberEpoch is invalid.",
         _ => return Ok(()),
     };
     Err(HeartbeatError::Invalid(invalid.to_owned()))

@@ -11,21 +11,21 @@ use protocol::Uuid;
 use record::{Offset, TopicId};
 
 use super::group::Partitions;
-use super::record_helpers::Draft;
-use super::state_partition_metadata::OfTopic;
+use super::record_helpers::GroupDraft;
+use super::state_partition_metadata::PartitionSet;
 use super::{ShareGroup, SharePartitions};
 use crate::group::Groups;
 
 /// New partitions that share coordinators are to be told of.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Initialization {
+pub struct ShareInitialization {
     pub group_id: Arc<str>,
     pub state_epoch: i32,
     /// The offset where the group begins in each partition. `None`: the leader of the partition finds out.
     pub partitions: BTreeMap<(Uuid, i32), Option<Offset>>,
 }
 
-impl Initialization {
+impl ShareInitialization {
     pub fn by_topic(&self) -> SharePartitions {
         let mut topics = SharePartitions::new();
         for (topic_id, index) in self.partitions.keys() {
@@ -50,15 +50,20 @@ impl<T> Groups<T> {
             true => topics.initialized(partitions, |topic_id| topic_name(&self.image, topic_id)),
             false => topics.not_initialized(partitions),
         }
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         draft.write_topics(&topics);
         draft.commit(step);
     }
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Writes which partitions are to get a state, if there are any without one.
-    pub fn initialize_topics(&mut self, group_id: &str, is_under_way: bool, image: &Image) -> Option<Initialization> {
+    pub fn initialize_topics(
+        &mut self,
+        group_id: &str,
+        is_under_way: bool,
+        image: &Image,
+    ) -> Option<ShareInitialization> {
         let missing = self.without_state(is_under_way, image);
         if missing.is_empty() {
             return None;
@@ -73,14 +78,14 @@ impl Draft<'_> {
         }
         topics.initialize(missing);
         self.write_topics(&topics);
-        Some(Initialization { group_id: group_id.into(), state_epoch: self.epoch, partitions })
+        Some(ShareInitialization { group_id: group_id.into(), state_epoch: self.epoch, partitions })
     }
 }
 
 impl ShareGroup {
     /// Partitions that members subscribe to and the group has no state of. A partition whose initialization is under
     /// way counts as if it had a state.
-    fn without_state(&self, is_under_way: bool, image: &Image) -> BTreeMap<Uuid, OfTopic> {
+    fn without_state(&self, is_under_way: bool, image: &Image) -> BTreeMap<Uuid, PartitionSet> {
         let mut missing = BTreeMap::new();
         for topic in self.subscribed_topics().into_iter().filter_map(|name| image.topics.by_name(name)) {
             let topic_id = Uuid(topic.id.0);
@@ -90,7 +95,7 @@ impl ShareGroup {
             });
             let has = |index: &i32| known.iter().flatten().flatten().any(|topic| topic.partitions.contains(index));
             let partitions = (0..topic.partitions.len() as i32).filter(|index| !has(index));
-            let of_topic = OfTopic { name: topic.name.to_string(), partitions: partitions.collect() };
+            let of_topic = PartitionSet { name: topic.name.to_string(), partitions: partitions.collect() };
             if !of_topic.partitions.is_empty() {
                 missing.insert(topic_id, of_topic);
             }

@@ -7,7 +7,7 @@ use machine::{Now, Step};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 
-use super::record_helpers::Draft;
+use super::record_helpers::GroupDraft;
 use crate::group::modern::{HeartbeatError, hash_topics};
 use crate::group::{Groups, Timer};
 
@@ -20,7 +20,7 @@ impl<T> Groups<T> {
         let group = self.shares.get(&request.group_id).ok_or(HeartbeatError::GroupNotFound)?;
         let member = group.members.get_key_value(request.member_id.as_str()).ok_or(HeartbeatError::UnknownMember)?;
         let member_id = member.0.clone();
-        self.remove_sharer(&request.group_id, &member_id, step);
+        self.remove_share_member(&request.group_id, &member_id, step);
         Ok(ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
@@ -30,16 +30,16 @@ impl<T> Groups<T> {
 
     pub fn share_session_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         tracing::info!(group_id, %member_id, "a member was silent for too long, and is removed from its share group");
-        self.remove_sharer(group_id, member_id, step);
+        self.remove_share_member(group_id, member_id, step);
     }
 
     /// Removes a member, if it is in the group.
-    fn remove_sharer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
+    fn remove_share_member(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         let Some(group) = self.shares.get(group_id).filter(|group| group.members.contains_key(member_id)) else {
             return;
         };
         self.timers.cancel(&Timer::ShareSession(group_id.into(), member_id.clone()));
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         draft.remove_member(member_id);
         draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
         if draft.members.is_empty() {

@@ -18,9 +18,9 @@ mod record;
 mod record_helpers;
 mod state_partition_metadata;
 
-pub use api::{ShareGroupAnswer, ShareGroupRequest, SharePartitions};
+pub use api::{ShareGroupRequest, ShareGroupResponse, SharePartitions};
 pub use config::ShareGroupConfig;
-pub use initialization::Initialization;
+pub use initialization::ShareInitialization;
 pub use record::ShareChange;
 
 pub(crate) use group::ShareGroup;

@@ -13,32 +13,32 @@ use protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsRespon
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
-use super::record_helpers::Draft;
-use super::state_partition_metadata::OfTopic;
-use super::{Initialization, ShareGroupAnswer, ShareGroupRequest, SharePartitions};
-use crate::group::{GroupAnswer, Groups};
+use super::record_helpers::GroupDraft;
+use super::state_partition_metadata::PartitionSet;
+use super::{ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions};
+use crate::group::{GroupResponse, Groups};
 
 const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
 const NO_OFFSETS: &str = "There is no offset information to delete.";
 
 impl<T> Groups<T> {
-    pub fn share_request(&mut self, request: &ShareGroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+    pub fn share_request(&mut self, request: &ShareGroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let answer = match request {
             ShareGroupRequest::AlterOffsets(request) => self.alter_share_offsets(request, now, step),
-            ShareGroupRequest::Delete(groups) => Ok(ShareGroupAnswer::Delete(self.begin_deletion(groups, step))),
+            ShareGroupRequest::Delete(groups) => Ok(ShareGroupResponse::Delete(self.begin_deletion(groups, step))),
             ShareGroupRequest::DeleteOffsets(request) => self.delete_share_offsets(request, step),
             ShareGroupRequest::OffsetsDeleted { group_id, topics } => {
                 self.share_offsets_deleted(group_id, topics, step);
-                Ok(ShareGroupAnswer::OffsetsDeleted)
+                Ok(ShareGroupResponse::OffsetsDeleted)
             }
             ShareGroupRequest::Partitions { group_id } => {
                 let topics = self.shares.get(group_id).and_then(|group| group.topics.as_deref());
                 let initialized = topics.into_iter().flat_map(|topics| &topics.initialized);
                 let partitions = initialized.map(|(topic_id, topic)| (*topic_id, topic.partitions.clone()));
-                Ok(ShareGroupAnswer::Partitions(partitions.collect()))
+                Ok(ShareGroupResponse::Partitions(partitions.collect()))
             }
         };
-        step.answer(ticket, GroupAnswer::ShareGroup(answer.unwrap_or_else(ShareGroupAnswer::Refused)));
+        step.respond(handle, GroupResponse::ShareGroup(answer.unwrap_or_else(ShareGroupResponse::Refused)));
     }
 
     /// Sets a group's offsets, and makes the group if it does not exist.
@@ -47,24 +47,24 @@ impl<T> Groups<T> {
         request: &AlterShareGroupOffsetsRequest,
         now: Now,
         step: &mut Step<Self>,
-    ) -> Result<ShareGroupAnswer, ErrorCode> {
+    ) -> Result<ShareGroupResponse, ErrorCode> {
         let group_id = request.group_id.as_str();
         let group = self.shares.get(group_id);
-        if group.is_none() && self.is_of_another_kind(group_id) {
+        if group.is_none() && self.is_of_another_type(group_id) {
             return Err(ErrorCode::GroupIdNotFound);
         }
         if group.is_some_and(|group| !group.members.is_empty()) {
             return Err(ErrorCode::NonEmptyGroup);
         }
-        let mut draft = Draft::of(group_id, group);
+        let mut draft = GroupDraft::of(group_id, group);
         let mut initialization =
-            Initialization { group_id: group_id.into(), state_epoch: draft.epoch, partitions: BTreeMap::new() };
+            ShareInitialization { group_id: group_id.into(), state_epoch: draft.epoch, partitions: BTreeMap::new() };
         let mut topics = BTreeMap::new();
         let mut response = AlterShareGroupOffsetsResponse::default();
         for topic in &request.topics {
             let known = self.image.topics.by_name(&topic.topic_name);
             let topic_id = known.map_or(Uuid::ZERO, |known| Uuid(known.id.0));
-            let mut of_topic = OfTopic { name: topic.topic_name.clone(), partitions: BTreeSet::new() };
+            let mut of_topic = PartitionSet { name: topic.topic_name.clone(), partitions: BTreeSet::new() };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let partition_index = partition.partition_index;
@@ -96,14 +96,14 @@ impl<T> Groups<T> {
             draft.commit(step);
             self.shares.note_initialization(group_id, now.at);
         }
-        Ok(ShareGroupAnswer::AlterOffsets(response, initialization))
+        Ok(ShareGroupResponse::AlterOffsets(response, initialization))
     }
 
     fn delete_share_offsets(
         &self,
         request: &DeleteShareGroupOffsetsRequest,
         step: &mut Step<Self>,
-    ) -> Result<ShareGroupAnswer, ErrorCode> {
+    ) -> Result<ShareGroupResponse, ErrorCode> {
         let group_id = request.group_id.as_str();
         let group = self.shares.get(group_id).ok_or(ErrorCode::GroupIdNotFound)?;
         if !group.members.is_empty() {
@@ -111,7 +111,7 @@ impl<T> Groups<T> {
         }
         let (mut partitions, mut refused) = (SharePartitions::new(), Vec::new());
         let Some(mut topics) = group.topics.as_deref().cloned() else {
-            return Ok(ShareGroupAnswer::DeleteOffsets(partitions, refused));
+            return Ok(ShareGroupResponse::DeleteOffsets(partitions, refused));
         };
         for topic in &request.topics {
             let known = self.image.topics.by_name(&topic.topic_name).map(|known| Uuid(known.id.0));
@@ -137,17 +137,17 @@ impl<T> Groups<T> {
                 ..Default::default()
             });
         }
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         draft.write_topics(&topics);
         draft.commit(step);
-        Ok(ShareGroupAnswer::DeleteOffsets(partitions, refused))
+        Ok(ShareGroupResponse::DeleteOffsets(partitions, refused))
     }
 
     fn share_offsets_deleted(&self, group_id: &str, deleted: &BTreeSet<Uuid>, step: &mut Step<Self>) {
         let Some(group) = self.shares.get(group_id) else { return };
         let Some(mut topics) = group.topics.as_deref().cloned() else { return };
         topics.deleting.retain(|topic_id, _| !deleted.contains(topic_id));
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         draft.write_topics(&topics);
         draft.commit(step);
     }

@@ -37,13 +37,13 @@ const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
 const TARGET_EPOCH: i16 = 12;
 const TARGET: i16 = 13;
-const PROGRESS: i16 = 14;
+const CURRENT_ASSIGNMENT: i16 = 14;
 const TOPICS: i16 = 15;
 const VERSION: i16 = 0;
 
 /// What a record changes in its group; without a value the record is a tombstone.
 ///
-/// Kafka loads a log only if a member's `Progress` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka loads a log only if a member's `CurrentAssignment` and `Target` go before its `Member`, and all of them before the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareChange {
     Group(Option<ShareGroupMetadataValue>),
@@ -51,7 +51,7 @@ pub enum ShareChange {
         member_id: String,
         value: Option<ShareGroupMemberMetadataValue>,
     },
-    Progress {
+    CurrentAssignment {
         member_id: String,
         value: Option<ShareGroupCurrentMemberAssignmentValue>,
     },
@@ -69,7 +69,7 @@ impl ShareChange {
         match self {
             ShareChange::Group(value) => value.is_none(),
             ShareChange::Member { value, .. } => value.is_none(),
-            ShareChange::Progress { value, .. } => value.is_none(),
+            ShareChange::CurrentAssignment { value, .. } => value.is_none(),
             ShareChange::Target { value, .. } => value.is_none(),
             ShareChange::TargetEpoch(value) => value.is_none(),
             ShareChange::Topics(value) => value.is_none(),
@@ -84,9 +84,12 @@ impl ShareChange {
                 let member_id = member_id.clone();
                 key(MEMBER, &ShareGroupMemberMetadataKey { group_id, member_id, ..Default::default() })
             }
-            ShareChange::Progress { member_id, .. } => {
+            ShareChange::CurrentAssignment { member_id, .. } => {
                 let member_id = member_id.clone();
-                key(PROGRESS, &ShareGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() })
+                key(
+                    CURRENT_ASSIGNMENT,
+                    &ShareGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() },
+                )
             }
             ShareChange::Target { member_id, .. } => {
                 let member_id = member_id.clone();
@@ -105,7 +108,7 @@ impl ShareChange {
         Some(match self {
             ShareChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
-            ShareChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            ShareChange::CurrentAssignment { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::TargetEpoch(value) => encode_with_version(value.as_ref()?, VERSION),
             ShareChange::Topics(value) => encode_with_version(value.as_ref()?, VERSION),
@@ -130,11 +133,11 @@ impl ShareChange {
                 let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
                 (key.group_id, ShareChange::Member { member_id, value })
             }
-            PROGRESS => {
+            CURRENT_ASSIGNMENT => {
                 let key = ShareGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
                 let value = read::<ShareGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
                 let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::Progress { member_id, value })
+                (key.group_id, ShareChange::CurrentAssignment { member_id, value })
             }
             TARGET => {
                 let key = ShareGroupTargetAssignmentMemberKeyView::decode(0, key).map_err(ReplayError::BadKey)?;

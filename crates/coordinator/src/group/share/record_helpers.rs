@@ -14,15 +14,15 @@ use super::record::ShareChange;
 use super::state_partition_metadata::ShareTopics;
 use crate::group::modern;
 
-pub(super) type Draft<'a> = modern::Draft<'a, ShareGroup>;
+pub(super) type GroupDraft<'a> = modern::GroupDraft<'a, ShareGroup>;
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     pub fn write_group(&mut self, epoch: i32, metadata_hash: u64) {
         let metadata_hash = metadata_hash.cast_signed();
         self.write(ShareChange::Group(Some(ShareGroupMetadataValue { epoch, metadata_hash, ..Default::default() })));
     }
 
-    pub fn write_progress(&mut self, member_id: &str, member: &Member) {
+    pub fn write_current_assignment(&mut self, member_id: &str, member: &Member) {
         let topics = by_topic(&member.assigned).into_iter();
         let topics = topics.map(|(topic_id, partitions)| CurrentTopic { topic_id, partitions, ..Default::default() });
         let value = ShareGroupCurrentMemberAssignmentValue {
@@ -31,7 +31,7 @@ impl Draft<'_> {
             assigned_partitions: topics.collect(),
             ..Default::default() // The state is that of a member that waits for nothing.
         };
-        self.write(ShareChange::Progress { member_id: member_id.to_owned(), value: Some(value) });
+        self.write(ShareChange::CurrentAssignment { member_id: member_id.to_owned(), value: Some(value) });
     }
 
     pub fn write_target(&mut self, member_id: &str, target: &Partitions) {
@@ -56,7 +56,7 @@ impl Draft<'_> {
     /// Removes a member's records in the only order that Kafka loads.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
-        self.write(ShareChange::Progress { member_id: member_id.clone(), value: None });
+        self.write(ShareChange::CurrentAssignment { member_id: member_id.clone(), value: None });
         self.write(ShareChange::Target { member_id: member_id.clone(), value: None });
         self.write(ShareChange::Member { member_id, value: None });
     }

@@ -12,13 +12,13 @@ use super::SharePartitions;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ShareTopics {
-    pub initializing: BTreeMap<Uuid, OfTopic>,
-    pub initialized: BTreeMap<Uuid, OfTopic>,
+    pub initializing: BTreeMap<Uuid, PartitionSet>,
+    pub initialized: BTreeMap<Uuid, PartitionSet>,
     pub deleting: BTreeMap<Uuid, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct OfTopic {
+pub(crate) struct PartitionSet {
     pub name: String,
     pub partitions: BTreeSet<i32>,
 }
@@ -28,7 +28,7 @@ impl ShareTopics {
         let of_topics = |topics: &[TopicPartitionsInfo]| {
             let of_topic = |topic: &TopicPartitionsInfo| {
                 let partitions = topic.partitions.iter().copied().collect();
-                (topic.topic_id, OfTopic { name: topic.topic_name.clone(), partitions })
+                (topic.topic_id, PartitionSet { name: topic.topic_name.clone(), partitions })
             };
             topics.iter().map(of_topic).collect()
         };
@@ -41,8 +41,8 @@ impl ShareTopics {
     }
 
     pub fn to_record(&self) -> ShareGroupStatePartitionMetadataValue {
-        let of_topics = |topics: &BTreeMap<Uuid, OfTopic>| {
-            let info = |(topic_id, topic): (&Uuid, &OfTopic)| TopicPartitionsInfo {
+        let of_topics = |topics: &BTreeMap<Uuid, PartitionSet>| {
+            let info = |(topic_id, topic): (&Uuid, &PartitionSet)| TopicPartitionsInfo {
                 topic_id: *topic_id,
                 topic_name: topic.name.clone(),
                 partitions: topic.partitions.iter().copied().collect(),
@@ -64,7 +64,7 @@ impl ShareTopics {
     }
 
     /// Notes partitions that the group is to have a state of.
-    pub fn initialize(&mut self, topics: BTreeMap<Uuid, OfTopic>) {
+    pub fn initialize(&mut self, topics: BTreeMap<Uuid, PartitionSet>) {
         for (topic_id, topic) in topics {
             let known = self.initializing.entry(topic_id).or_default();
             known.name = topic.name;

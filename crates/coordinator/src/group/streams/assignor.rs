@@ -5,21 +5,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::tasks::{Assigned, Task, TaskSet};
+use super::tasks::{AssignedTasks, Task, TaskSet};
 
 /// The input of the assignor.
 #[derive(Debug, Default)]
-pub(super) struct Work<'a> {
+pub(super) struct AssignorInput<'a> {
     /// The number of tasks of each subtopology, and whether they have state.
     pub subtopologies: BTreeMap<Arc<str>, (i32, bool)>,
-    pub members: BTreeMap<Arc<str>, Worker<'a>>,
+    pub members: BTreeMap<Arc<str>, MemberSpec<'a>>,
     pub standby_replicas: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Worker<'a> {
+pub(super) struct MemberSpec<'a> {
     pub process_id: &'a str,
-    pub assigned: &'a Assigned,
+    pub assigned: &'a AssignedTasks,
     /// How far the member says to have restored each task's state.
     pub offsets: Option<&'a BTreeMap<Task, i64>>,
 }
@@ -27,10 +27,10 @@ pub(super) struct Worker<'a> {
 pub(super) type Targets = BTreeMap<Arc<str>, TaskSet>;
 
 /// The index of a member in [`Assignment::members`].
-type Place = usize;
+type MemberIndex = usize;
 /// The rank of a member with a copy of a task's state, the least first: those that were told to keep one, then the most
 /// advanced.
-type Rank = (bool, std::cmp::Reverse<i64>, Place);
+type StandbyRank = (bool, std::cmp::Reverse<i64>, MemberIndex);
 
 struct Member {
     id: Arc<str>,
@@ -41,7 +41,7 @@ struct Member {
 
 #[derive(Default)]
 struct Process {
-    members: Vec<Place>,
+    members: Vec<MemberIndex>,
     tasks: BTreeSet<Task>,
     /// The tasks given to the process. One that was given twice counts twice.
     count: usize,
@@ -83,18 +83,19 @@ struct Assignment {
     all: Quota,
 }
 
-impl Work<'_> {
+impl AssignorInput<'_> {
     pub fn assign(&self) -> Targets {
         let mut assignment = Assignment::new(self);
-        let places: BTreeMap<&str, Place> = self.members.keys().enumerate().map(|(place, id)| (&**id, place)).collect();
-        let mut runners: BTreeMap<&Task, Place> = BTreeMap::new();
+        let places: BTreeMap<&str, MemberIndex> =
+            self.members.keys().enumerate().map(|(place, id)| (&**id, place)).collect();
+        let mut owners: BTreeMap<&Task, MemberIndex> = BTreeMap::new();
         for (id, worker) in &self.members {
-            runners.extend(worker.assigned.active.keys().map(|task| (task, places[&**id])));
+            owners.extend(worker.assigned.active.keys().map(|task| (task, places[&**id])));
         }
-        let keepers = self.keepers(&places);
-        assignment.assign_active(self.tasks(false), &runners, &keepers);
+        let standbys = self.standbys(&places);
+        assignment.assign_active(self.tasks(false), &owners, &standbys);
         if self.standby_replicas > 0 {
-            assignment.assign_standby(self.tasks(true), self.standby_replicas, &runners, &keepers);
+            assignment.assign_standby(self.tasks(true), self.standby_replicas, &owners, &standbys);
         }
         assignment.members.into_iter().map(|member| (member.id, member.target)).collect()
     }
@@ -106,8 +107,8 @@ impl Work<'_> {
 
     /// The members that have a copy of each task's state: first those that were told to keep one, then the most
     /// advanced.
-    fn keepers(&self, places: &BTreeMap<&str, Place>) -> BTreeMap<&Task, Vec<Place>> {
-        let mut ranked: BTreeMap<&Task, Vec<Rank>> = BTreeMap::new();
+    fn standbys(&self, places: &BTreeMap<&str, MemberIndex>) -> BTreeMap<&Task, Vec<MemberIndex>> {
+        let mut ranked: BTreeMap<&Task, Vec<StandbyRank>> = BTreeMap::new();
         for (id, worker) in &self.members {
             let place = places[&**id];
             let offset = |task: &Task| worker.offsets.and_then(|offsets| offsets.get(task)).copied();
@@ -121,16 +122,16 @@ impl Work<'_> {
                 }
             }
         }
-        let keepers = ranked.into_iter().map(|(task, mut ranks)| {
+        let standbys = ranked.into_iter().map(|(task, mut ranks)| {
             ranks.sort_unstable();
             (task, ranks.into_iter().map(|(.., place)| place).collect())
         });
-        keepers.collect()
+        standbys.collect()
     }
 }
 
 impl Assignment {
-    fn new(work: &Work<'_>) -> Assignment {
+    fn new(work: &AssignorInput<'_>) -> Assignment {
         let (mut members, mut processes) = (Vec::new(), Vec::<Process>::new());
         let mut known: BTreeMap<&str, usize> = BTreeMap::new();
         for (id, worker) in &work.members {
@@ -151,7 +152,7 @@ impl Assignment {
         }
     }
 
-    fn give(&mut self, place: Place, task: &Task, is_active: bool) {
+    fn give(&mut self, place: MemberIndex, task: &Task, is_active: bool) {
         let member = &mut self.members[place];
         let process = &mut self.processes[member.process];
         self.by_load.remove(&(process.load(), member.process));
@@ -167,20 +168,24 @@ impl Assignment {
         self.all.given(member.tasks);
     }
 
-    fn has(&self, place: Place, task: &Task) -> bool {
+    fn has(&self, place: MemberIndex, task: &Task) -> bool {
         self.processes[self.members[place].process].tasks.contains(task)
     }
 
     /// The member with the fewest tasks, of the process with the least load.
-    fn idlest(&self, is_possible: impl Fn(&Process) -> bool) -> Option<Place> {
+    fn least_loaded(&self, is_possible: impl Fn(&Process) -> bool) -> Option<MemberIndex> {
         let mut processes = self.by_load.iter().map(|(_, process)| &self.processes[*process]);
         let process = processes.find(|process| is_possible(process))?;
         process.members.iter().copied().min_by_key(|place| self.members[*place].tasks)
     }
 
     /// The first possible member, unless another has less to do, and its process too.
-    fn idlest_of(&self, places: &[Place], is_possible: impl Fn(Place) -> bool) -> Option<Place> {
-        let load = |place: Place| (self.processes[self.members[place].process].load(), self.members[place].tasks);
+    fn least_loaded_of(
+        &self,
+        places: &[MemberIndex],
+        is_possible: impl Fn(MemberIndex) -> bool,
+    ) -> Option<MemberIndex> {
+        let load = |place: MemberIndex| (self.processes[self.members[place].process].load(), self.members[place].tasks);
         let places = places.iter().copied().filter(|place| is_possible(*place));
         places.reduce(|best, place| {
             let (process, member) = load(place);
@@ -193,22 +198,22 @@ impl Assignment {
     fn assign_active(
         &mut self,
         mut tasks: Vec<Task>,
-        runners: &BTreeMap<&Task, Place>,
-        keepers: &BTreeMap<&Task, Vec<Place>>,
+        owners: &BTreeMap<&Task, MemberIndex>,
+        standbys: &BTreeMap<&Task, Vec<MemberIndex>>,
     ) {
         tasks.sort_by(|(left_id, left), (right_id, right)| (left, left_id).cmp(&(right, right_id)));
         tasks.retain(|task| {
-            let runner = runners.get(task).filter(|place| self.members[**place].tasks < self.active.per_member);
+            let runner = owners.get(task).filter(|place| self.members[**place].tasks < self.active.per_member);
             runner.inspect(|place| self.give(**place, task, true)).is_none()
         });
         tasks.retain(|task| {
-            let keeper = keepers.get(task).and_then(|places| self.idlest_of(places, |_| true));
+            let keeper = standbys.get(task).and_then(|places| self.least_loaded_of(places, |_| true));
             let keeper = keeper.filter(|place| self.members[*place].tasks < self.active.per_member);
             keeper.inspect(|place| self.give(*place, task, true)).is_none()
         });
         tasks.sort();
         for task in tasks {
-            let place = self.idlest(|_| true).expect("a group that is assigned tasks has members");
+            let place = self.least_loaded(|_| true).expect("a group that is assigned tasks has members");
             self.give(place, &task, true);
         }
     }
@@ -218,18 +223,18 @@ impl Assignment {
         &mut self,
         mut tasks: Vec<Task>,
         replicas: usize,
-        runners: &BTreeMap<&Task, Place>,
-        keepers: &BTreeMap<&Task, Vec<Place>>,
+        owners: &BTreeMap<&Task, MemberIndex>,
+        standbys: &BTreeMap<&Task, Vec<MemberIndex>>,
     ) {
         tasks.sort_by(|(left_id, left), (right_id, right)| (right, right_id).cmp(&(left, left_id)));
         let mut left = Vec::new();
         for task in tasks {
             for given in 0..replicas {
-                let has_room = |place: &Place| self.members[*place].tasks < self.all.per_member;
-                let runner = runners.get(&task).copied().filter(|place| !self.has(*place, &task)).filter(has_room);
+                let has_room = |place: &MemberIndex| self.members[*place].tasks < self.all.per_member;
+                let runner = owners.get(&task).copied().filter(|place| !self.has(*place, &task)).filter(has_room);
                 let keeper = || {
-                    let keepers = keepers.get(&task)?;
-                    self.idlest_of(keepers, |place| !self.has(place, &task)).filter(has_room)
+                    let standbys = standbys.get(&task)?;
+                    self.least_loaded_of(standbys, |place| !self.has(place, &task)).filter(has_room)
                 };
                 match runner.or_else(keeper) {
                     Some(place) => self.give(place, &task, false),
@@ -243,7 +248,7 @@ impl Assignment {
         left.sort_by(|left, right| right.cmp(left));
         for (task, replicas) in left {
             for _ in 0..replicas {
-                let Some(place) = self.idlest(|process| !process.tasks.contains(&task)) else { break };
+                let Some(place) = self.least_loaded(|process| !process.tasks.contains(&task)) else { break };
                 self.give(place, &task, false);
             }
         }

@@ -19,7 +19,7 @@ const TASKS_MAX: i64 = 200_000;
 const NAMES_MAX: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Configured {
+pub(crate) struct ConfiguredTopology {
     /// The number of tasks of each subtopology. Empty while it cannot be told.
     pub tasks: BTreeMap<Arc<str>, i32>,
     /// The number of partitions that each internal topic has, or is to have.
@@ -31,35 +31,37 @@ pub(crate) struct Configured {
 }
 
 /// Why a topology has no tasks.
-enum Misfit {
+enum TopologyError {
     Problem(Status),
     Refused(HeartbeatError),
 }
 
-impl Configured {
+impl ConfiguredTopology {
     pub fn is_ready(&self) -> bool {
         self.problem.is_none()
     }
 
     /// Fails if the topology itself is wrong, whatever topics there are.
-    pub fn of(topology: &Topology, image: &Image) -> Result<Configured, HeartbeatError> {
-        match (Configuring { topology, image, decided: BTreeMap::new() }).configure() {
+    pub fn of(topology: &Topology, image: &Image) -> Result<ConfiguredTopology, HeartbeatError> {
+        match (TopologyConfigurer { topology, image, decided: BTreeMap::new() }).configure() {
             Ok(configured) => Ok(configured),
-            Err(Misfit::Problem(problem)) => Ok(Configured { problem: Some(problem), ..Configured::default() }),
-            Err(Misfit::Refused(error)) => Err(error),
+            Err(TopologyError::Problem(problem)) => {
+                Ok(ConfiguredTopology { problem: Some(problem), ..ConfiguredTopology::default() })
+            }
+            Err(TopologyError::Refused(error)) => Err(error),
         }
     }
 }
 
-struct Configuring<'a> {
+struct TopologyConfigurer<'a> {
     topology: &'a Topology,
     image: &'a Image,
     /// Partitions of internal topics, as far as they are decided.
     decided: BTreeMap<&'a str, i32>,
 }
 
-impl<'a> Configuring<'a> {
-    fn configure(mut self) -> Result<Configured, Misfit> {
+impl<'a> TopologyConfigurer<'a> {
+    fn configure(mut self) -> Result<ConfiguredTopology, TopologyError> {
         self.check_source_topics()?;
         self.decide_repartition_topics()?;
         self.enforce_copartitioning()?;
@@ -73,7 +75,7 @@ impl<'a> Configuring<'a> {
             tasks.insert(id.clone(), self.tasks_of(subtopology)?);
         }
         if tasks.values().map(|count| i64::from(*count)).sum::<i64>() > TASKS_MAX {
-            return Err(Misfit::Refused(HeartbeatError::InvalidTopology(
+            return Err(TopologyError::Refused(HeartbeatError::InvalidTopology(
                 "The topology has too many tasks.".to_owned(),
             )));
         }
@@ -82,7 +84,7 @@ impl<'a> Configuring<'a> {
             let names = summary(missing.iter().map(|topic| topic.name.as_str()));
             Status::MissingInternalTopics(format!("Internal topics are missing: {names}"))
         });
-        Ok(Configured { tasks, partitions, missing, problem })
+        Ok(ConfiguredTopology { tasks, partitions, missing, problem })
     }
 
     /// The subtopologies by number: 2 comes before 10.
@@ -101,12 +103,12 @@ impl<'a> Configuring<'a> {
         self.existing(topic).or_else(|| self.decided.get(topic).copied())
     }
 
-    fn known_partitions_of(&self, topic: &str) -> Result<i32, Misfit> {
-        let unknown = HeartbeatError::Unintelligible("A topic of the topology has no number of partitions.");
-        self.partitions_of(topic).ok_or(Misfit::Refused(unknown))
+    fn known_partitions_of(&self, topic: &str) -> Result<i32, TopologyError> {
+        let unknown = HeartbeatError::Unexpected("A topic of the topology has no number of partitions.");
+        self.partitions_of(topic).ok_or(TopologyError::Refused(unknown))
     }
 
-    fn check_source_topics(&self) -> Result<(), Misfit> {
+    fn check_source_topics(&self) -> Result<(), TopologyError> {
         let sources = self.topology.subtopologies.values().flat_map(|one| &one.source_topics);
         let missing: BTreeSet<&str> =
             sources.map(String::as_str).filter(|name| self.existing(name).is_none()).collect();
@@ -114,17 +116,17 @@ impl<'a> Configuring<'a> {
             true => Ok(()),
             false => {
                 let names = summary(missing.into_iter());
-                Err(Misfit::Problem(Status::MissingSourceTopics(format!("Source topics {names} are missing."))))
+                Err(TopologyError::Problem(Status::MissingSourceTopics(format!("Source topics {names} are missing."))))
             }
         }
     }
 
     /// Where the application names no number, a repartition topic gets as many partitions as the largest topic that its
     /// writers read. That may be another repartition topic, whose number must be known first.
-    fn decide_repartition_topics(&mut self) -> Result<(), Misfit> {
+    fn decide_repartition_topics(&mut self) -> Result<(), TopologyError> {
         let invalid = |reason: &str| {
             let message = format!("Failed to compute number of partitions for all repartition topics{reason}");
-            Err(Misfit::Refused(HeartbeatError::InvalidTopology(message)))
+            Err(TopologyError::Refused(HeartbeatError::InvalidTopology(message)))
         };
         let subtopologies = self.subtopologies();
         let mut counts: BTreeMap<&'a str, i32> = BTreeMap::new();
@@ -165,7 +167,7 @@ impl<'a> Configuring<'a> {
 
     /// Topics that are joined must have as many partitions as each other. Repartition topics without a number of their
     /// own are adapted.
-    fn enforce_copartitioning(&mut self) -> Result<(), Misfit> {
+    fn enforce_copartitioning(&mut self) -> Result<(), TopologyError> {
         let subtopologies = self.subtopologies();
         let read = subtopologies.iter().flat_map(|one| &one.repartition_source_topics);
         let (flexible, fixed): (Vec<&TopicInfo>, Vec<&TopicInfo>) = read.partition(|topic| topic.partitions == 0);
@@ -198,7 +200,7 @@ impl<'a> Configuring<'a> {
                             "Number of partitions [{has}] of repartition topic [{topic}] doesn't match number of partitions \
                              [{count}] of the source topic."
                         );
-                        return Err(Misfit::Problem(Status::IncorrectlyPartitionedTopics(detail)));
+                        return Err(TopologyError::Problem(Status::IncorrectlyPartitionedTopics(detail)));
                     }
                     self.decided.insert(topic, count);
                 }
@@ -207,7 +209,7 @@ impl<'a> Configuring<'a> {
         Ok(())
     }
 
-    fn same_number(&self, topics: &[&str]) -> Result<i32, Misfit> {
+    fn same_number(&self, topics: &[&str]) -> Result<i32, TopologyError> {
         let mut counts = BTreeMap::new();
         for topic in topics {
             counts.insert(*topic, self.known_partitions_of(topic)?);
@@ -219,20 +221,20 @@ impl<'a> Configuring<'a> {
         let counts: Vec<String> = counts.iter().map(|(topic, count)| format!("{topic}={count}")).collect();
         let counts = counts.join(", ");
         let detail = format!("Following topics do not have the same number of partitions: [{{{counts}}}]");
-        Err(Misfit::Problem(Status::IncorrectlyPartitionedTopics(detail)))
+        Err(TopologyError::Problem(Status::IncorrectlyPartitionedTopics(detail)))
     }
 
-    fn tasks_of(&self, subtopology: &Subtopology) -> Result<i32, Misfit> {
+    fn tasks_of(&self, subtopology: &Subtopology) -> Result<i32, TopologyError> {
         let counts =
             sources(subtopology).map(|topic| self.known_partitions_of(topic)).collect::<Result<Vec<_>, _>>()?;
         counts.into_iter().max().ok_or_else(|| {
             let message = format!("No source topics found for subtopology {}", subtopology.subtopology_id);
-            Misfit::Refused(HeartbeatError::InvalidTopology(message))
+            TopologyError::Refused(HeartbeatError::InvalidTopology(message))
         })
     }
 
     /// The number of partitions of each internal topic, and the topics that are missing.
-    fn internal_topics(&self) -> Result<(BTreeMap<String, i32>, Vec<CreatableTopic>), Misfit> {
+    fn internal_topics(&self) -> Result<(BTreeMap<String, i32>, Vec<CreatableTopic>), TopologyError> {
         let topics = self.topology.subtopologies.values();
         let topics = topics.flat_map(|one| one.repartition_source_topics.iter().chain(&one.state_changelog_topics));
         let (mut partitions, mut missing) = (BTreeMap::new(), BTreeMap::new());
@@ -241,7 +243,7 @@ impl<'a> Configuring<'a> {
             let count = decided.copied().unwrap_or(topic.partitions);
             if count < 1 {
                 let message = "An internal topic of the topology cannot have this number of partitions.";
-                return Err(Misfit::Refused(HeartbeatError::Unintelligible(message)));
+                return Err(TopologyError::Refused(HeartbeatError::Unexpected(message)));
             }
             partitions.insert(topic.name.clone(), count);
             match self.existing(&topic.name) {
@@ -250,7 +252,7 @@ impl<'a> Configuring<'a> {
                         "Existing topic {} has different number of partitions: expected {count}, found {has}",
                         topic.name
                     );
-                    return Err(Misfit::Problem(Status::IncorrectlyPartitionedTopics(detail)));
+                    return Err(TopologyError::Problem(Status::IncorrectlyPartitionedTopics(detail)));
                 }
                 Some(_) => {}
                 None => _ = missing.insert(topic.name.as_str(), creatable(topic, count)),
@@ -276,9 +278,9 @@ fn creatable(topic: &TopicInfo, num_partitions: i32) -> CreatableTopic {
 }
 
 /// The groups of joined topics. Requests name topics by their places in the subtopology's lists.
-fn copartition_groups(subtopology: &Subtopology) -> Result<Vec<BTreeSet<&str>>, Misfit> {
+fn copartition_groups(subtopology: &Subtopology) -> Result<Vec<BTreeSet<&str>>, TopologyError> {
     let unknown =
-        || Misfit::Refused(HeartbeatError::Unintelligible("A copartition group names a topic that is not there."));
+        || TopologyError::Refused(HeartbeatError::Unexpected("A copartition group names a topic that is not there."));
     let place = |index: &i16| usize::try_from(*index).ok();
     let mut groups = Vec::with_capacity(subtopology.copartition_groups.len());
     for group in &subtopology.copartition_groups {

@@ -3,7 +3,7 @@
 use super::StreamsGroup;
 use super::record::StreamsChange;
 use crate::group::GroupRecord;
-use crate::group::modern::Recorded;
+use crate::group::modern::ModernGroup;
 
 impl StreamsGroup {
     /// Tombstones for the group's records, in Kafka's order.

@@ -11,7 +11,7 @@ use protocol::streams_group_topology_value::{Subtopology as Known, TopicInfo as 
 
 use super::StreamsGroup;
 use super::config::ASSIGNOR;
-use super::groups::{Live, Offsets};
+use super::groups::{StreamsSoftState, TaskOffsets};
 use super::member::Member;
 use super::tasks::{Task, by_subtopology};
 use crate::group::Groups;
@@ -30,15 +30,15 @@ impl<T> Groups<T> {
                 ..Default::default()
             };
         };
-        let live = self.streams.live(group_id);
-        let offsets = |member_id: &str| live?.offsets.get(member_id);
+        let soft = self.streams.soft(group_id);
+        let offsets = |member_id: &str| soft?.offsets.get(member_id);
         let members = group.members.iter();
         DescribedGroup {
             group_id: group_id.to_owned(),
-            group_state: group.phase().name().to_owned(),
+            group_state: group.state().name().to_owned(),
             group_epoch: group.epoch,
             assignment_epoch: group.assignment_epoch,
-            topology: group.describe_topology(live),
+            topology: group.describe_topology(soft),
             members: members.map(|(id, member)| group.describe_member(id, member, offsets(id))).collect(),
             assignor_name: Some(ASSIGNOR.to_owned()),
             ..Default::default()
@@ -48,24 +48,24 @@ impl<T> Groups<T> {
 
 impl StreamsGroup {
     /// The topology, with the real numbers of partitions once all topics exist, and before with the application's own.
-    fn describe_topology(&self, live: Option<&Live>) -> Option<DescribedTopology> {
+    fn describe_topology(&self, soft: Option<&StreamsSoftState>) -> Option<DescribedTopology> {
         let topology = self.topology.as_ref()?;
-        let configured = live.and_then(|live| live.configured.as_ref()).filter(|configured| configured.is_ready());
+        let configured = soft.and_then(|soft| soft.configured.as_ref()).filter(|configured| configured.is_ready());
         let partitions = configured.map(|configured| &configured.partitions);
         let subtopologies = topology.subtopologies.values().map(|known| subtopology(known, partitions));
         let subtopologies = Some(subtopologies.collect());
         Some(DescribedTopology { epoch: topology.epoch, subtopologies, ..Default::default() })
     }
 
-    fn describe_member(&self, member_id: &str, member: &Member, offsets: Option<&Offsets>) -> DescribedMember {
-        let (metadata, assigned) = (&member.metadata, &member.progress.assigned);
+    fn describe_member(&self, member_id: &str, member: &Member, offsets: Option<&TaskOffsets>) -> DescribedMember {
+        let (metadata, assigned) = (&member.metadata, &member.current.assigned);
         let endpoint = metadata.user_endpoint.as_ref();
         let target = self.target(member_id).cloned().unwrap_or_default();
         let tags = metadata.client_tags.iter();
         let tags = tags.map(|tag| KeyValue { key: tag.key.clone(), value: tag.value.clone(), ..Default::default() });
         DescribedMember {
             member_id: member_id.to_owned(),
-            member_epoch: member.progress.epoch,
+            member_epoch: member.current.epoch,
             instance_id: metadata.instance_id.clone(),
             rack_id: metadata.rack_id.clone(),
             client_id: metadata.client_id.clone(),

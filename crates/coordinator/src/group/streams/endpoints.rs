@@ -23,7 +23,7 @@ impl StreamsGroup {
 
 fn endpoint(member: &Member, topology: &Topology, image: &Image) -> Option<EndpointToPartitions> {
     let endpoint = member.metadata.user_endpoint.as_ref()?;
-    let assigned = &member.progress.assigned;
+    let assigned = &member.current.assigned;
     let replicas: Tasks = assigned.standby.union(&assigned.warmup).cloned().collect();
     Some(EndpointToPartitions {
         user_endpoint: Endpoint { host: endpoint.host.clone(), port: endpoint.port, ..Default::default() },

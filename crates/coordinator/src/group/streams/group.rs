@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use protocol::streams_group_metadata_value::StreamsGroupMetadataValue;
 
-use super::member::{Member, Progress};
+use super::member::{CurrentAssignment, Member};
 use super::record::StreamsChange;
-use super::tasks::{Role, Task, TaskSet, tasks_of};
+use super::tasks::{Task, TaskRole, TaskSet, tasks_of};
 use super::topology::Topology;
-use crate::group::modern::Roster;
+use crate::group::modern::Members;
 
 /// The epoch of no topology.
 pub(crate) const NONE: i32 = -1;
@@ -28,7 +28,7 @@ pub(crate) struct StreamsGroup {
     /// The epochs of topologies that a plugin of Kafka's has stored or failed to store; kept for a broker with the
     /// plugin.
     descriptions: [i32; 2],
-    pub members: Roster<Member>,
+    pub members: Members<Member>,
     /// The epoch that the target was computed for. assignment_epoch <= epoch
     pub assignment_epoch: i32,
     /// When the target was computed; 0 if the next one need not wait.
@@ -38,7 +38,7 @@ pub(crate) struct StreamsGroup {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum StreamsPhase {
+pub(crate) enum StreamsGroupState {
     Assigning,
     Empty,
     NotReady,
@@ -46,25 +46,25 @@ pub(crate) enum StreamsPhase {
     Stable,
 }
 
-impl StreamsPhase {
+impl StreamsGroupState {
     pub fn name(self) -> &'static str {
         match self {
-            StreamsPhase::Assigning => "Assigning",
-            StreamsPhase::Empty => "Empty",
-            StreamsPhase::NotReady => "NotReady",
-            StreamsPhase::Reconciling => "Reconciling",
-            StreamsPhase::Stable => "Stable",
+            StreamsGroupState::Assigning => "Assigning",
+            StreamsGroupState::Empty => "Empty",
+            StreamsGroupState::NotReady => "NotReady",
+            StreamsGroupState::Reconciling => "Reconciling",
+            StreamsGroupState::Stable => "Stable",
         }
     }
 
     /// The name that ListGroups compares with the states in a request.
     pub fn name_in_filters(self) -> &'static str {
         match self {
-            StreamsPhase::Assigning => "assigning",
-            StreamsPhase::Empty => "empty",
-            StreamsPhase::NotReady => "not_ready",
-            StreamsPhase::Reconciling => "reconciling",
-            StreamsPhase::Stable => "stable",
+            StreamsGroupState::Assigning => "assigning",
+            StreamsGroupState::Empty => "empty",
+            StreamsGroupState::NotReady => "not_ready",
+            StreamsGroupState::Reconciling => "reconciling",
+            StreamsGroupState::Stable => "stable",
         }
     }
 }
@@ -77,7 +77,7 @@ impl Default for StreamsGroup {
             validated_topology_epoch: NONE,
             configs: BTreeMap::new(),
             descriptions: [NONE; 2],
-            members: Roster::default(),
+            members: Members::default(),
             assignment_epoch: 1,
             assignment_ms: 0,
             targets: BTreeMap::new(),
@@ -87,16 +87,16 @@ impl Default for StreamsGroup {
 }
 
 impl StreamsGroup {
-    pub fn phase(&self) -> StreamsPhase {
+    pub fn state(&self) -> StreamsGroupState {
         let topology_epoch = self.topology.as_ref().map(|topology| topology.epoch);
         match () {
-            () if self.members.is_empty() => StreamsPhase::Empty,
-            () if topology_epoch != Some(self.validated_topology_epoch) => StreamsPhase::NotReady,
-            () if self.epoch > self.assignment_epoch => StreamsPhase::Assigning,
-            () if self.members.values().all(|member| member.progress.is_at(self.assignment_epoch)) => {
-                StreamsPhase::Stable
+            () if self.members.is_empty() => StreamsGroupState::Empty,
+            () if topology_epoch != Some(self.validated_topology_epoch) => StreamsGroupState::NotReady,
+            () if self.epoch > self.assignment_epoch => StreamsGroupState::Assigning,
+            () if self.members.values().all(|member| member.current.is_at(self.assignment_epoch)) => {
+                StreamsGroupState::Stable
             }
-            () => StreamsPhase::Reconciling,
+            () => StreamsGroupState::Reconciling,
         }
     }
 
@@ -106,11 +106,11 @@ impl StreamsGroup {
 
     /// Whether a member has the task in this role, or has not confirmed that it gave it up. With `process_id`, only its
     /// members count.
-    pub fn is_held(&self, role: Role, task: &Task, process_id: Option<&str>) -> bool {
+    pub fn is_held(&self, role: TaskRole, task: &Task, process_id: Option<&str>) -> bool {
         let mut members = self.members.values();
         members.any(|member| {
             process_id.is_none_or(|process_id| member.process_id() == process_id)
-                && (member.progress.assigned.has(role, task) || member.progress.revoking.has(role, task))
+                && (member.current.assigned.has(role, task) || member.current.revoking.has(role, task))
         })
     }
 
@@ -128,12 +128,12 @@ impl StreamsGroup {
                 self.members.change(member_id, |member| member.metadata = value.clone());
             }
             StreamsChange::Member { member_id, value: None } => self.members.remove(member_id),
-            StreamsChange::Progress { member_id, value: Some(value) } => {
-                self.members.change(member_id, |member| member.progress = Progress::from_record(value));
+            StreamsChange::CurrentAssignment { member_id, value: Some(value) } => {
+                self.members.change(member_id, |member| member.current = CurrentAssignment::from_record(value));
             }
-            StreamsChange::Progress { member_id, value: None } => {
+            StreamsChange::CurrentAssignment { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
-                    self.members.change(member_id, |member| member.progress = Progress::default());
+                    self.members.change(member_id, |member| member.current = CurrentAssignment::default());
                 }
             }
             StreamsChange::Target { member_id, value: Some(value) } => {

@@ -7,38 +7,38 @@ use std::sync::Arc;
 use protocol::streams_group_heartbeat_request::TaskOffset;
 
 use super::StreamsGroup;
-use super::configured_topology::Configured;
+use super::configured_topology::ConfiguredTopology;
 use super::record::StreamsChange;
 use super::tasks::Task;
 use crate::group::modern::HeartbeatError;
 
 #[derive(Debug, Default)]
-pub(crate) struct Streams {
+pub(crate) struct StreamsGroups {
     groups: BTreeMap<Arc<str>, StreamsGroup>,
     /// The soft state of groups. Each of these groups exists.
-    live: BTreeMap<Arc<str>, Live>,
+    soft: BTreeMap<Arc<str>, StreamsSoftState>,
 }
 
 /// The state of a group that is in no record.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Live {
-    pub configured: Option<Arc<Configured>>,
+pub(super) struct StreamsSoftState {
+    pub configured: Option<Arc<ConfiguredTopology>>,
     /// How far members have restored state. Each of these members exists.
-    pub offsets: BTreeMap<Arc<str>, Offsets>,
+    pub offsets: BTreeMap<Arc<str>, TaskOffsets>,
     /// The member that wants the whole application to end. It is forgotten once nobody is left.
-    pub shutdown_asked_by: Option<Arc<str>>,
+    pub shutdown_requester: Option<Arc<str>>,
     /// Grows whenever a member's endpoint, or the state that can be found there, changes.
     pub endpoints_epoch: i32,
 }
 
 /// How far a member has restored the state of tasks, and how far that state reaches.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Offsets {
+pub(super) struct TaskOffsets {
     pub reached: BTreeMap<Task, i64>,
     pub ends: BTreeMap<Task, i64>,
 }
 
-impl Offsets {
+impl TaskOffsets {
     /// Takes over the offsets of a heartbeat. Lists that are null change nothing.
     pub fn update(
         &mut self,
@@ -67,7 +67,7 @@ fn by_task(offsets: &[TaskOffset]) -> Result<BTreeMap<Task, i64>, HeartbeatError
     Ok(tasks)
 }
 
-impl Streams {
+impl StreamsGroups {
     pub fn get(&self, group_id: &str) -> Option<&StreamsGroup> {
         self.groups.get(group_id)
     }
@@ -88,20 +88,20 @@ impl Streams {
         self.groups.range::<Arc<str>, _>((from, Bound::Unbounded)).next().map(|(group_id, _)| group_id)
     }
 
-    pub(super) fn live(&self, group_id: &str) -> Option<&Live> {
-        self.live.get(group_id)
+    pub(super) fn soft(&self, group_id: &str) -> Option<&StreamsSoftState> {
+        self.soft.get(group_id)
     }
 
-    pub(super) fn group_and_live(&mut self, group_id: &str) -> Option<(&StreamsGroup, &mut Live)> {
+    pub(super) fn group_and_soft_state(&mut self, group_id: &str) -> Option<(&StreamsGroup, &mut StreamsSoftState)> {
         let (group_id, group) = self.groups.get_key_value(group_id)?;
-        Some((group, self.live.entry(group_id.clone()).or_default()))
+        Some((group, self.soft.entry(group_id.clone()).or_default()))
     }
 
     /// Applies a record. Returns whether the group is new.
     pub fn apply(&mut self, group_id: &str, change: &StreamsChange) -> bool {
         if let StreamsChange::Group(None) = change {
             self.groups.remove(group_id);
-            self.live.remove(group_id);
+            self.soft.remove(group_id);
             return false;
         }
         let Some(group) = self.groups.get_mut(group_id) else {
@@ -115,23 +115,23 @@ impl Streams {
         };
         group.apply(change);
         if let StreamsChange::Member { member_id, value: None } = change
-            && let Some(live) = self.live.get_mut(group_id)
+            && let Some(soft) = self.soft.get_mut(group_id)
         {
-            live.offsets.remove(member_id.as_str());
-            live.shutdown_asked_by.take_if(|_| group.members.is_empty());
+            soft.offsets.remove(member_id.as_str());
+            soft.shutdown_requester.take_if(|_| group.members.is_empty());
         }
         false
     }
 
     /// The log has refused records of the group: forgets the offsets of members that have never joined.
-    pub fn forget_strangers(&mut self, group_id: &str) {
-        if let Some((group, live)) = self.group_and_live(group_id) {
-            live.offsets.retain(|member_id, _| group.members.contains_key(member_id));
+    pub fn retain_member_offsets(&mut self, group_id: &str) {
+        if let Some((group, soft)) = self.group_and_soft_state(group_id) {
+            soft.offsets.retain(|member_id, _| group.members.contains_key(member_id));
         }
     }
 
     pub fn remove(&mut self, group_id: &str) {
         self.groups.remove(group_id);
-        self.live.remove(group_id);
+        self.soft.remove(group_id);
     }
 }

@@ -10,40 +10,43 @@ use metadata::Image;
 use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};
 
-use super::configured_topology::Configured;
+use super::configured_topology::ConfiguredTopology;
 use super::group::NONE;
-use super::groups::Live;
-use super::heartbeat_response::News;
+use super::groups::StreamsSoftState;
+use super::heartbeat_response::ResponseBuilder;
 use super::heartbeat_validation::{check, check_owned, owned, refused};
-use super::member::{Member, Progress};
+use super::member::{CurrentAssignment, Member};
 use super::record::StreamsChange;
-use super::record_helpers::Draft;
+use super::record_helpers::GroupDraft;
 use super::status::Status;
 use super::tasks::TaskSet;
 use super::topology::{Topology, to_record};
 use super::{StreamsGroup, StreamsHeartbeat};
-use crate::group::classic::Phase;
-use crate::group::modern::{AWAY, HeartbeatError, JOINS, LEAVES, MemberState, Sender, hash_topics, is_time_for_target};
-use crate::group::{Caller, GroupAnswer, GroupRecord, Groups, Timer};
+use crate::group::classic::ClassicState;
+use crate::group::modern::{
+    HeartbeatError, HeartbeatSender, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, hash_topics,
+    is_time_for_target,
+};
+use crate::group::{Caller, GroupRecord, GroupResponse, Groups, Timer};
 
 impl<T> Groups<T> {
     pub fn streams_heartbeat(
         &mut self,
         caller: &Caller,
         request: &StreamsGroupHeartbeatRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
         let answer = check(request).and_then(|()| match request.member_epoch {
-            LEAVES | AWAY => self.leave_streams_group(request, step),
-            _ => self.heartbeat_of_streams(caller, request, now, step),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.leave_streams_group(request, step),
+            _ => self.handle_streams_heartbeat(caller, request, now, step),
         });
         let answer = answer.unwrap_or_else(|error| refused(error, request, self));
-        step.answer(ticket, GroupAnswer::StreamsGroupHeartbeat(Box::new(answer)));
+        step.respond(handle, GroupResponse::StreamsGroupHeartbeat(Box::new(answer)));
     }
 
-    fn heartbeat_of_streams(
+    fn handle_streams_heartbeat(
         &mut self,
         caller: &Caller,
         request: &StreamsGroupHeartbeatRequest,
@@ -51,25 +54,25 @@ impl<T> Groups<T> {
         step: &mut Step<Self>,
     ) -> Result<StreamsHeartbeat, HeartbeatError> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
-        let joins = request.member_epoch == JOINS;
+        let joins = request.member_epoch == JOIN_EPOCH;
         let config = self.config.of_streams_group(&self.image, group_id);
         let classic = self.groups.get(group_id);
         let can_join = joins
             && !self.consumers.contains_key(group_id)
             && !self.shares.contains(group_id)
-            && classic.is_none_or(|classic| classic.phase == Phase::Empty);
+            && classic.is_none_or(|classic| classic.state == ClassicState::Empty);
         // Only the records of a group's first heartbeat last, not its soft state.
-        let mut unlasting = Live::default();
-        let (group, live) = match self.streams.group_and_live(group_id) {
-            Some((group, live)) => (Some(group), live),
+        let mut unlasting = StreamsSoftState::default();
+        let (group, soft) = match self.streams.group_and_soft_state(group_id) {
+            Some((group, soft)) => (Some(group), soft),
             None if can_join => (None, &mut unlasting),
             None => return Err(HeartbeatError::GroupNotFound),
         };
         let owned = owned(request);
-        let mut draft = Draft::of(group_id, group);
+        let mut draft = GroupDraft::of(group_id, group);
         let was_empty = draft.members.is_empty();
         let sender = draft.sender(request, owned.as_ref(), config.members_max)?;
-        if let Sender::Returning(old_id) = &sender {
+        if let HeartbeatSender::Returning(old_id) = &sender {
             draft.replace_static_member(old_id, member_id);
             self.timers.cancel(&Timer::StreamsSession(group_id.into(), old_id.clone()));
         }
@@ -83,14 +86,15 @@ impl<T> Groups<T> {
             statuses.push(Status::StaleTopology { member: member_topology, group: topology.epoch });
         }
 
-        let hash = draft.look_at_topics(&topology, had_topology, self.stale.contains(group_id), live, &self.image)?;
-        let configured = live.configured.clone().unwrap_or_default();
+        let hash =
+            draft.configure_topology(&topology, had_topology, self.stale.contains(group_id), soft, &self.image)?;
+        let configured = soft.configured.clone().unwrap_or_default();
         let validated = if configured.is_ready() { topology.epoch } else { NONE };
         if let Some(owned) = owned.as_ref().filter(|_| configured.is_ready()) {
             check_owned(owned, &configured)?;
         }
         if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
-            let offsets = live.offsets.entry(draft.members.id_of(member_id)).or_default();
+            let offsets = soft.offsets.entry(draft.members.id_of(member_id)).or_default();
             offsets.update(request.task_offsets.as_deref(), request.task_end_offsets.as_deref())?;
         }
         let configs = config.of_assignment();
@@ -109,7 +113,7 @@ impl<T> Groups<T> {
             statuses.push(Status::AssignmentDelayed("initial rebalance delay"));
         } else if draft.assignment_epoch < draft.epoch {
             match is_time_for_target(draft.assignment_ms, interval_ms, now.wall_ms) {
-                true => draft.compute_target(&configured, live, now.wall_ms),
+                true => draft.compute_target(&configured, soft, now.wall_ms),
                 false => statuses.push(Status::AssignmentDelayed("assignment interval")),
             }
         }
@@ -120,12 +124,20 @@ impl<T> Groups<T> {
         let member_key = draft.members.id_of(member_id);
         set_timers(&mut self.timers, group_id, &member_key, &member, has_moved, config.session_timeout, now);
         if request.shutdown_application {
-            live.shutdown_asked_by.get_or_insert(member_key);
+            soft.shutdown_requester.get_or_insert(member_key);
         }
         statuses.extend(configured.problem.clone());
         let (version, owned, group_is_known) = (caller.version, owned.as_ref(), group.is_some());
-        let news = News { request, version, owned, config: &config, before: &before, member: &member, group_is_known };
-        let response = news.tell(live, statuses, || draft.endpoints(member_id, &topology, &self.image));
+        let builder = ResponseBuilder {
+            request,
+            version,
+            owned,
+            config: &config,
+            before: &before,
+            member: &member,
+            group_is_known,
+        };
+        let response = builder.build(soft, statuses, || draft.endpoints(member_id, &topology, &self.image));
         if group.is_none() && classic.is_some() {
             step.record(GroupRecord::GroupMetadata { group_id: group_id.to_owned(), value: None });
         }
@@ -135,7 +147,7 @@ impl<T> Groups<T> {
     }
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Moves a static member that was away, and what it had, to the id of its new process.
     fn replace_static_member(&mut self, old_id: &str, new_id: &str) {
         let (member, target) = (self.members[old_id].clone(), self.target(old_id).cloned().unwrap_or_default());
@@ -143,7 +155,10 @@ impl Draft<'_> {
         let value = Some(member.metadata.clone());
         self.write(StreamsChange::Member { member_id: new_id.to_owned(), value });
         self.write_target(new_id, &target);
-        self.write_progress(new_id, &Progress { epoch: JOINS, previous_epoch: JOINS, ..member.progress.clone() });
+        self.write_current_assignment(
+            new_id,
+            &CurrentAssignment { epoch: JOIN_EPOCH, previous_epoch: JOIN_EPOCH, ..member.current.clone() },
+        );
     }
 
     /// Updates a member. Returns whether the next target may depend on the change.
@@ -165,13 +180,13 @@ impl Draft<'_> {
     /// Finds the group's topology, which the first member settles. Another one needs a new group.
     fn update_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<Arc<Topology>, HeartbeatError> {
         let Some(topology) = &request.topology else {
-            let missing = HeartbeatError::Unintelligible("The group has no topology.");
+            let missing = HeartbeatError::Unexpected("The group has no topology.");
             return self.topology.clone().ok_or(missing);
         };
         let value = to_record(topology);
         let said = Topology::from_record(&value);
         if said.epoch < 0 || said.subtopologies.len() != value.subtopologies.len() {
-            return Err(HeartbeatError::Unintelligible("The topology has a negative epoch, or a subtopology twice."));
+            return Err(HeartbeatError::Unexpected("The topology has a negative epoch, or a subtopology twice."));
         }
         match &self.topology {
             Some(known) if known.epoch > said.epoch || **known == said => Ok(known.clone()),
@@ -184,20 +199,20 @@ impl Draft<'_> {
     }
 
     /// Fits the topology to the topics, unless that has been done. Returns the hash of the topics.
-    fn look_at_topics(
+    fn configure_topology(
         &self,
         topology: &Topology,
         had_topology: bool,
         may_have_changed: bool,
-        live: &mut Live,
+        soft: &mut StreamsSoftState,
         image: &Image,
     ) -> Result<u64, HeartbeatError> {
-        if had_topology && !may_have_changed && live.configured.is_some() {
+        if had_topology && !may_have_changed && soft.configured.is_some() {
             return Ok(self.metadata_hash);
         }
         let hash = hash_topics(topology.topics(), image);
-        if !had_topology || hash != self.metadata_hash || live.configured.is_none() {
-            live.configured = Some(Arc::new(Configured::of(topology, image)?));
+        if !had_topology || hash != self.metadata_hash || soft.configured.is_none() {
+            soft.configured = Some(Arc::new(ConfiguredTopology::of(topology, image)?));
         }
         Ok(hash)
     }
@@ -210,10 +225,10 @@ impl Draft<'_> {
         owned: Option<&TaskSet>,
     ) -> Result<bool, HeartbeatError> {
         let member = &self.members[member_id];
-        let next = self.next_progress(member, target, self.assignment_epoch, owned)?;
-        let has_moved = next != member.progress;
+        let next = self.next_assignment(member, target, self.assignment_epoch, owned)?;
+        let has_moved = next != member.current;
         if has_moved {
-            self.write_progress(member_id, &next);
+            self.write_current_assignment(member_id, &next);
         }
         Ok(has_moved)
     }
@@ -225,24 +240,24 @@ impl StreamsGroup {
         request: &StreamsGroupHeartbeatRequest,
         owned: Option<&TaskSet>,
         members_max: usize,
-    ) -> Result<Sender, HeartbeatError> {
+    ) -> Result<HeartbeatSender, HeartbeatError> {
         let (member_id, instance_id) = (request.member_id.as_str(), request.instance_id.as_deref());
-        let joins = request.member_epoch == JOINS;
-        if joins && self.members.len() >= members_max && self.members.needs_place(member_id, instance_id) {
+        let joins = request.member_epoch == JOIN_EPOCH;
+        if joins && self.members.len() >= members_max && self.members.is_new_member(member_id, instance_id) {
             return Err(HeartbeatError::GroupFull { members_max });
         }
         let sender = self.members.sender(member_id, instance_id, joins)?;
-        let member = self.members.get(member_id).filter(|_| sender == Sender::Member && !joins);
-        match member.map(|member| &member.progress) {
-            Some(progress) if !progress.accepts(request.member_epoch, owned) => {
-                Err(HeartbeatError::FencedEpoch { current: progress.epoch, previous: progress.previous_epoch })
+        let member = self.members.get(member_id).filter(|_| sender == HeartbeatSender::Member && !joins);
+        match member.map(|member| &member.current) {
+            Some(current) if !current.accepts(request.member_epoch, owned) => {
+                Err(HeartbeatError::FencedEpoch { current: current.epoch, previous: current.previous_epoch })
             }
             _ => Ok(sender),
         }
     }
 }
 
-impl Progress {
+impl CurrentAssignment {
     /// Whether the member may name this epoch. The answer that raised it may have been lost: the epoch before counts
     /// while the member claims no more than it may have.
     fn accepts(&self, epoch: i32, owned: Option<&TaskSet>) -> bool {
@@ -266,7 +281,7 @@ fn set_timers(
     let group_id: Arc<str> = group_id.into();
     timers.set(Timer::StreamsSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
     let revocation = Timer::StreamsRevocation(group_id, member_id.clone());
-    match member.progress.state {
+    match member.current.state {
         _ if !has_moved => {}
         MemberState::Unrevoked => timers.set(revocation, now.at + member.rebalance_timeout()),
         _ => timers.cancel(&revocation),
@@ -299,7 +314,7 @@ fn updated(
     }
     let endpoint = request.user_endpoint.as_ref();
     let endpoint = endpoint.map(|one| Endpoint { host: one.host.clone(), port: one.port, ..Default::default() });
-    if endpoint.is_some() || request.member_epoch == JOINS {
+    if endpoint.is_some() || request.member_epoch == JOIN_EPOCH {
         metadata.user_endpoint = endpoint;
     }
     if let Some(tags) = &request.client_tags {

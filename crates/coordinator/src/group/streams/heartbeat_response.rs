@@ -4,16 +4,16 @@ use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_heartbeat_response::{EndpointToPartitions, StreamsGroupHeartbeatResponse, TaskIds};
 
 use super::StreamsGroupConfig;
-use super::groups::Live;
+use super::groups::StreamsSoftState;
 use super::member::Member;
 use super::status::Status;
 use super::tasks::{Task, TaskSet, by_subtopology};
-use crate::group::modern::JOINS;
+use crate::group::modern::JOIN_EPOCH;
 
 /// From this version on clients know the status of missing tags.
 const MISSING_TAGS_VERSION: i16 = 1;
 
-pub(super) struct News<'a> {
+pub(super) struct ResponseBuilder<'a> {
     pub request: &'a StreamsGroupHeartbeatRequest,
     pub version: i16,
     pub config: &'a StreamsGroupConfig,
@@ -25,39 +25,39 @@ pub(super) struct News<'a> {
     pub group_is_known: bool,
 }
 
-impl News<'_> {
+impl ResponseBuilder<'_> {
     /// `statuses` are the statuses that are known already.
-    pub fn tell(
+    pub fn build(
         &self,
-        live: &mut Live,
+        soft: &mut StreamsSoftState,
         mut statuses: Vec<Status>,
         endpoints: impl FnOnce() -> Vec<EndpointToPartitions>,
     ) -> StreamsGroupHeartbeatResponse {
-        let News { request, config, before, member, .. } = self;
-        let (assigned, endpoint) = (&member.progress.assigned, &member.metadata.user_endpoint);
-        let has_new_tasks = *assigned != before.progress.assigned;
+        let ResponseBuilder { request, config, before, member, .. } = self;
+        let (assigned, endpoint) = (&member.current.assigned, &member.metadata.user_endpoint);
+        let has_new_tasks = *assigned != before.current.assigned;
         if *endpoint != before.metadata.user_endpoint || has_new_tasks && endpoint.is_some() {
-            live.endpoints_epoch += 1;
+            soft.endpoints_epoch += 1;
         }
         // Kafka tells only of a change. If that answer is lost, the member never hears of the change. Here it also
         // hears when it claims to have other tasks, as clients do after any error.
         let has_other_tasks = self.owned.is_some_and(|owned| !assigned.is_same(owned));
-        let is_told_tasks = request.member_epoch == JOINS || has_new_tasks || has_other_tasks;
-        let has_new_endpoints = live.endpoints_epoch != request.endpoint_information_epoch;
-        statuses.extend(live.shutdown_asked_by.as_ref().map(|id| Status::ShutdownApplication(id.to_string())));
+        let sends_tasks = request.member_epoch == JOIN_EPOCH || has_new_tasks || has_other_tasks;
+        let has_new_endpoints = soft.endpoints_epoch != request.endpoint_information_epoch;
+        statuses.extend(soft.shutdown_requester.as_ref().map(|id| Status::ShutdownApplication(id.to_string())));
         statuses.extend(self.missing_tags());
         StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
-            member_epoch: member.progress.epoch,
+            member_epoch: member.current.epoch,
             heartbeat_interval_ms: config.heartbeat_interval.as_millis() as i32,
             task_offset_interval_ms: config.task_offset_interval.as_millis() as i32,
             acceptable_recovery_lag: config.acceptable_recovery_lag,
-            status: Some(statuses.iter().map(Status::told).collect()),
-            active_tasks: is_told_tasks.then(|| task_ids(assigned.active.keys())),
-            standby_tasks: is_told_tasks.then(|| task_ids(&assigned.standby)),
-            warmup_tasks: is_told_tasks.then(|| task_ids(&assigned.warmup)),
+            status: Some(statuses.iter().map(Status::to_message).collect()),
+            active_tasks: sends_tasks.then(|| task_ids(assigned.active.keys())),
+            standby_tasks: sends_tasks.then(|| task_ids(&assigned.standby)),
+            warmup_tasks: sends_tasks.then(|| task_ids(&assigned.warmup)),
             // Kafka forgets the epoch of a new group.
-            endpoint_information_epoch: if self.group_is_known { live.endpoints_epoch } else { 0 },
+            endpoint_information_epoch: if self.group_is_known { soft.endpoints_epoch } else { 0 },
             partitions_by_user_endpoint: has_new_endpoints.then(endpoints),
             ..Default::default()
         }

@@ -4,10 +4,10 @@ use protocol::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, Ta
 use protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 
 use super::StreamsHeartbeat;
-use super::configured_topology::Configured;
-use super::tasks::{Role, TaskSet, tasks_of};
+use super::configured_topology::ConfiguredTopology;
+use super::tasks::{TaskRole, TaskSet, tasks_of};
 use crate::group::Groups;
-use crate::group::modern::{AWAY, GroupType, HeartbeatError, JOINS, RefusedHeartbeat};
+use crate::group::modern::{GroupType, HeartbeatError, JOIN_EPOCH, RefusedHeartbeat, STATIC_LEAVE_EPOCH};
 
 // Kafka has no such limits. How the topics of an application depend on each other takes time to find out.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
@@ -36,7 +36,7 @@ pub(super) fn refused<T>(
 /// Checks what can be told without a look at the group, in Kafka's order (`GroupCoordinatorService`).
 pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
     let epoch = request.member_epoch;
-    let joins = epoch == JOINS;
+    let joins = epoch == JOIN_EPOCH;
     let subtopologies = || request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let has_pattern = subtopologies().any(|one| !one.source_topic_regex.is_empty());
     let is_some = |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_some_and(|tasks| !tasks.is_empty());
@@ -61,8 +61,10 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Heartb
                 "Changelog topic {name} must have an undefined partition count, but it is set to {count}."
             )));
         }
-        _ if epoch == AWAY && request.instance_id.is_none() => "InstanceId can't be null.",
-        _ if epoch < AWAY => &format!("MemberEpoch is {epoch}, but must be greater than or equal to {AWAY}."),
+        _ if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() => "InstanceId can't be null.",
+        _ if epoch < STATIC_LEAVE_EPOCH => {
+            &format!("MemberEpoch is {epoch}, but must be greater than or equal to {STATIC_LEAVE_EPOCH}.")
+        }
         _ if said != 0 && said != tasks.len() => "If one task-type is non-null, all must be non-null.",
         _ if !joins && request.topology.is_some() => "Topology can only be provided when (re-)joining.",
         _ => return request.topology.as_ref().map_or(Ok(()), check_size),
@@ -94,8 +96,8 @@ pub(super) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<TaskSet> {
 }
 
 /// Refuses tasks that do not exist.
-pub(super) fn check_owned(owned: &TaskSet, configured: &Configured) -> Result<(), HeartbeatError> {
-    for (subtopology, partition) in Role::ALL.iter().flat_map(|role| owned.of(*role)) {
+pub(super) fn check_owned(owned: &TaskSet, configured: &ConfiguredTopology) -> Result<(), HeartbeatError> {
+    for (subtopology, partition) in TaskRole::ALL.iter().flat_map(|role| owned.of(*role)) {
         let invalid = match configured.tasks.get(subtopology) {
             None => format!("Subtopology {subtopology} does not exist in the topology."),
             Some(count) if !(0..*count).contains(partition) => format!(

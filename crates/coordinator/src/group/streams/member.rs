@@ -7,8 +7,8 @@ use std::time::Duration;
 use protocol::streams_group_current_member_assignment_value::{StreamsGroupCurrentMemberAssignmentValue, TaskIds};
 use protocol::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 
-use super::tasks::{Assigned, Task, by_subtopology, tasks_of};
-use crate::group::modern::{AWAY, Enrolled, MemberState};
+use super::tasks::{AssignedTasks, Task, by_subtopology, tasks_of};
+use crate::group::modern::{MemberState, ModernMember, STATIC_LEAVE_EPOCH};
 
 /// `State::Stable` in records.
 const STABLE: i8 = 1;
@@ -16,7 +16,7 @@ const STABLE: i8 = 1;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Member {
     pub metadata: StreamsGroupMemberMetadataValue,
-    pub progress: Progress,
+    pub current: CurrentAssignment,
 }
 
 impl Default for Member {
@@ -30,28 +30,28 @@ impl Default for Member {
             user_endpoint: None,
             ..Default::default()
         };
-        Member { metadata, progress: Progress::default() }
+        Member { metadata, current: CurrentAssignment::default() }
     }
 }
 
 /// Where a member is on the way to its target.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Progress {
+pub(crate) struct CurrentAssignment {
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
-    pub assigned: Assigned,
+    pub assigned: AssignedTasks,
     /// Tasks that the member has to give up, and has not confirmed. Empty unless the state is `Unrevoked`.
-    pub revoking: Assigned,
+    pub revoking: AssignedTasks,
 }
 
-impl Enrolled for Member {
+impl ModernMember for Member {
     fn instance_id(&self) -> Option<&str> {
         self.metadata.instance_id.as_deref()
     }
 
-    fn gives_way(&self) -> bool {
-        self.progress.epoch == AWAY
+    fn is_replaceable(&self) -> bool {
+        self.current.epoch == STATIC_LEAVE_EPOCH
     }
 }
 
@@ -65,18 +65,18 @@ impl Member {
     }
 }
 
-impl Progress {
+impl CurrentAssignment {
     pub fn is_at(&self, assignment_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == assignment_epoch
     }
 
-    pub fn from_record(value: &StreamsGroupCurrentMemberAssignmentValue) -> Progress {
-        let assigned = |active: &[TaskIds], standby: &[TaskIds], warmup: &[TaskIds]| Assigned {
+    pub fn from_record(value: &StreamsGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
+        let assigned = |active: &[TaskIds], standby: &[TaskIds], warmup: &[TaskIds]| AssignedTasks {
             active: active_from_record(active, value.member_epoch),
             standby: tasks_of(standby.iter().map(|ids| (&*ids.subtopology_id, &*ids.partitions))),
             warmup: tasks_of(warmup.iter().map(|ids| (&*ids.subtopology_id, &*ids.partitions))),
         };
-        Progress {
+        CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::from_number(value.state, STABLE),

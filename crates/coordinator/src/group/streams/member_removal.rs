@@ -7,10 +7,10 @@ use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 
 use super::StreamsHeartbeat;
-use super::member::Progress;
-use super::record_helpers::Draft;
-use super::tasks::Assigned;
-use crate::group::modern::{AWAY, HeartbeatError, MemberState};
+use super::member::CurrentAssignment;
+use super::record_helpers::GroupDraft;
+use super::tasks::AssignedTasks;
+use crate::group::modern::{HeartbeatError, MemberState, STATIC_LEAVE_EPOCH};
 use crate::group::{Groups, Timer};
 
 impl<T> Groups<T> {
@@ -19,18 +19,23 @@ impl<T> Groups<T> {
         request: &StreamsGroupHeartbeatRequest,
         step: &mut Step<Self>,
     ) -> Result<StreamsHeartbeat, HeartbeatError> {
-        let (group, live) = self.streams.group_and_live(&request.group_id).ok_or(HeartbeatError::GroupNotFound)?;
+        let (group, soft) =
+            self.streams.group_and_soft_state(&request.group_id).ok_or(HeartbeatError::GroupNotFound)?;
         if request.shutdown_application {
-            live.shutdown_asked_by.get_or_insert_with(|| request.member_id.as_str().into());
+            soft.shutdown_requester.get_or_insert_with(|| request.member_id.as_str().into());
         }
-        let is_away = request.member_epoch == AWAY;
+        let is_away = request.member_epoch == STATIC_LEAVE_EPOCH;
         let (member_id, member) = group.members.leaving(&request.member_id, request.instance_id.as_deref())?;
         if is_away {
             // The session goes on: a static member that does not return by then is removed.
-            let mut away = Progress { epoch: AWAY, revoking: Assigned::default(), ..member.progress.clone() };
+            let mut away = CurrentAssignment {
+                epoch: STATIC_LEAVE_EPOCH,
+                revoking: AssignedTasks::default(),
+                ..member.current.clone()
+            };
             away.assigned.active.values_mut().for_each(|epoch| *epoch = 0);
-            let mut draft = Draft::of(&request.group_id, Some(group));
-            draft.write_progress(member_id, &away);
+            let mut draft = GroupDraft::of(&request.group_id, Some(group));
+            draft.write_current_assignment(member_id, &away);
             draft.commit(step);
         } else {
             let member_id = member_id.clone();
@@ -53,7 +58,7 @@ impl<T> Groups<T> {
     /// The timer is set anew, or cancelled, whenever the member comes closer to its target.
     pub fn streams_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         let member = self.streams.get(group_id).and_then(|group| group.members.get(member_id));
-        if member.is_some_and(|member| member.progress.state == MemberState::Unrevoked) {
+        if member.is_some_and(|member| member.current.state == MemberState::Unrevoked) {
             tracing::info!(group_id, %member_id, "a member did not give up its tasks in time, and is removed");
             self.remove_streams_member(group_id, member_id, step);
         }
@@ -66,7 +71,7 @@ impl<T> Groups<T> {
         };
         self.timers.cancel(&Timer::StreamsSession(group_id.into(), member_id.clone()));
         self.timers.cancel(&Timer::StreamsRevocation(group_id.into(), member_id.clone()));
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         draft.remove_member(member_id);
         draft.write_next_epoch(group.metadata_hash, group.validated_topology_epoch, &group.configs);
         if draft.members.is_empty() {
@@ -81,7 +86,7 @@ impl<T> Groups<T> {
         let session_timeout = self.config.of_streams_group(&self.image, group_id).session_timeout;
         for (member_id, member) in group.members.iter() {
             self.timers.set(Timer::StreamsSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
-            if member.progress.state == MemberState::Unrevoked {
+            if member.current.state == MemberState::Unrevoked {
                 let timer = Timer::StreamsRevocation(group_id.clone(), member_id.clone());
                 self.timers.set(timer, now.at + member.rebalance_timeout());
             }

@@ -27,8 +27,8 @@ mod topology;
 pub use config::StreamsGroupConfig;
 pub use record::StreamsChange;
 
-pub(crate) use group::{StreamsGroup, StreamsPhase};
-pub(crate) use groups::Streams;
+pub(crate) use group::{StreamsGroup, StreamsGroupState};
+pub(crate) use groups::StreamsGroups;
 
 /// The answer to a heartbeat, and topics that the server is to make in the name of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,8 +41,8 @@ impl StreamsHeartbeat {
     /// Adds the outcome for the missing topics to the status that names them.
     pub fn add_to_missing_topics(&mut self, detail: &str) {
         let mut statuses = self.response.status.iter_mut().flatten();
-        if let Some(told) = statuses.find(|told| told.status_code == status::MISSING_INTERNAL_TOPICS) {
-            told.status_detail += detail;
+        if let Some(status) = statuses.find(|status| status.status_code == status::MISSING_INTERNAL_TOPICS) {
+            status.status_detail += detail;
         }
     }
 }

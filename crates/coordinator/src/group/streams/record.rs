@@ -35,18 +35,18 @@ const GROUP: i16 = 17;
 const MEMBER: i16 = 19;
 const TARGET_EPOCH: i16 = 20;
 const TARGET: i16 = 21;
-const PROGRESS: i16 = 22;
+const CURRENT_ASSIGNMENT: i16 = 22;
 const TOPOLOGY: i16 = 23;
 const VERSION: i16 = 0;
 
 /// What a record changes in its group; without a value the record is a tombstone.
 ///
-/// Kafka loads a log only if a member's `Progress` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka loads a log only if a member's `CurrentAssignment` and `Target` go before its `Member`, and all of them before the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamsChange {
     Group(Option<StreamsGroupMetadataValue>),
     Member { member_id: String, value: Option<StreamsGroupMemberMetadataValue> },
-    Progress { member_id: String, value: Option<StreamsGroupCurrentMemberAssignmentValue> },
+    CurrentAssignment { member_id: String, value: Option<StreamsGroupCurrentMemberAssignmentValue> },
     Target { member_id: String, value: Option<StreamsGroupTargetAssignmentMemberValue> },
     TargetEpoch(Option<StreamsGroupTargetAssignmentMetadataValue>),
     Topology(Option<StreamsGroupTopologyValue>),
@@ -57,7 +57,7 @@ impl StreamsChange {
         match self {
             StreamsChange::Group(value) => value.is_none(),
             StreamsChange::Member { value, .. } => value.is_none(),
-            StreamsChange::Progress { value, .. } => value.is_none(),
+            StreamsChange::CurrentAssignment { value, .. } => value.is_none(),
             StreamsChange::Target { value, .. } => value.is_none(),
             StreamsChange::TargetEpoch(value) => value.is_none(),
             StreamsChange::Topology(value) => value.is_none(),
@@ -72,9 +72,12 @@ impl StreamsChange {
                 let member_id = member_id.clone();
                 key(MEMBER, &StreamsGroupMemberMetadataKey { group_id, member_id, ..Default::default() })
             }
-            StreamsChange::Progress { member_id, .. } => {
+            StreamsChange::CurrentAssignment { member_id, .. } => {
                 let member_id = member_id.clone();
-                key(PROGRESS, &StreamsGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() })
+                key(
+                    CURRENT_ASSIGNMENT,
+                    &StreamsGroupCurrentMemberAssignmentKey { group_id, member_id, ..Default::default() },
+                )
             }
             StreamsChange::Target { member_id, .. } => {
                 let member_id = member_id.clone();
@@ -91,7 +94,7 @@ impl StreamsChange {
         Some(match self {
             StreamsChange::Group(value) => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::Member { value, .. } => encode_with_version(value.as_ref()?, VERSION),
-            StreamsChange::Progress { value, .. } => encode_with_version(value.as_ref()?, VERSION),
+            StreamsChange::CurrentAssignment { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::Target { value, .. } => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::TargetEpoch(value) => encode_with_version(value.as_ref()?, VERSION),
             StreamsChange::Topology(value) => encode_with_version(value.as_ref()?, VERSION),
@@ -127,11 +130,11 @@ impl StreamsChange {
                 let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
                 (key.group_id, StreamsChange::Target { member_id, value })
             }
-            PROGRESS => {
+            CURRENT_ASSIGNMENT => {
                 let key = StreamsGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
                 let value = read::<StreamsGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
                 let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, StreamsChange::Progress { member_id, value })
+                (key.group_id, StreamsChange::CurrentAssignment { member_id, value })
             }
             TOPOLOGY => {
                 let key = StreamsGroupTopologyKeyView::decode(0, key).map_err(ReplayError::BadKey)?;

@@ -7,15 +7,15 @@ use protocol::streams_group_target_assignment_member_value::{StreamsGroupTargetA
 use protocol::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
 
 use super::StreamsGroup;
-use super::member::Progress;
+use super::member::CurrentAssignment;
 use super::record::StreamsChange;
 use super::tasks::{TaskSet, Tasks, by_subtopology};
 use crate::group::GroupRecord;
-use crate::group::modern::{self, Recorded};
+use crate::group::modern::{self, ModernGroup};
 
-pub(super) type Draft<'a> = modern::Draft<'a, StreamsGroup>;
+pub(super) type GroupDraft<'a> = modern::GroupDraft<'a, StreamsGroup>;
 
-impl Recorded for StreamsGroup {
+impl ModernGroup for StreamsGroup {
     type Change = StreamsChange;
 
     fn apply(&mut self, change: &StreamsChange) {
@@ -27,7 +27,7 @@ impl Recorded for StreamsGroup {
     }
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Begins the next epoch, after a change that the next target depends on.
     pub fn write_next_epoch(&mut self, hash: u64, validated_topology_epoch: i32, configs: &BTreeMap<String, String>) {
         let configs = configs.iter().map(|(key, value)| LastAssignmentConfig {
@@ -47,9 +47,9 @@ impl Draft<'_> {
         })));
     }
 
-    pub fn write_progress(&mut self, member_id: &str, progress: &Progress) {
-        let value = Some(progress.to_record());
-        self.write(StreamsChange::Progress { member_id: member_id.to_owned(), value });
+    pub fn write_current_assignment(&mut self, member_id: &str, current: &CurrentAssignment) {
+        let value = Some(current.to_record());
+        self.write(StreamsChange::CurrentAssignment { member_id: member_id.to_owned(), value });
     }
 
     pub fn write_target(&mut self, member_id: &str, target: &TaskSet) {
@@ -73,7 +73,7 @@ impl Draft<'_> {
     /// Removes a member's records in the only order that Kafka loads.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
-        self.write(StreamsChange::Progress { member_id: member_id.clone(), value: None });
+        self.write(StreamsChange::CurrentAssignment { member_id: member_id.clone(), value: None });
         self.write(StreamsChange::Target { member_id: member_id.clone(), value: None });
         self.write(StreamsChange::Member { member_id, value: None });
     }

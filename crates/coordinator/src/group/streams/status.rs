@@ -1,7 +1,7 @@
 //! What a streams group tells its members beside their tasks: why they have none, or what they are to do (Kafka's
 //! `StreamsGroupHeartbeatResponse.Status`). None of it is an error.
 
-use protocol::streams_group_heartbeat_response::Status as Told;
+use protocol::streams_group_heartbeat_response::Status as StatusMessage;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Status {
@@ -57,7 +57,7 @@ impl Status {
         }
     }
 
-    pub fn told(&self) -> Told {
-        Told { status_code: self.code(), status_detail: self.detail(), ..Default::default() }
+    pub fn to_message(&self) -> StatusMessage {
+        StatusMessage { status_code: self.code(), status_detail: self.detail(), ..Default::default() }
     }
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use machine::{Now, Step};
 
-use super::assignor::{Targets, Work, Worker};
+use super::assignor::{AssignorInput, MemberSpec, Targets};
 use super::config::STANDBY_REPLICAS;
-use super::configured_topology::Configured;
-use super::groups::Live;
-use super::record_helpers::Draft;
+use super::configured_topology::ConfiguredTopology;
+use super::groups::StreamsSoftState;
+use super::record_helpers::GroupDraft;
 use super::tasks::TaskSet;
 use crate::group::Groups;
 use crate::group::modern::is_time_for_target;
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Writes the target of each member whose target changes, and the epoch that it is for.
-    pub(super) fn compute_target(&mut self, configured: &Configured, live: &Live, now_ms: i64) {
-        for (member_id, target) in self.next_targets(configured, live) {
+    pub(super) fn compute_target(&mut self, configured: &ConfiguredTopology, soft: &StreamsSoftState, now_ms: i64) {
+        for (member_id, target) in self.next_targets(configured, soft) {
             if self.target(&member_id).is_none_or(|known| **known != target) {
                 self.write_target(&member_id, &target);
             }
@@ -25,7 +25,7 @@ impl Draft<'_> {
         self.write_target_epoch(now_ms);
     }
 
-    fn next_targets(&self, configured: &Configured, live: &Live) -> Targets {
+    fn next_targets(&self, configured: &ConfiguredTopology, soft: &StreamsSoftState) -> Targets {
         if !configured.is_ready() {
             return self.members.keys().map(|member_id| (member_id.clone(), TaskSet::default())).collect();
         }
@@ -36,12 +36,12 @@ impl Draft<'_> {
         };
         let subtopologies = configured.tasks.iter().map(|(id, count)| (id.clone(), (*count, has_state(id))));
         let members = self.members.iter().map(|(member_id, member)| {
-            let offsets = live.offsets.get(member_id).map(|offsets| &offsets.reached);
-            let worker = Worker { process_id: member.process_id(), assigned: &member.progress.assigned, offsets };
+            let offsets = soft.offsets.get(member_id).map(|offsets| &offsets.reached);
+            let worker = MemberSpec { process_id: member.process_id(), assigned: &member.current.assigned, offsets };
             (member_id.clone(), worker)
         });
         let standby_replicas = self.configs.get(STANDBY_REPLICAS).and_then(|count| count.parse().ok()).unwrap_or(0);
-        Work { subtopologies: subtopologies.collect(), members: members.collect(), standby_replicas }.assign()
+        AssignorInput { subtopologies: subtopologies.collect(), members: members.collect(), standby_replicas }.assign()
     }
 }
 
@@ -50,14 +50,14 @@ impl<T> Groups<T> {
     /// next heartbeat does this.
     pub fn streams_delay_timer(&mut self, group_id: &str, now: Now, step: &mut Step<Self>) {
         let config = self.config.of_streams_group(&self.image, group_id);
-        let Some((group, live)) = self.streams.group_and_live(group_id) else { return };
+        let Some((group, soft)) = self.streams.group_and_soft_state(group_id) else { return };
         let interval = config.assignment_interval.as_millis() as i64;
         let is_due = !group.members.is_empty()
             && group.assignment_epoch < group.epoch
             && is_time_for_target(group.assignment_ms, interval, now.wall_ms);
-        if let Some(configured) = live.configured.as_ref().filter(|_| is_due) {
-            let mut draft = Draft::of(group_id, Some(group));
-            draft.compute_target(configured, live, now.wall_ms);
+        if let Some(configured) = soft.configured.as_ref().filter(|_| is_due) {
+            let mut draft = GroupDraft::of(group_id, Some(group));
+            draft.compute_target(configured, soft, now.wall_ms);
             draft.commit(step);
         }
     }

@@ -10,14 +10,14 @@ pub(crate) type Tasks = BTreeSet<Task>;
 
 /// What a member does for a task.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Role {
+pub(crate) enum TaskRole {
     Active,
     Standby,
     Warmup,
 }
 
-impl Role {
-    pub const ALL: [Role; 3] = [Role::Active, Role::Standby, Role::Warmup];
+impl TaskRole {
+    pub const ALL: [TaskRole; 3] = [TaskRole::Active, TaskRole::Standby, TaskRole::Warmup];
 }
 
 /// The tasks that a member is to have, or claims to have.
@@ -29,33 +29,33 @@ pub(crate) struct TaskSet {
 }
 
 impl TaskSet {
-    pub fn of(&self, role: Role) -> &Tasks {
+    pub fn of(&self, role: TaskRole) -> &Tasks {
         match role {
-            Role::Active => &self.active,
-            Role::Standby => &self.standby,
-            Role::Warmup => &self.warmup,
+            TaskRole::Active => &self.active,
+            TaskRole::Standby => &self.standby,
+            TaskRole::Warmup => &self.warmup,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        Role::ALL.iter().all(|role| self.of(*role).is_empty())
+        TaskRole::ALL.iter().all(|role| self.of(*role).is_empty())
     }
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Assigned {
+pub(crate) struct AssignedTasks {
     /// Each active task has the epoch of the target that it came with.
     pub active: BTreeMap<Task, i32>,
     pub standby: Tasks,
     pub warmup: Tasks,
 }
 
-impl Assigned {
-    pub fn has(&self, role: Role, task: &Task) -> bool {
+impl AssignedTasks {
+    pub fn has(&self, role: TaskRole, task: &Task) -> bool {
         match role {
-            Role::Active => self.active.contains_key(task),
-            Role::Standby => self.standby.contains(task),
-            Role::Warmup => self.warmup.contains(task),
+            TaskRole::Active => self.active.contains_key(task),
+            TaskRole::Standby => self.standby.contains(task),
+            TaskRole::Warmup => self.warmup.contains(task),
         }
     }
 
@@ -68,14 +68,14 @@ impl Assigned {
     }
 
     pub fn has_all(&self, tasks: &TaskSet) -> bool {
-        Role::ALL.iter().all(|role| tasks.of(*role).iter().all(|task| self.has(*role, task)))
+        TaskRole::ALL.iter().all(|role| tasks.of(*role).iter().all(|task| self.has(*role, task)))
     }
 
     pub fn has_any(&self, tasks: &TaskSet) -> bool {
-        Role::ALL.iter().any(|role| tasks.of(*role).iter().any(|task| self.has(*role, task)))
+        TaskRole::ALL.iter().any(|role| tasks.of(*role).iter().any(|task| self.has(*role, task)))
     }
 
-    pub fn extend(&mut self, other: Assigned) {
+    pub fn extend(&mut self, other: AssignedTasks) {
         self.active.extend(other.active);
         self.standby.extend(other.standby);
         self.warmup.extend(other.warmup);

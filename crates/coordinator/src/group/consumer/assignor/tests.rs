@@ -98,7 +98,7 @@ fn uniform_is_as_even_as_subscriptions_let_it_be() {
 }
 
 #[test]
-fn nobody_and_nothing_are_no_trouble() {
+fn empty_groups_and_subscriptions_are_handled() {
     for assignor in [Assignor::Range, Assignor::Uniform] {
         assert_eq!(assignor.assign(&Subscriptions::default()), Targets::new());
         assert_eq!(sizes(&assignor.assign(&group(&[("a", &[]), ("b", &[])], &[]))), [0, 0]);

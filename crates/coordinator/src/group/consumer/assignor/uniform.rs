@@ -16,8 +16,8 @@ pub(super) fn assign(group: &Subscriptions) -> Targets {
     let mut subscriptions = group.members.values().map(|member| &member.topics);
     let first = subscriptions.next();
     match subscriptions.all(|topics| Some(topics) == first) {
-        true => assign_alike(group),
-        false => assign_mixed(group),
+        true => assign_homogeneous(group),
+        false => assign_heterogeneous(group),
     }
 }
 
@@ -33,7 +33,7 @@ fn keep(group: &Subscriptions) -> (Targets, Partitions) {
     (targets, free)
 }
 
-fn assign_alike(group: &Subscriptions) -> Targets {
+fn assign_homogeneous(group: &Subscriptions) -> Targets {
     let (mut targets, free) = keep(group);
     let partitions = group.topics.values().map(|count| *count as usize).sum::<usize>();
     let count = group.members.len().max(1);
@@ -61,7 +61,7 @@ fn assign_alike(group: &Subscriptions) -> Targets {
     targets
 }
 
-fn assign_mixed(group: &Subscriptions) -> Targets {
+fn assign_heterogeneous(group: &Subscriptions) -> Targets {
     let (mut targets, free) = keep(group);
     let subscribers = group.subscribers();
     // Topics with many partitions for each of few subscribers come first: they leave the least choice.

@@ -17,12 +17,12 @@ use super::consumer_protocol::Subscription;
 use super::upgrade::sorted;
 use crate::group::classic::{CONSUMER, MEMBER_ID_REQUIRED_VERSION, MemberError, millis};
 use crate::group::consumer::ConsumerGroup;
-use crate::group::consumer::heartbeat::unsaid;
+use crate::group::consumer::heartbeat::default_metadata;
 use crate::group::consumer::heartbeat_validation::random_member_id;
-use crate::group::consumer::member_removal::forget_timers;
-use crate::group::consumer::record_helpers::Draft;
+use crate::group::consumer::member_removal::cancel_timers;
+use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::modern::MemberState;
-use crate::group::{Caller, GroupAnswer, Groups, Timer};
+use crate::group::{Caller, GroupResponse, Groups, Timer};
 
 const STALE_ASSIGNMENT: &str = "the group has become a classic one before it had an assignment for all of its members";
 
@@ -37,7 +37,7 @@ enum JoinError {
 }
 
 impl JoinError {
-    fn answer(&self) -> JoinGroupResponse {
+    fn response(&self) -> JoinGroupResponse {
         let (error, member_id) = match self {
             JoinError::GroupFull => (ErrorCode::GroupMaxSizeReached, ""),
             JoinError::InconsistentProtocol => (ErrorCode::InconsistentGroupProtocol, ""),
@@ -48,7 +48,7 @@ impl JoinError {
     }
 }
 
-struct Joining {
+struct JoiningMember {
     member_id: Arc<str>,
     /// The member that has the same instance id.
     known: Option<Arc<str>>,
@@ -62,12 +62,12 @@ impl<T> Groups<T> {
         &mut self,
         caller: &Caller,
         request: &JoinGroupRequest,
-        ticket: T,
+        handle: T,
         now: Now,
         step: &mut Step<Self>,
     ) {
-        let answer = self.join_as_classic(caller, request, now, step).unwrap_or_else(|error| error.answer());
-        step.answer(ticket, GroupAnswer::JoinGroup(answer));
+        let answer = self.join_as_classic(caller, request, now, step).unwrap_or_else(|error| error.response());
+        step.respond(handle, GroupResponse::JoinGroup(answer));
     }
 
     fn join_as_classic(
@@ -84,16 +84,16 @@ impl<T> Groups<T> {
             return Err(JoinError::InconsistentProtocol);
         }
         let new_id = || random_member_id(&*self.rng);
-        let Joining { member_id, known, is_restarted } =
+        let JoiningMember { member_id, known, is_restarted } =
             group.joining(request, caller.version, new_id, config.members_max)?;
         let protocol = request.protocols.first().ok_or(JoinError::InconsistentProtocol)?;
         let subscription = Subscription::read(&protocol.metadata, &self.image);
         let subscription = subscription.ok_or(JoinError::InconsistentProtocol)?;
 
         let is_stale = self.stale.contains(&group_id);
-        let ends = known.as_ref().is_some_and(|known| group.ends_with_replaced(known, &self.config));
+        let ends = known.as_ref().is_some_and(|known| group.downgrades_on_replacing(known, &self.config));
         let replaced = known.filter(|_| is_restarted);
-        let mut draft = Draft::of(&group_id, Some(group));
+        let mut draft = GroupDraft::of(&group_id, Some(group));
         if let Some(replaced) = &replaced {
             draft.replace_static_member(replaced, &member_id);
         }
@@ -108,8 +108,7 @@ impl<T> Groups<T> {
         if !is_behind {
             draft.reconcile(&member_id, Some(&subscription.owned), changed.member, &self.image);
         }
-        let (generation_id, state) =
-            (draft.members[&member_id].progress.epoch, draft.members[&member_id].progress.state);
+        let (generation_id, state) = (draft.members[&member_id].current.epoch, draft.members[&member_id].current.state);
         let ended = if ends {
             Some(draft.downgrade(&BTreeSet::new(), group.epoch, &self.image, now, step))
         } else {
@@ -118,10 +117,10 @@ impl<T> Groups<T> {
         };
         self.stale.remove(&group_id);
         if let Some(replaced) = &replaced {
-            forget_timers(&mut self.timers, &group_id, replaced);
+            cancel_timers(&mut self.timers, &group_id, replaced);
         }
         match ended {
-            Some(classic) => self.go_on_as_classic(classic, is_behind.then_some(STALE_ASSIGNMENT), now, step),
+            Some(classic) => self.continue_as_classic(classic, is_behind.then_some(STALE_ASSIGNMENT), now, step),
             None => {
                 self.timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));
                 if state != MemberState::Unrevoked {
@@ -150,7 +149,7 @@ impl ConsumerGroup {
         version: i16,
         new_id: impl FnOnce() -> String,
         members_max: usize,
-    ) -> Result<Joining, JoinError> {
+    ) -> Result<JoiningMember, JoinError> {
         let is_nameless = request.member_id.is_empty();
         let member_id: Arc<str> = if is_nameless { new_id().into() } else { request.member_id.as_str().into() };
         let instance_id = request.group_instance_id.as_deref();
@@ -169,7 +168,7 @@ impl ConsumerGroup {
             (_, Some(known)) if !is_nameless && *known != member_id => {
                 Err(JoinError::Member(MemberError::FencedInstanceId))
             }
-            _ => Ok(Joining { member_id, known, is_restarted: is_nameless }),
+            _ => Ok(JoiningMember { member_id, known, is_restarted: is_nameless }),
         }
     }
 
@@ -190,7 +189,7 @@ fn metadata(
     request: &JoinGroupRequest,
     subscription: &Subscription,
 ) -> ConsumerGroupMemberMetadataValue {
-    let before = before.cloned().unwrap_or_else(unsaid);
+    let before = before.cloned().unwrap_or_else(default_metadata);
     let protocols = request.protocols.iter().map(|protocol| ClassicProtocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),

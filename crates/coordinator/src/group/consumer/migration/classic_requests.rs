@@ -16,25 +16,25 @@ use crate::group::classic::{CONSUMER, HeartbeatError, MemberError, SyncError, co
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
 use crate::group::modern::{self, MemberState};
-use crate::group::{GroupAnswer, Groups, Timer};
+use crate::group::{GroupResponse, Groups, Timer};
 use crate::planted_bugs::{Mutant, has};
 
 impl<T> Groups<T> {
     /// None if there is no consumer group of this name.
-    pub fn heartbeat_of_classic(&mut self, request: &HeartbeatRequest, now: Now) -> Option<Result<(), HeartbeatError>> {
+    pub fn classic_heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Option<Result<(), HeartbeatError>> {
         let group = self.consumers.get(request.group_id.as_str())?;
         let found = group.classic_member(&request.member_id, request.group_instance_id.as_deref());
         let (member_id, member) = match found {
             Ok(found) => found,
             Err(error) => return Some(Err(HeartbeatError::Member(error))),
         };
-        if member.progress.epoch != request.generation_id {
+        if member.current.epoch != request.generation_id {
             return Some(Err(HeartbeatError::IllegalGeneration));
         }
         let group_id: Arc<str> = Arc::from(request.group_id.as_str());
         let session_timeout = member.session_timeout(self.config.consumer.session_timeout);
         self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
-        if !group.calls_to_join(member_id, member) {
+        if !group.must_rejoin(member_id, member) {
             return Some(Ok(()));
         }
         let timer = Timer::ConsumerJoin(group_id, member_id.clone());
@@ -43,18 +43,18 @@ impl<T> Groups<T> {
     }
 
     /// Answers a sync to a consumer group that exists.
-    pub fn sync_consumer_group(&mut self, request: &SyncGroupRequest, ticket: T, now: Now, step: &mut Step<Self>) {
+    pub fn sync_consumer_group(&mut self, request: &SyncGroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let answer = self
-            .sync_of_classic(request, now)
+            .classic_sync(request, now)
             .unwrap_or_else(|error| SyncGroupResponse { error_code: error.error_code().code(), ..Default::default() });
-        step.answer(ticket, GroupAnswer::SyncGroup(answer));
+        step.respond(handle, GroupResponse::SyncGroup(answer));
     }
 
-    fn sync_of_classic(&mut self, request: &SyncGroupRequest, now: Now) -> Result<SyncGroupResponse, SyncError> {
+    fn classic_sync(&mut self, request: &SyncGroupRequest, now: Now) -> Result<SyncGroupResponse, SyncError> {
         let group = &self.consumers[request.group_id.as_str()];
         let found = group.classic_member(&request.member_id, request.group_instance_id.as_deref());
         let (member_id, member) = found.map_err(SyncError::Member)?;
-        if member.progress.epoch != request.generation_id {
+        if member.current.epoch != request.generation_id {
             return Err(SyncError::IllegalGeneration);
         }
         let protocol = member.classic().and_then(|classic| classic.supported_protocols.first());
@@ -65,7 +65,7 @@ impl<T> Groups<T> {
         }
         let group_id: Arc<str> = Arc::from(request.group_id.as_str());
         // A member that has to give up partitions has joined already. It is called again once it has done so.
-        if group.assignment_epoch > member.progress.epoch && member.progress.state != MemberState::Unrevoked {
+        if group.assignment_epoch > member.current.epoch && member.current.state != MemberState::Unrevoked {
             let timer = Timer::ConsumerJoin(group_id, member_id.clone());
             self.timers.set_if_absent(timer, now.at + member.rebalance_timeout());
             return Err(SyncError::RebalanceInProgress);
@@ -73,7 +73,7 @@ impl<T> Groups<T> {
         let subscription = protocol.map(|protocol| protocol.metadata.clone()).unwrap_or_default();
         let assignment = match has(Mutant::ClassicGetsTarget) {
             true => write_assignment(&*group.target(member_id), &subscription, &self.image),
-            false => write_assignment(member.progress.assigned.keys(), &subscription, &self.image),
+            false => write_assignment(member.current.assigned.keys(), &subscription, &self.image),
         };
         let session_timeout = member.session_timeout(self.config.consumer.session_timeout);
         self.timers.cancel(&Timer::ConsumerSync(group_id.clone(), member_id.clone()));
@@ -88,7 +88,7 @@ impl<T> Groups<T> {
 
     /// Removes members, whatever protocol they speak: an administrator may send anybody away. None if there is no such
     /// group.
-    pub fn send_away(
+    pub fn classic_leave(
         &mut self,
         group_id: &str,
         members: &[MemberIdentity],
@@ -135,15 +135,15 @@ impl ConsumerGroup {
     }
 
     /// Whether the member must join again: for a new target, for partitions to give up, or for some that are free now.
-    fn calls_to_join(&self, member_id: &str, member: &Member) -> bool {
-        let progress = &member.progress;
+    fn must_rejoin(&self, member_id: &str, member: &Member) -> bool {
+        let current = &member.current;
         let waits = || {
             let target = self.target(member_id);
-            let mut missing = target.iter().filter(|partition| !progress.assigned.contains_key(partition));
+            let mut missing = target.iter().filter(|partition| !current.assigned.contains_key(partition));
             missing.any(|partition| self.is_taken(partition, member_id))
         };
-        progress.epoch < self.assignment_epoch
-            || match progress.state {
+        current.epoch < self.assignment_epoch
+            || match current.state {
                 MemberState::Stable | MemberState::Unknown => false,
                 MemberState::Unreleased => !waits(),
                 MemberState::Unrevoked => true,

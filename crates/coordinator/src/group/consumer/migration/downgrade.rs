@@ -8,15 +8,15 @@ use machine::{Now, Step};
 use metadata::Image;
 
 use super::consumer_protocol::write_assignment;
-use crate::group::classic::{Group, Member as ClassicMember, Protocol, Turn};
+use crate::group::classic::{ClassicGroup, GroupContext, Member as ClassicMember, Protocol};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
-use crate::group::consumer::record_helpers::Draft;
+use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::{GroupConfig, Groups};
 
 impl ConsumerGroup {
     /// Whether the group is to become a classic one when `leaving` are gone.
-    pub fn ends_without(&self, leaving: &BTreeSet<Arc<str>>, config: &GroupConfig) -> bool {
+    pub fn downgrades_without(&self, leaving: &BTreeSet<Arc<str>>, config: &GroupConfig) -> bool {
         let mut staying =
             self.members.iter().filter(|(id, _)| !leaving.contains(*id)).map(|(_, member)| member).peekable();
         staying.peek().is_some()
@@ -26,7 +26,7 @@ impl ConsumerGroup {
     }
 
     /// Whether the group is to become a classic one when a member of the classic protocol takes the place of `replaced`.
-    pub fn ends_with_replaced(&self, replaced: &Arc<str>, config: &GroupConfig) -> bool {
+    pub fn downgrades_on_replacing(&self, replaced: &Arc<str>, config: &GroupConfig) -> bool {
         let speaks_classic = |(id, member): (&Arc<str>, &Arc<Member>)| member.classic().is_some() != (id == replaced);
         self.members.iter().all(speaks_classic)
             && config.consumer.migration.downgrades()
@@ -42,10 +42,10 @@ impl ConsumerGroup {
         epoch: i32,
         image: &Image,
         now: Now,
-    ) -> Group<T> {
+    ) -> ClassicGroup<T> {
         let staying = self.members.iter().filter(|(id, _)| !leaving.contains(*id));
         let members = staying.filter_map(|(id, member)| classic_member(id, member));
-        let mut group = Group::of_consumers(Arc::from(group_id), epoch, members.collect(), now.wall_ms);
+        let mut group = ClassicGroup::of_consumers(Arc::from(group_id), epoch, members.collect(), now.wall_ms);
         let protocol = group.protocol_name.clone().unwrap_or_default();
         for member in group.members.values_mut() {
             member.assignment = write_assignment(&*self.target(&member.id), &member.metadata(&protocol), image);
@@ -54,7 +54,7 @@ impl ConsumerGroup {
     }
 }
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Ends the group, and writes the classic one that takes its place. `generation` is the epoch that the group had
     /// before this step.
     pub fn downgrade<T>(
@@ -64,7 +64,7 @@ impl Draft<'_> {
         image: &Image,
         now: Now,
         step: &mut Step<Groups<T>>,
-    ) -> Group<T> {
+    ) -> ClassicGroup<T> {
         let classic = self.to_classic(self.group_id(), leaving, generation, image, now);
         self.delete();
         self.commit(step);
@@ -78,21 +78,21 @@ impl Draft<'_> {
 impl<T> Groups<T> {
     /// Begins the members' sessions of the classic protocol. The group stands in `downgraded` until its record is
     /// applied.
-    pub(in crate::group::consumer) fn go_on_as_classic(
+    pub(in crate::group::consumer) fn continue_as_classic(
         &mut self,
-        mut classic: Group<T>,
+        mut classic: ClassicGroup<T>,
         rebalance: Option<&str>,
         now: Now,
         step: &mut Step<Self>,
     ) {
         tracing::info!(group = &*classic.id, generation = classic.generation, "a consumer group becomes a classic one");
         let (config, rng, timers) = (&self.config, &*self.rng, &mut self.timers);
-        let mut turn = Turn { config, group: &mut classic, now, rng, step, timers };
-        for member_id in turn.group.members.keys().cloned().collect::<Vec<_>>() {
-            turn.extend_session(&member_id);
+        let mut context = GroupContext { config, group: &mut classic, now, rng, step, timers };
+        for member_id in context.group.members.keys().cloned().collect::<Vec<_>>() {
+            context.extend_session(&member_id);
         }
         if let Some(reason) = rebalance {
-            turn.prepare_rebalance(reason);
+            context.prepare_rebalance(reason);
         }
         self.downgraded = Some(classic);
     }

@@ -10,11 +10,11 @@ use protocol::{ErrorCode, Uuid};
 
 use super::consumer_protocol::{Subscription, UnreadableAssignment, read_assignment};
 use crate::group::Groups;
-use crate::group::classic::{Group, Member as ClassicMember};
+use crate::group::classic::{ClassicGroup, Member as ClassicMember};
 use crate::group::consumer::config::ConsumerGroupConfig;
-use crate::group::consumer::member::{Assigned, Partitions, Progress};
+use crate::group::consumer::member::{AssignedPartitions, CurrentAssignment, Partitions};
 use crate::group::consumer::record::ConsumerChange;
-use crate::group::consumer::record_helpers::Draft;
+use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::modern::{HeartbeatError, MemberState, hash_topics};
 use crate::planted_bugs::{Mutant, has};
 
@@ -26,12 +26,12 @@ const MALFORMED: &str = "the embedded consumer protocol is malformed";
 const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
      default assignor before re-attempting the upgrade";
 
-impl Draft<'_> {
+impl GroupDraft<'_> {
     /// Makes the group out of a classic one with members. The caller must write that group's tombstone in the same
     /// step.
     pub fn upgrade<T>(
         &mut self,
-        classic: &mut Group<T>,
+        classic: &mut ClassicGroup<T>,
         config: &ConsumerGroupConfig,
         image: &Image,
         step: &mut Step<Groups<T>>,
@@ -43,15 +43,15 @@ impl Draft<'_> {
             () => None,
         };
         if let Some(why) = stays {
-            return Err(HeartbeatError::StaysClassic(why));
+            return Err(HeartbeatError::UpgradeRefused(why));
         }
         // As in Kafka the members join again even if the group turns out to be unreadable. That does no harm.
         let waiting = classic.take_waiting(ErrorCode::RebalanceInProgress);
-        waiting.into_iter().for_each(|(ticket, answer)| step.answer(ticket, answer));
+        waiting.into_iter().for_each(|(handle, answer)| step.respond(handle, answer));
         let classic = &*classic;
         let members = classic.members.values();
         let read = members.map(|member| read(classic, member, image).map(|read| (&*member.id, read)));
-        let read = read.collect::<Result<Vec<_>, _>>().map_err(HeartbeatError::StaysClassic)?;
+        let read = read.collect::<Result<Vec<_>, _>>().map_err(HeartbeatError::UpgradeRefused)?;
         for (member_id, (metadata, _)) in &read {
             let (member_id, value) = ((*member_id).to_owned(), Some(metadata.clone()));
             self.write(ConsumerChange::Member { member_id, value });
@@ -64,15 +64,18 @@ impl Draft<'_> {
         for (member_id, (_, assigned)) in &read {
             let epoch = classic.generation;
             let assigned = assigned.iter().map(|partition: &(Uuid, i32)| (*partition, epoch)).collect();
-            let (state, revoking) = (MemberState::Stable, Assigned::new());
-            self.write_progress(member_id, &Progress { epoch, previous_epoch: epoch, state, assigned, revoking });
+            let (state, revoking) = (MemberState::Stable, AssignedPartitions::new());
+            self.write_current_assignment(
+                member_id,
+                &CurrentAssignment { epoch, previous_epoch: epoch, state, assigned, revoking },
+            );
         }
         Ok(())
     }
 }
 
 fn read<T>(
-    classic: &Group<T>,
+    classic: &ClassicGroup<T>,
     member: &ClassicMember<T>,
     image: &Image,
 ) -> Result<(ConsumerGroupMemberMetadataValue, Partitions), &'static str> {

@@ -1,18 +1,18 @@
 use super::*;
 
 /// Members as `id/process`, and what each has; subtopologies with state have an odd name.
-struct Group {
+struct ClassicGroup {
     members: Vec<(&'static str, &'static str)>,
     subtopologies: Vec<(&'static str, i32)>,
     standby_replicas: usize,
-    assigned: BTreeMap<&'static str, Assigned>,
+    assigned: BTreeMap<&'static str, AssignedTasks>,
     offsets: BTreeMap<&'static str, BTreeMap<Task, i64>>,
 }
 
-impl Group {
-    fn new(members: &[&'static str], subtopologies: &[(&'static str, i32)], standby_replicas: usize) -> Group {
+impl ClassicGroup {
+    fn new(members: &[&'static str], subtopologies: &[(&'static str, i32)], standby_replicas: usize) -> ClassicGroup {
         let members = members.iter().map(|member| member.split_once('/').expect("id/process"));
-        Group {
+        ClassicGroup {
             members: members.collect(),
             subtopologies: subtopologies.to_vec(),
             standby_replicas,
@@ -22,15 +22,15 @@ impl Group {
     }
 
     fn assign(&self) -> Targets {
-        let nothing = Assigned::default();
+        let nothing = AssignedTasks::default();
         let members = self.members.iter().map(|(id, process_id)| {
             let assigned = self.assigned.get(id).unwrap_or(&nothing);
-            (Arc::from(*id), Worker { process_id, assigned, offsets: self.offsets.get(id) })
+            (Arc::from(*id), MemberSpec { process_id, assigned, offsets: self.offsets.get(id) })
         });
         let has_state = |id: &str| id.ends_with(['1', '3', '5', '7', '9']);
         let subtopologies = self.subtopologies.iter().map(|(id, count)| (Arc::from(*id), (*count, has_state(id))));
         let (members, subtopologies) = (members.collect(), subtopologies.collect());
-        Work { members, subtopologies, standby_replicas: self.standby_replicas }.assign()
+        AssignorInput { members, subtopologies, standby_replicas: self.standby_replicas }.assign()
     }
 
     /// Gives all members their targets.
@@ -38,7 +38,7 @@ impl Group {
         for (id, _) in &self.members {
             let Some(target) = targets.get(*id) else { continue };
             let active = target.active.iter().map(|task| (task.clone(), 1)).collect();
-            let assigned = Assigned { active, standby: target.standby.clone(), ..Assigned::default() };
+            let assigned = AssignedTasks { active, standby: target.standby.clone(), ..AssignedTasks::default() };
             self.assigned.insert(id, assigned);
         }
     }
@@ -50,15 +50,15 @@ fn sizes(targets: &Targets) -> Vec<(usize, usize)> {
 
 #[test]
 fn tasks_are_shared_out_evenly() {
-    let group = Group::new(&["a/p", "b/q", "c/r"], &[("0", 4), ("2", 3)], 1);
+    let group = ClassicGroup::new(&["a/p", "b/q", "c/r"], &[("0", 4), ("2", 3)], 1);
     assert_eq!(sizes(&group.assign()), [(3, 0), (2, 0), (2, 0)], "without state there is nothing to copy");
-    let alone = Group::new(&["a/p"], &[("0", 4)], 0);
+    let alone = ClassicGroup::new(&["a/p"], &[("0", 4)], 0);
     assert_eq!(sizes(&alone.assign()), [(4, 0)]);
 }
 
 #[test]
 fn who_has_a_task_keeps_it_and_a_new_member_gets_its_share() {
-    let mut group = Group::new(&["a/p", "b/q"], &[("0", 6)], 0);
+    let mut group = ClassicGroup::new(&["a/p", "b/q"], &[("0", 6)], 0);
     let first = group.assign();
     group.after(&first);
     assert_eq!(group.assign(), first, "nothing has changed");
@@ -71,8 +71,8 @@ fn who_has_a_task_keeps_it_and_a_new_member_gets_its_share() {
 }
 
 #[test]
-fn copies_are_on_other_processes() {
-    let group = Group::new(&["a/p", "b/p", "c/q"], &[("1", 4)], 2);
+fn standby_tasks_are_on_other_processes() {
+    let group = ClassicGroup::new(&["a/p", "b/p", "c/q"], &[("1", 4)], 2);
     let targets = group.assign();
     let mut places = BTreeSet::new();
     for (id, process) in &group.members {
@@ -85,7 +85,7 @@ fn copies_are_on_other_processes() {
 
 #[test]
 fn a_task_goes_to_who_has_its_state() {
-    let mut group = Group::new(&["a/p", "b/q", "c/r"], &[("1", 3)], 1);
+    let mut group = ClassicGroup::new(&["a/p", "b/q", "c/r"], &[("1", 3)], 1);
     let first = group.assign();
     group.after(&first);
     let lost = first["a"].active.first().expect("one each").clone();
@@ -95,8 +95,8 @@ fn a_task_goes_to_who_has_its_state() {
 }
 
 #[test]
-fn of_those_who_kept_state_by_chance_the_most_advanced_gets_the_task() {
-    let mut group = Group::new(&["a/p", "b/q"], &[("1", 1)], 0);
+fn among_members_with_leftover_state_the_most_advanced_gets_the_task() {
+    let mut group = ClassicGroup::new(&["a/p", "b/q"], &[("1", 1)], 0);
     let task: Task = (Arc::from("1"), 0);
     group.offsets.insert("a", BTreeMap::from([(task.clone(), 5)]));
     group.offsets.insert("b", BTreeMap::from([(task.clone(), 9)]));
