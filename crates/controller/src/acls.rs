@@ -1,4 +1,4 @@
-//! CreateAcls and DeleteAcls: who may do what. Rules and words of Kafka's `AclApis` and `AclControlManager`.
+//! Handles CreateAcls and DeleteAcls, with the rules and messages of Kafka's `AclApis` and `AclControlManager`.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub fn delete_refused(request: &DeleteAclsRequest, code: ErrorCode) -> DeleteAcl
     all_deleted(request, |_| Err(refusal(code)))
 }
 
-/// Kafka has a text for only one of these errors.
+/// Converts an error code. Kafka adds a message only for SECURITY_DISABLED.
 fn refusal(code: ErrorCode) -> ApiError {
     match code {
         ErrorCode::SecurityDisabled => ApiError::new(code, "No Authorizer is configured."),
@@ -33,7 +33,7 @@ fn refusal(code: ErrorCode) -> ApiError {
     }
 }
 
-/// Creates entries. One that exists already is no error, and makes no record.
+/// Creates ACLs. An ACL that exists already is not an error, and writes no record.
 pub fn create(state: &ControllerState, request: &CreateAclsRequest) -> Decision<CreateAclsResponse> {
     if request.creations.iter().any(is_filter) {
         return Decision::nothing(create_refused(request, ErrorCode::UnknownServerError));
@@ -42,7 +42,7 @@ pub fn create(state: &ControllerState, request: &CreateAclsRequest) -> Decision<
     let mut outcomes = Vec::with_capacity(request.creations.len());
     for wanted in &request.creations {
         let checked = check_name(wanted);
-        // Kafka drops entries with a wrong name before it asks the authorizer, so the limit below does not concern them.
+        // Kafka rejects invalid resource names first, so the record limit below does not apply to them.
         let is_asked = checked.is_ok();
         let outcome = checked.and_then(|()| check(&state.image, wanted)).map(|()| {
             let entry = entry(wanted);
@@ -72,15 +72,14 @@ fn all_created(
         let error = outcome(wanted).err();
         let (error_code, error_message) = match error {
             Some(error) => (error.code.code(), error.message),
-            None => (0, Some(String::new())), // Kafka's class has an empty text by default.
+            None => (0, Some(String::new())), // Kafka's response class defaults to an empty message.
         };
         AclCreationResult { error_code, error_message, ..Default::default() }
     };
     CreateAclsResponse { results: request.creations.iter().map(result).collect(), ..Default::default() }
 }
 
-/// Whether an entry is for any type, any operation and so on. Kafka's classes cannot hold it, and answer with
-/// UNKNOWN_SERVER_ERROR.
+/// Whether an ACL uses a value that only filters may have, such as ANY. Kafka returns UNKNOWN_SERVER_ERROR for it.
 fn is_filter(wanted: &AclCreation) -> bool {
     [wanted.resource_type, wanted.operation, wanted.permission_type].contains(&AclFilter::ANY)
         || [AclFilter::ANY, AclFilter::MATCH].contains(&wanted.resource_pattern_type)
@@ -99,7 +98,7 @@ fn entry(wanted: &AclCreation) -> AccessControlEntryRecord {
     }
 }
 
-/// A new id for an entry, made like the ids of topics.
+/// Generates an unused ACL id, in the same way as a topic id.
 fn new_id(state: &ControllerState, image: &Image) -> Uuid {
     loop {
         let id = Uuid(state.new_topic_id().0);
@@ -123,7 +122,7 @@ fn check_name(wanted: &AclCreation) -> Result<(), ApiError> {
     }
 }
 
-/// Checks an entry by itself. Kafka does not ask whether the operation suits the type of the resource.
+/// Validates one ACL. Like Kafka, it does not check that the operation applies to the resource type.
 fn check(image: &Image, wanted: &AclCreation) -> Result<(), ApiError> {
     let known = |is_known: bool, what: &str| match is_known {
         true => Ok(()),
@@ -154,7 +153,7 @@ fn check_host(image: &Image, host: &str) -> Result<(), ApiError> {
     }
 }
 
-/// Deletes what the filters match. If that is too much, nothing is deleted: a client could overlook that a part remains.
+/// Deletes the ACLs that the filters match, or none if there are too many: a partial deletion could go unnoticed.
 pub fn delete(state: &ControllerState, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
     let mut gone = BTreeSet::new();
     let mut is_too_much = false;
@@ -280,7 +279,7 @@ mod tests {
         world.check_read_back();
     }
 
-    /// `QuorumController.MAX_RECORDS_PER_USER_OP`
+    /// The limit is Kafka's `QuorumController.MAX_RECORDS_PER_USER_OP`.
     #[test]
     fn too_many_entries_are_all_refused() {
         let mut world = TestController::new();

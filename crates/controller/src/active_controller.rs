@@ -1,5 +1,6 @@
-//! The active controller exists while this node leads the quorum. It decides on the image as it will be once all
-//! proposals are committed, proposes the records, and keeps each answer back until its records are committed.
+//! The active controller, which exists while this node leads the KRaft quorum. It handles requests against an image
+//! that includes uncommitted records, proposes the resulting records, and defers each response until they are
+//! committed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,9 +23,9 @@ use crate::pending_request::QueuedRequest;
 use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
 use crate::{brokers, delegation_tokens, partitions};
 
-/// Most proposals that may wait to be committed. While there are as many, nothing new is decided.
+/// The maximum number of uncommitted proposals. At this limit, no new request is handled.
 const PROPOSALS_MAX: usize = 128;
-/// How often a decision is tried, if the quorum writes a record of its own each time before the proposal.
+/// How often an operation is tried if Raft control records keep changing the log end offset before its proposal.
 const TRIES_MAX: usize = 8;
 
 pub struct ActiveController {
@@ -32,7 +33,7 @@ pub struct ActiveController {
     clock: Arc<dyn env::Clock>,
     log: Arc<dyn MetadataLog>,
     state: ControllerState,
-    /// Whether the first records are proposed. Nothing else is decided before them.
+    /// Whether the activation records have been proposed. No request is handled before that.
     is_activated: bool,
     has_open_transaction: bool,
     /// The proposals that are not committed yet, in the order of the log.
@@ -41,23 +42,23 @@ pub struct ActiveController {
     counts: Arc<ControllerMetrics>,
 }
 
-/// The answers that wait until everything below `end` is committed and published.
+/// The requests whose responses wait until all records below `end` are committed and published.
 struct DeferredResponses {
     end: Offset,
     proposed_at: Instant,
     requests: Vec<Box<dyn QueuedRequest>>,
 }
 
-/// Why a decision was not carried out.
+/// Why the records of a decision were not proposed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum DecisionError {
-    /// The log has grown, and the records name offsets that they would not have.
+    /// The log end offset has changed, so the offsets that the records refer to would be wrong.
     Moved,
     Code(ErrorCode),
 }
 
 impl ActiveController {
-    /// Begins when this node leads in `epoch`, and the follower has applied all records of earlier epochs.
+    /// Activates the controller, once this node leads in `epoch` and has applied all records of earlier epochs.
     pub fn begin(
         epoch: LeaderEpoch,
         env: &Env,
@@ -104,7 +105,7 @@ impl ActiveController {
         self.epoch
     }
 
-    /// Whether another question may be decided now. If not, questions wait.
+    /// Whether another request may be handled now. If not, requests stay in the queue.
     pub fn has_capacity(&self) -> bool {
         self.deferred.len() < PROPOSALS_MAX
     }
@@ -120,7 +121,7 @@ impl ActiveController {
         self.is_activated = self.decide_internal(decide).is_some();
     }
 
-    /// Updates what decisions see beside the image: the time, the end of the log, and the quorum.
+    /// Refreshes the state that is not in the image: the time, the log end offset and the quorum's voters.
     fn refresh_state(&mut self) {
         (self.state.now, self.state.wall_ms) = (self.clock.now(), self.clock.wall_ms());
         self.state.expiry_ms = self.clock.expiry_ms();
@@ -151,7 +152,7 @@ impl ActiveController {
         request.respond(Some(ErrorCode::RequestTimedOut));
     }
 
-    /// Carries out a decision that no client has asked for. Returns `None` if it could not be carried out, and so is due again.
+    /// Runs an internal operation that belongs to no request. Returns `None` if it failed and must be retried.
     fn decide_internal<A>(&mut self, decide: impl Fn(&ControllerState) -> Decision<A>) -> Option<A> {
         for _ in 0..TRIES_MAX {
             self.refresh_state();
@@ -187,7 +188,7 @@ impl ActiveController {
         let values = values.map_err(|error| mistake(&error))?;
         let mut written = 0;
         let mut refused = None;
-        // Only the end of a broker can need more records than one batch holds. Each of these records is right by itself.
+        // Only fencing or removing a broker can exceed one batch. Each of those records is valid on its own.
         for batch in values.chunks(RECORDS_MAX) {
             refused = self.log.propose(self.epoch, self.state.next_offset, batch.to_vec()).err();
             if refused.is_some() {
@@ -224,7 +225,7 @@ impl ActiveController {
         }
     }
 
-    /// Sends the answers that rest on records below `end`, which are committed and published now.
+    /// Sends the responses that depend on records below `end`, which are now committed and published.
     pub fn published(&mut self, end: Offset) {
         while let Some(deferred) = self.deferred.pop_front_if(|deferred| deferred.end <= end) {
             self.counts.commits.record(self.clock.now() - deferred.proposed_at);
@@ -232,7 +233,7 @@ impl ActiveController {
         }
     }
 
-    /// When [`Self::tick`] has something to do.
+    /// When [`Self::tick`] must be called next.
     pub fn next_tick(&self) -> Instant {
         match self.is_activated {
             true => self.periodic.next(&self.state).1,
@@ -240,7 +241,7 @@ impl ActiveController {
         }
     }
 
-    /// Does one periodic task that is due.
+    /// Runs one periodic task that is due.
     pub fn tick(&mut self) {
         if !self.is_activated {
             return self.activate();
@@ -262,8 +263,8 @@ impl ActiveController {
         self.periodic.done(task, outcome, &self.state);
     }
 
-    /// Ends when this node leads no more. Nobody knows whether the last proposals will be committed, so the answers
-    /// that may rest on them are errors.
+    /// Deactivates the controller after it lost the leadership. The fate of uncommitted proposals is unknown, so
+    /// deferred requests fail with NOT_CONTROLLER.
     pub fn end(self) {
         self.state.sessions.end();
         for request in self.deferred.into_iter().flat_map(|deferred| deferred.requests) {

@@ -1,8 +1,7 @@
-//! An error as Kafka answers it: a code, and sometimes a text.
+//! An error code with an optional message, like Kafka's `ApiError`.
 
 use protocol::ErrorCode;
 
-/// Kafka's `ApiError`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ApiError {
     pub code: ErrorCode,

@@ -1,5 +1,5 @@
-//! The first records of a controller (`ActivationRecordsGenerator`). They give an empty log the levels of its features,
-//! and abort a transaction that an earlier controller has left open.
+//! The records that a controller writes on activation (`ActivationRecordsGenerator`). They bootstrap the feature levels
+//! of an empty log, and abort a metadata transaction that an earlier controller left open.
 
 use metadata::{MetadataVersion, Resource};
 use protocol::MetadataRecord;
@@ -14,7 +14,7 @@ use crate::decision::ImageDraft;
 use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 
-/// The levels that a new cluster finalizes if the operator has chosen none.
+/// The feature levels that a new cluster finalizes if the operator has chosen none.
 const FEATURES: [(&str, i16); 6] = [
     (MetadataVersion::FEATURE, MetadataVersion::NEWEST.level()),
     (ELIGIBLE_LEADER_REPLICAS, 1),
@@ -31,7 +31,7 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
         draft.push(AbortTransactionRecord { reason, ..Default::default() });
     }
     if state.image.features.level(MetadataVersion::FEATURE).is_some() {
-        // The credentials may be from a controller of Kafka, or of an older release.
+        // A Kafka controller or an older release may have written SCRAM credentials without the decoy secret.
         scram_decoy_secret::add_if_missing(state, &mut draft);
         return draft;
     }
@@ -49,7 +49,7 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
         draft.push(BeginTransactionRecord { name: Some("Bootstrap records".to_owned()), ..Default::default() });
     }
     first.into_iter().for_each(|record| draft.push(record));
-    // Which replicas are eligible to lead depends on min.insync.replicas, so all nodes must have the same value.
+    // The ELR depends on `min.insync.replicas`, so all nodes must use the same value.
     if draft.image().features.level(ELIGIBLE_LEADER_REPLICAS).is_some() {
         draft.push(ConfigRecord {
             resource_type: Resource::BROKER_TYPE,
@@ -66,7 +66,7 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
     draft
 }
 
-/// Whether these records set a level of `metadata.version` that knows transactions.
+/// Whether these records set a `metadata.version` that supports metadata transactions.
 fn has_transactions(first: &[MetadataRecord]) -> bool {
     let level = first.iter().find_map(|record| match record {
         MetadataRecord::FeatureLevel(record) if record.name == MetadataVersion::FEATURE => Some(record.feature_level),

@@ -1,5 +1,5 @@
-//! Remembers when each broker last sent a heartbeat. The time is noted before the heartbeat waits for its decision: a
-//! busy controller must not take living brokers for dead (KAFKA-15019).
+//! Tracks when each broker last sent a heartbeat. The time is recorded before the heartbeat is queued, so that a busy
+//! controller does not fence live brokers (KAFKA-15019).
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,18 +15,18 @@ use crate::disk_health::DiskHealth;
 pub struct BrokerSessions {
     /// `broker.session.timeout.ms`
     pub max: Duration,
-    /// What the heartbeats have said about the brokers' disks.
+    /// The health of the brokers' disks, as reported in heartbeats.
     pub disks: DiskHealth,
-    /// `None` while this node does not lead.
+    /// The last heartbeat of each broker, or `None` while this node is not the active controller.
     contacts: Mutex<Option<BTreeMap<BrokerId, LastHeartbeat>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct LastHeartbeat {
-    /// The epoch of the registration that the heartbeat named.
+    /// The broker epoch in the heartbeat.
     epoch: i64,
     at: Instant,
-    /// Whether this controller has had a heartbeat itself, and not only an earlier controller.
+    /// Whether this controller has received a heartbeat, rather than assumed one on activation.
     has_heartbeat: bool,
 }
 
@@ -36,11 +36,12 @@ impl BrokerSessions {
     }
 
     fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, LastHeartbeat>>> {
-        self.contacts.lock().unwrap_or_else(PoisonError::into_inner) // A map of times is right after any panic.
+        // Ignore lock poisoning: a panic cannot leave the map inconsistent.
+        self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins when this node starts to lead. It does not know when the brokers last sent a heartbeat, so each unfenced
-    /// one gets a whole session, even if it is dead and will never send one (KAFKA-18138).
+    /// Starts tracking when this controller becomes active. Earlier heartbeat times are unknown, so each unfenced
+    /// broker gets a full session, after which a dead one is fenced (KAFKA-18138).
     pub fn begin(&self, image: &Image, now: Instant) {
         self.disks.forget_all();
         let unfenced = image.brokers.unfenced();
@@ -51,12 +52,12 @@ impl BrokerSessions {
         );
     }
 
-    /// Ends when this node leads no more.
+    /// Stops tracking when this controller is no longer active.
     pub fn end(&self) {
         *self.contacts() = None;
     }
 
-    /// Notes a heartbeat, unless it names an old registration. Returns whether this node leads.
+    /// Records a heartbeat, unless its broker epoch is stale. Returns whether this node is the active controller.
     pub fn on_heartbeat(&self, broker: BrokerId, epoch: i64, image: &Image, now: Instant) -> bool {
         let mut contacts = self.contacts();
         let Some(contacts) = &mut *contacts else { return false };
@@ -66,14 +67,14 @@ impl BrokerSessions {
         true
     }
 
-    /// Whether the session of this registration lasts. It begins with the first heartbeat.
+    /// Whether the broker has an unexpired session in this broker epoch. A session starts with the first heartbeat.
     pub fn is_live(&self, broker: BrokerId, epoch: i64, now: Instant) -> bool {
         let contacts = self.contacts();
         let contact = contacts.as_ref().and_then(|contacts| contacts.get(&broker));
         contact.is_some_and(|contact| contact.epoch == epoch && now < contact.at + self.max)
     }
 
-    /// Whether this node has had a heartbeat of the broker since it leads.
+    /// Whether this controller has received a heartbeat from the broker since it became active.
     pub fn has_heartbeat(&self, broker: BrokerId) -> bool {
         self.contacts().as_ref().and_then(|contacts| contacts.get(&broker)).is_some_and(|contact| contact.has_heartbeat)
     }
@@ -85,14 +86,14 @@ impl BrokerSessions {
         }
     }
 
-    /// The broker whose session ends first, and when. That time may have passed.
+    /// The broker whose session expires first, and when. That time may have passed.
     pub fn next_to_end(&self) -> Option<(BrokerId, Instant)> {
         let contacts = self.contacts();
         let ends = contacts.iter().flatten().map(|(broker, contact)| (*broker, contact.at + self.max));
         ends.min_by_key(|(_, end)| *end)
     }
 
-    /// Prolongs all sessions by a pause in which this process did not run, and so could hear no broker (KAFKA-17793).
+    /// Extends all sessions by the time for which this process was stalled and missed heartbeats (KAFKA-17793).
     pub fn extend_all(&self, pause: Duration, now: Instant) {
         for contact in self.contacts().iter_mut().flat_map(BTreeMap::values_mut) {
             contact.at = (contact.at + pause).min(now);

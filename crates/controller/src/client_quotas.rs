@@ -1,5 +1,5 @@
-//! AlterClientQuotas changes what clients may use. The rules and texts are those of Kafka's
-//! `ClientQuotaControlManager`. Each entity is altered whole or not at all, and independently of the others.
+//! Handles AlterClientQuotas, with the rules and messages of Kafka's `ClientQuotaControlManager`. Each entity is
+//! altered atomically, and independently of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub fn alter_refused(request: &AlterClientQuotasRequest, code: ErrorCode) -> Alt
     AlterClientQuotasResponse { entries, ..Default::default() }
 }
 
-/// An entity of the request. If it names a kind twice, the last name counts, as in Kafka's map.
+/// A quota entity as a map from entity type to name. If a request repeats a type, the last name wins, as in Kafka.
 type EntityMap<'r> = BTreeMap<&'r str, Option<&'r str>>;
 
 fn entity_map(parts: &[RequestEntity]) -> EntityMap<'_> {
@@ -61,7 +61,7 @@ fn entry(entity: &EntityMap<'_>, outcome: Result<(), ApiError>) -> EntryData {
     }
 }
 
-/// Alters quotas. `unresolved` has the addresses of the request that are the name of no host.
+/// Alters quotas. `unresolved` holds the request's IP entities that could not be resolved to a host.
 pub fn alter(
     state: &ControllerState,
     request: &AlterClientQuotasRequest,
@@ -86,7 +86,7 @@ fn invalid(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
-/// The parts of an entity in the order of Kafka's map, which its error texts show.
+/// The parts of an entity in Kafka's hash map order, which its error messages expose.
 fn parts_of<'r>(entity: &EntityMap<'r>) -> Vec<(&'r str, Option<&'r str>)> {
     let order = HashOrder::sized(entity.len());
     let mut parts: Vec<_> = entity.iter().map(|(kind, name)| (*kind, *name)).collect();
@@ -125,7 +125,7 @@ fn alter_one(
     let mut records = Vec::new();
     let order = HashOrder::sized(asked.ops.len());
     let mut ops: Vec<_> = asked.ops.iter().collect();
-    ops.sort_by_key(|op| order.place(&op.key)); // Kafka's error names the first wrong one.
+    ops.sort_by_key(|op| order.place(&op.key)); // Kafka reports the first invalid key in hash map order.
     for op in ops {
         let limit = match op.remove {
             true => None,
@@ -154,7 +154,7 @@ fn entity(wanted: &EntityMap<'_>) -> Result<QuotaEntity, ApiError> {
     }
 }
 
-/// The keys that quotas of this entity may have.
+/// The quota keys that are valid for this entity.
 fn known_keys(
     entity: &QuotaEntity,
     unresolved: &BTreeSet<String>,

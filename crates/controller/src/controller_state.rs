@@ -1,5 +1,4 @@
-//! The state that decisions are made on: the image as it will be when all proposals are committed, and what this
-//! controller remembers beside it for as long as it leads.
+//! The state of the active controller: the image including uncommitted records, and state that is not persisted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,45 +25,46 @@ pub struct ControllerState {
     pub sessions: Arc<BrokerSessions>,
     pub quorum: Quorum,
     pub now: Instant,
-    /// The time of day, in milliseconds since 1970. It may jump.
+    /// Wall-clock time in milliseconds since the Unix epoch. It may jump.
     pub wall_ms: i64,
-    /// The time by which delegation tokens are removed, or `None` while the cluster time is unknown.
+    /// The time against which delegation tokens are removed, or `None` while the nodes have not agreed on the time.
     pub expiry_ms: Option<i64>,
-    /// The offset that the first record of the next decision will have.
+    /// The offset that the next proposed record will get.
     pub next_offset: Offset,
     pub heartbeats: BTreeMap<BrokerId, Heartbeat>,
-    /// The epoch of a broker and the number of its last AlterPartition.
+    /// For each broker, its epoch and the sequence number of its latest AlterPartition request.
     pub attempts: BTreeMap<BrokerId, (i64, u64)>,
-    /// The reports of a heartbeat count in the decision on that very heartbeat, so deciding adds them here.
+    /// The replica log reports for leaderless partitions. It is a `RefCell` because a heartbeat's reports are added
+    /// while that heartbeat is handled.
     pub leaderless: RefCell<LeaderlessPartitions>,
 }
 
-/// The offset of each broker's registration in the log. A broker serves only once it has read its own.
+/// The offset of each broker's registration record. A broker is unfenced only once it has replayed its own.
 pub type Registrations = BTreeMap<BrokerId, Offset>;
 
-/// The last heartbeat of a broker.
+/// What the controller keeps from a broker's latest heartbeat.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Heartbeat {
-    /// The last offset of the log that the broker has read.
+    /// The highest metadata offset that the broker has replayed.
     pub offset: i64,
-    /// Set if the broker shuts down: it may stop once every other broker has read the log up to here.
+    /// Set during controlled shutdown: the broker may stop once all other brokers have reached this metadata offset.
     pub shutdown_offset: Option<i64>,
 }
 
-/// The configs of a topic that count in decisions about its partitions.
+/// The topic configs that affect leader elections and ISR changes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct TopicRules {
-    /// `min.insync.replicas`. A partition with fewer replicas needs all of them.
+    /// `min.insync.replicas`. It is capped by a partition's number of replicas.
     pub min_isr: usize,
     /// `unclean.leader.election.enable`
     pub is_unclean_allowed: bool,
-    /// `durability=relaxed`
+    /// Whether the topic has `durability=relaxed`, so that a crash can lose acknowledged records on a replica.
     pub is_relaxed: bool,
 }
 
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
-/// Notes the offset of a record that registers a broker.
+/// Updates the registration offsets if the record registers or unregisters a broker.
 pub fn note_registration(registered_at: &mut Registrations, record: &MetadataRecord, offset: Offset) {
     match record {
         MetadataRecord::RegisterBroker(record) => drop(registered_at.insert(BrokerId(record.broker_id), offset)),
@@ -74,13 +74,13 @@ pub fn note_registration(registered_at: &mut Registrations, record: &MetadataRec
 }
 
 impl ControllerState {
-    /// Remembers what a decision has noted, after its records were proposed. The last record of the log is at `last`.
+    /// Applies an operation's in-memory update after its proposal. `last` is the offset of the log's last record.
     pub fn note(&mut self, note: SoftStateUpdate, last: Offset) {
         match note {
             SoftStateUpdate::Attempt { broker, epoch, number } => drop(self.attempts.insert(broker, (epoch, number))),
             SoftStateUpdate::Heartbeat { broker, offset, is_shutting_down } => {
                 let shutdown_offset = self.heartbeats.get(&broker).and_then(|heartbeat| heartbeat.shutdown_offset);
-                // It is set only once: if each heartbeat moved it on, the others would never reach it (KAFKA-14292).
+                // Keep the first shutdown offset: other brokers might never reach a moving one (KAFKA-14292).
                 let shutdown_offset = is_shutting_down.then(|| shutdown_offset.unwrap_or(last.value()));
                 self.heartbeats.insert(broker, Heartbeat { offset, shutdown_offset });
             }
@@ -91,7 +91,7 @@ impl ControllerState {
         }
     }
 
-    /// Checks that a broker names the epoch of its present registration (`ClusterControlManager.checkBrokerEpoch`).
+    /// Checks that `epoch` is the broker's current epoch (`ClusterControlManager.checkBrokerEpoch`).
     pub fn check_broker_epoch(&self, broker: BrokerId, epoch: i64) -> Result<(), ApiError> {
         let text = match self.image.brokers.find(broker) {
             Some(known) if known.epoch == epoch => return Ok(()),
@@ -130,7 +130,7 @@ impl ControllerState {
     }
 }
 
-/// Caches the rules of one topic, since partitions are decided on topic by topic.
+/// Caches the configs of the last topic, since partitions are processed topic by topic.
 #[derive(Default)]
 pub struct TopicRulesCache(Option<(TopicId, TopicRules)>);
 

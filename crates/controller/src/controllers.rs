@@ -1,5 +1,5 @@
-//! ControllerRegistration and UnregisterController: the addresses of the quorum's nodes, and the features that they
-//! support (KIP-919, KIP-1312).
+//! Handles ControllerRegistration and UnregisterController, which track the controllers' endpoints and supported
+//! features (KIP-919, KIP-1312).
 
 use protocol::ErrorCode;
 use protocol::controller_registration_request::ControllerRegistrationRequest;

@@ -1,4 +1,5 @@
-//! A decision has the records that it would write, the image with these records, and the answer. Deciding changes nothing.
+//! The result of a controller operation, like Kafka's `ControllerResult`: the records to write, the image with them
+//! applied, and the response. Computing it has no side effects.
 
 use metadata::{Delta, Image, ReplayError};
 use protocol::MetadataRecord;
@@ -6,11 +7,11 @@ use record::BrokerId;
 
 use crate::api_error::ApiError;
 
-/// Kafka's `QuorumController.MAX_RECORDS_PER_USER_OP`, which is also the limit of partitions in one request, and of records in
-/// one batch.
+/// Kafka's `QuorumController.MAX_RECORDS_PER_USER_OP`. It also limits partitions per request and records per batch.
 pub const RECORDS_MAX: usize = 10_000;
 
-/// What was decided. An answer without records still waits for the records of earlier decisions, since it may rest on them.
+/// The records and the response of one operation. A response without records still waits for earlier records to be
+/// committed, since it may depend on them.
 pub struct Decision<A> {
     pub draft: ImageDraft,
     pub response: A,
@@ -23,7 +24,7 @@ impl<A> Decision<A> {
     }
 }
 
-/// The records of a decision while it is made. Each step of it sees what the steps before it have changed.
+/// The records of an operation in progress, with an image to which they are applied at once.
 #[derive(Default)]
 pub struct ImageDraft {
     image: Image,
@@ -36,7 +37,7 @@ impl ImageDraft {
         Self { image: image.clone(), ..Self::default() }
     }
 
-    /// The image with all records so far.
+    /// The image with all records so far applied.
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -47,7 +48,7 @@ impl ImageDraft {
 
     pub fn push(&mut self, record: impl Into<MetadataRecord>) {
         let record = record.into();
-        // Nobody acts on changes that are only proposed, so the delta is dropped.
+        // Discard the delta, since no component acts on uncommitted changes.
         let applied = match &record {
             MetadataRecord::AbortTransaction(_)
             | MetadataRecord::BeginTransaction(_)
@@ -65,25 +66,25 @@ impl ImageDraft {
         self.records.len() + records <= RECORDS_MAX
     }
 
-    /// Returns the records and the image that they lead to. An error is a bug of the controller: such records must
-    /// never be written, since Kafka's nodes would end at them.
+    /// Returns the records and the resulting image. An error is a bug in the controller: such records must never be
+    /// written, since Kafka nodes would halt when replaying them.
     pub fn finish(self) -> Result<(Vec<MetadataRecord>, Image), ReplayError> {
         self.fault.map_or(Ok((self.records, self.image)), Err)
     }
 }
 
-/// Too many records for one request (`BoundedListTooLongException`).
+/// The error for a request that needs too many records (`BoundedListTooLongException`).
 pub fn too_many_records() -> ApiError {
     ApiError::new(protocol::ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
 }
 
-/// What a controller remembers of a decision outside the log, for as long as it leads.
+/// A change of the active controller's in-memory state that an operation causes. It is not written to the log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SoftStateUpdate {
-    /// The number that a broker gave to its last AlterPartition.
+    /// The sequence number of a broker's latest AlterPartition request.
     Attempt { broker: BrokerId, epoch: i64, number: u64 },
-    /// A broker's heartbeat: the last offset of the log that it has read, and whether it has begun to shut down.
+    /// A broker's heartbeat, with its metadata offset and whether it is in controlled shutdown.
     Heartbeat { broker: BrokerId, offset: i64, is_shutting_down: bool },
-    /// The session of a broker is over, whether its time was up or not.
+    /// A broker's session has ended, by timeout or otherwise.
     SessionEnded { broker: BrokerId },
 }

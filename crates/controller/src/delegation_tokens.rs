@@ -1,5 +1,5 @@
-//! Delegation tokens are passwords that expire, made for a user who has logged in. The rules and texts are those of
-//! Kafka's `DelegationTokenControlManager`. The node that a client asks has already checked whether the client may.
+//! Creates, renews and expires delegation tokens, with the rules and messages of Kafka's
+//! `DelegationTokenControlManager`. The node that received the request has already authorized it.
 
 use env::tls::Secret;
 use protocol::create_delegation_token_request::CreateDelegationTokenRequest;
@@ -18,13 +18,13 @@ use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft};
 use crate::periodic_tasks::TaskOutcome;
 
-/// Most expired tokens that one pass removes.
+/// The maximum number of expired tokens that one pass removes.
 const REMOVED_MAX: usize = 1000;
 
-/// `delegation.token.*`
+/// The `delegation.token.*` configs.
 #[derive(Clone, Debug)]
 pub struct TokenOptions {
-    /// The secret that all tokens are made with. Without one there are no tokens.
+    /// `delegation.token.secret.key`. Without it, delegation tokens are disabled.
     pub key: Option<Secret>,
     /// `delegation.token.max.lifetime.ms`
     pub lifetime_max_ms: i64,
@@ -33,14 +33,13 @@ pub struct TokenOptions {
 }
 
 impl Default for TokenOptions {
-    /// Kafka's defaults.
     fn default() -> Self {
         const DAY_MS: i64 = 24 * 60 * 60 * 1000;
         Self { key: None, lifetime_max_ms: 7 * DAY_MS, renewal_ms: DAY_MS }
     }
 }
 
-/// The password of a token. Whoever has it can log in as the token's owner.
+/// The HMAC of a token, which is the password for authenticating as the token's owner.
 pub fn token_hmac(key: &Secret, id: &str) -> Vec<u8> {
     ScramHash::Sha512.hmac(key.reveal().as_bytes(), id.as_bytes())
 }
@@ -119,7 +118,7 @@ pub fn create(
     Decision { draft, response, note: None }
 }
 
-/// The token whose password the client has.
+/// Finds a token by its HMAC.
 fn find<'m>(state: &'m ControllerState, hmac: &[u8]) -> Result<&'m DelegationTokenRecord, ErrorCode> {
     let key = key(state)?;
     let mut tokens = state.image.delegation_tokens.iter();
@@ -174,7 +173,7 @@ pub fn expire(
         true => Ok(token),
         false => Err(ErrorCode::DelegationTokenOwnerMismatch),
     });
-    // A negative time means at once, whatever the token's own times are.
+    // A negative period removes the token at once, even if it has already expired.
     if let Some(token) = found.ok().filter(|_| period_ms < 0) {
         let mut draft = ImageDraft::of(&state.image);
         draft.push(RemoveDelegationTokenRecord { token_id: token.token_id.clone(), ..Default::default() });
@@ -250,7 +249,7 @@ mod tests {
         state
     }
 
-    /// Carries a decision out.
+    /// Applies a decision's records to the image, and returns its response.
     fn apply<A>(state: &mut ControllerState, decision: Decision<A>) -> A {
         if !decision.draft.records().is_empty() {
             state.image = decision.draft.finish().unwrap().1;

@@ -1,6 +1,6 @@
-//! Judges the disks of brokers by what their heartbeats report. A disk that is stuck, full or slow is demoted while another
-//! broker's disk is good, and stays so until it has been good for a while. The verdicts are in memory only: a new
-//! controller reaches them again from the next heartbeats. `partitions::demote` acts on them.
+//! Tracks the health of brokers' disks from their heartbeats. A stuck, full or slow disk is demoted if another broker
+//! has a healthy one: `partitions::disk_demotion` then moves leaderships away from it, until it has been healthy for a
+//! while. This state is in memory only, and a new controller rebuilds it from heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,17 +12,17 @@ use metadata::{Broker, Image};
 use protocol::Uuid;
 use record::BrokerId;
 
-/// A failure counts once two heartbeats this far apart have reported it. When a stall of all disks ends, the heartbeats
-/// that it has held up arrive in any order, and the first one must not be judged against old reports of the others.
+/// A disk failure counts only when two heartbeats this far apart report it. After a stall of all disks, the delayed
+/// heartbeats arrive in any order, and the first must not be compared with stale reports of the others.
 const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
 /// A disk is slow only if its commits take longer than this.
 const SLOW_MS_MIN: u32 = 100;
 /// A disk is slow only if its commits take this many times as long as the median of the other brokers' disks.
 const SLOW_FACTOR: u32 = 5;
-/// How long a demoted disk must be good before it is used again. Each relapse doubles the time.
+/// How long a demoted disk must stay healthy before it is used again. Each repeated failure doubles this backoff.
 const BACKOFF_MIN: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(320);
-/// A demotion is a relapse if the last one has ended within this time.
+/// The backoff doubles if a disk fails again within this time after its last demotion ended.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
@@ -30,16 +30,16 @@ pub struct DiskHealth(Mutex<BTreeMap<BrokerId, BrokerDisks>>);
 
 #[derive(Debug)]
 struct BrokerDisks {
-    /// The epoch of the registration that has reported these disks.
+    /// The broker epoch of the heartbeat that reported these disks.
     epoch: i64,
-    /// Empty for a broker that reports nothing, as Kafka's do. Its disks count as good.
+    /// The reported disks. A Kafka broker reports none, and its disks count as healthy.
     disks: Vec<Disk>,
 }
 
 #[derive(Debug)]
 struct Disk {
     report: DiskReport,
-    /// The reported state, or [`DiskState::Slow`].
+    /// The state that the broker reported, or [`DiskState::Slow`] if the controller found the disk slow.
     state: DiskState,
     history: DemotionHistory,
 }
@@ -48,17 +48,18 @@ struct Disk {
 struct DemotionHistory {
     failing_since: Option<Instant>,
     is_demoted: bool,
-    /// When the demotion ends unless the disk fails again, or when the last one has ended.
+    /// When the current demotion ends unless the disk fails again, or when the last one ended.
     demoted_until: Option<Instant>,
     backoff: Duration,
 }
 
 impl DiskHealth {
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, BrokerDisks>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner) // The next heartbeats replace whatever a panic has left.
+        // Ignore lock poisoning: the next heartbeats overwrite the state.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the reports of a heartbeat, unless it names an old registration.
+    /// Updates a broker's disks from a heartbeat, unless its broker epoch is stale.
     pub fn on_heartbeat(&self, broker: BrokerId, epoch: i64, reports: Vec<DiskReport>, image: &Image, now: Instant) {
         if image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
             return;
@@ -98,7 +99,7 @@ impl DiskHealth {
         self.brokers().clear();
     }
 
-    /// All disks that fail or are demoted.
+    /// All disks that are failing or demoted.
     pub fn failing(&self) -> Vec<FailingDisk> {
         let brokers = self.brokers();
         let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));
@@ -113,7 +114,7 @@ impl DiskHealth {
         failing.map(describe).collect()
     }
 
-    /// Whether the broker's replica in `directory` is known to be on a disk that works.
+    /// Whether the broker's replica in `directory` is known to be on a healthy disk.
     pub fn is_good(&self, broker: BrokerId, directory: Uuid) -> bool {
         let is_bad = |disk: &Disk| disk.state != DiskState::Good && may_hold(disk.report.directory, directory);
         self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
@@ -124,7 +125,7 @@ impl DiskHealth {
         self.brokers().get(&broker).is_some_and(|known| known.disks.iter().any(demotes))
     }
 
-    /// Whether a new replica on this broker could only go to a demoted disk.
+    /// Whether all log directories of the broker are on disks that were demoted for bad health.
     pub fn is_wholly_demoted(&self, broker: &Broker) -> bool {
         let mut directories = broker.directories.iter().peekable();
         match directories.peek() {
@@ -159,8 +160,8 @@ impl DemotionHistory {
     }
 }
 
-/// Compares the best recent commit time of a disk with the worst ones of its peers. So no disk is slow when all of them
-/// slow down or recover together, whichever reports that first.
+/// Compares a disk's lowest recent commit latency with the highest latencies of its peers. This way no disk counts as
+/// slow when all slow down or recover together, whichever reports first.
 fn is_slow<'a>(report: &DiskReport, peers: impl Iterator<Item = &'a BrokerDisks>) -> bool {
     let Some(own_ms) = report.commit_ms_low.filter(|ms| *ms > SLOW_MS_MIN) else { return false };
     let disks = peers.flat_map(|peer| &peer.disks).filter(|disk| !disk.report.directory.is_zero());

@@ -1,5 +1,5 @@
-//! The controller's task runs on every node. Committed records go to the follower. Questions go to the active
-//! controller, if it is on this node. Answers leave once the image that they rest on is published.
+//! The controller's event loop, which runs on every node. Committed records go to the metadata loader, and requests to
+//! the active controller if it is on this node. Responses are sent once the image that they depend on is published.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::mutation_quota::MutationQuota;
 use crate::options::ControllerOptions;
 use crate::pending_request::Message;
 
-/// Starts to follow the log, and to decide whenever this node leads its quorum.
+/// Starts the controller's task, which replays the metadata log and becomes active whenever this node leads the quorum.
 pub fn start(
     env: &Env,
     log: Arc<dyn MetadataLog>,
@@ -70,7 +70,7 @@ struct Controller {
     inbox: mpsc::Receiver<Message>,
     loader: MetadataLoader,
     active: Option<ActiveController>,
-    /// Set when the controller has been asked to close: it ends once no proposal is open, and at this time at the latest.
+    /// The shutdown deadline, set by `close`. The task ends earlier if no proposal is pending.
     closes_at: Option<Instant>,
     options: Arc<ControllerOptions>,
     sessions: Arc<BrokerSessions>,
@@ -80,7 +80,7 @@ struct Controller {
 impl Controller {
     async fn run(mut self) {
         let outcome = self.follow_and_decide().await;
-        // Nothing will be committed here any more.
+        // Fail all deferred requests, since this node will see no more commits.
         self.active.take().into_iter().for_each(ActiveController::end);
         match outcome {
             ExitReason::Closed => self.log.close().await,
@@ -110,11 +110,11 @@ impl Controller {
                 }
                 message = self.inbox.recv(), if has_capacity && !is_closing => match (message, &mut self.active) {
                     (Some(Message::Request(request)), Some(active)) => active.decide(request),
-                    // The question is dropped, and so answered with NOT_CONTROLLER.
+                    // Dropping the request fails it with NOT_CONTROLLER.
                     (Some(Message::Request(_)), None) => {}
                     (Some(Message::Close) | None, _) => self.closes_at = Some(self.env.clock.now() + CLOSE_WITHIN),
                 },
-                // Without a majority of the quorum nothing is ever committed.
+                // Stop waiting at the deadline, since without a majority the proposals never commit.
                 () = self.env.clock.sleep_until(self.closes_at.unwrap_or(Instant::NEVER)), if is_closing => {
                     return ExitReason::Closed;
                 }
@@ -122,14 +122,14 @@ impl Controller {
         }
     }
 
-    /// Takes this event and all others that are there, then publishes once.
+    /// Applies this event and all others that are ready, then publishes the image once.
     async fn take(&mut self, event: Event) -> Result<(), LoadError> {
         let mut next = Some(event);
         while let Some(event) = next {
             self.take_one(event)?;
             next = poll_fn(|context| {
                 Poll::Ready(match self.events.poll_next(context) {
-                    Poll::Ready(event) => event, // The loop of the task sees the end of the log again.
+                    Poll::Ready(event) => event, // If the stream has ended, the main loop sees that on its next poll.
                     Poll::Pending => None,
                 })
             })

@@ -1,5 +1,4 @@
-//! UpdateFeatures changes the levels of features that the cluster has finalised. The rules and texts are those of
-//! Kafka's `FeatureControlManager`.
+//! Handles UpdateFeatures, with the rules and messages of Kafka's `FeatureControlManager`.
 
 use std::ops::RangeInclusive;
 
@@ -15,7 +14,7 @@ use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
 use crate::decision::{Decision, ImageDraft};
 
 pub const MIN_ISR: &str = "min.insync.replicas";
-/// The quorum's own feature. Clients see it like the others, but its level is in the quorum's records.
+/// The feature of the Raft layer. Clients see it like the others, but its level is stored in Raft control records.
 const KRAFT_VERSION: &str = "kraft.version";
 
 /// Kafka's `FeatureUpdate.UpgradeType`.
@@ -30,7 +29,7 @@ pub fn update_refused(code: ErrorCode) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse { error_code: code.code(), ..Default::default() }
 }
 
-/// Updates all features of a request, or none. Up to version 1 the answer names each feature.
+/// Updates all features of a request, or none. Up to version 1, the response has a result for each feature.
 pub fn update(
     state: &ControllerState,
     request: &UpdateFeaturesRequest,
@@ -62,7 +61,7 @@ pub fn update(
     }
     let result = |update: &FeatureUpdateKey| UpdatableFeatureResult {
         feature: update.feature.clone(),
-        error_message: Some("NONE".to_owned()), // Kafka writes the name of the code here.
+        error_message: Some("NONE".to_owned()), // Kafka returns the name of the error code as the message.
         ..Default::default()
     };
     let results = match version {
@@ -74,8 +73,7 @@ pub fn update(
     Decision { draft, response, note: None }
 }
 
-/// Gives `min.insync.replicas` one value in the whole cluster, and none to single brokers
-/// (`maybeGenerateElrSafetyRecords`): which replicas are eligible to lead depends on it.
+/// Makes `min.insync.replicas` a cluster-wide config, as the ELR requires (`maybeGenerateElrSafetyRecords`).
 fn settle_min_isr(state: &ControllerState, draft: &mut ImageDraft) {
     let record = |resource: &Resource, value: Option<String>| ConfigRecord {
         resource_type: resource.type_code(),
@@ -95,7 +93,7 @@ fn settle_min_isr(state: &ControllerState, draft: &mut ImageDraft) {
     }
 }
 
-/// Whether a change needs a record. It needs none if the feature has this level already.
+/// Validates a feature update, and returns whether it needs a record. It needs none if the level is unchanged.
 fn check(
     state: &ControllerState,
     request: &UpdateFeaturesRequest,
@@ -168,7 +166,7 @@ fn check_downgrade(present: i16, level: i16, change: UpgradeType) -> Result<(), 
     Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
 }
 
-/// Returns why the level cannot be used: this node, a broker or a controller does not support it.
+/// Returns the reason if this node, a broker or another controller does not support the feature level.
 fn unsupported(state: &ControllerState, name: &str, level: i16) -> Option<String> {
     let node = state.options.node_id;
     let known = state.options.features.iter().find(|(known, _)| *known == name).map(|(_, levels)| levels);

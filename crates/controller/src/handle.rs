@@ -1,5 +1,5 @@
-//! The rest of the node speaks to the controller with a method for each request. The answer is always complete: if this
-//! node's controller cannot decide, the answer comes at once, and every part of it has the reason.
+//! The handle through which the rest of the node calls the controller, with one method per API. Every call returns a
+//! complete response: if this node is not the active controller, each part of it carries the error.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ use crate::{
     acls, client_quotas, configs, controllers, delegation_tokens, features, partitions, producer_ids, scram, topics,
 };
 
-/// A heartbeat that waits for longer counts as a sign of life, but changes nothing.
+/// A heartbeat that is queued for longer than this still renews the session, but is not processed.
 const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -86,23 +86,23 @@ pub struct ControllerHandle {
     pub(crate) clock: Arc<dyn Clock>,
     /// This semaphore is closed when the controller's task has ended.
     pub(crate) ended: Arc<Semaphore>,
-    /// How many partitions the client may create or delete.
+    /// The client's quota for creating and deleting partitions.
     pub(crate) quota: MutationQuota,
-    /// The error that answers every request, if the client may not ask for decisions.
+    /// The error that every request fails with, if the client is not authorized.
     pub(crate) refusal: Option<ErrorCode>,
     pub(crate) counts: Arc<ControllerMetrics>,
     pub(crate) options: Arc<ControllerOptions>,
     pub(crate) sessions: Arc<BrokerSessions>,
 }
 
-/// Counts of the controller's work since this node started.
+/// The controller's metrics since this node started.
 #[derive(Debug, Default)]
 pub struct ControllerMetrics {
-    /// Records that this node has proposed.
+    /// The number of metadata records that this node has proposed.
     pub records: Counter,
-    /// The time from each proposal until its answers may leave.
+    /// The time from each proposal until its records are committed and published.
     pub commits: Histogram,
-    /// Elections of leaders that may lack acknowledged records, as far as this node has followed the log.
+    /// The number of unclean leader elections that this node has replayed from the log.
     pub unclean_elections: Counter,
 }
 
@@ -111,13 +111,12 @@ impl ControllerHandle {
         &self.counts
     }
 
-    /// A handle for a client that may change only so many partitions.
+    /// Returns a handle that applies a client's mutation quota.
     pub fn with_quota(&self, quota: MutationQuota) -> ControllerHandle {
         ControllerHandle { quota, ..self.clone() }
     }
 
-    /// A handle for a client that may not ask: each of its requests is answered with this error, in the form of the
-    /// request's answer.
+    /// Returns a handle for an unauthorized client, which fails every request with `error`.
     pub fn refusing(&self, error: ErrorCode) -> ControllerHandle {
         ControllerHandle { refusal: Some(error), ..self.clone() }
     }
@@ -127,7 +126,7 @@ impl ControllerHandle {
         self.options.defaults.delete_enabled
     }
 
-    /// The configuration that this node was started with.
+    /// The static configuration that this node was started with.
     pub fn broker_configs(&self) -> &metadata::configs::BrokerConfigs {
         &self.options.broker_configs
     }
@@ -137,7 +136,7 @@ impl ControllerHandle {
         self.options.tokens.key.as_ref()
     }
 
-    /// The newest image that is published here.
+    /// The latest metadata image that this node has published.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
@@ -168,8 +167,7 @@ impl ControllerHandle {
         self.decide(deadline, request, decide, topics::create_partitions_refused).await
     }
 
-    /// This node in the role of the broker that is asked to alter configs: it removes from a request the parts that the
-    /// controller need not see.
+    /// Runs the broker-side validation of a config request, before it goes to the controller.
     pub fn validate_as_broker<T>(&self, check: impl FnOnce(BrokerValidator<'_>) -> T) -> T {
         let (image, check_broker) = (self.image(), &*self.options.check_broker);
         check(BrokerValidator { node_id: self.options.node_id, image: &image, check_broker })
@@ -189,7 +187,8 @@ impl ControllerHandle {
         self.decide(Instant::NEVER, request, decide, configs::alter_incrementally_refused).await
     }
 
-    /// `unresolved` has the addresses of the request that are the name of no host. The controller itself looks up no names.
+    /// Alters quotas. `unresolved` holds the request's IP entities that the caller could not resolve, since the
+    /// controller does no DNS lookups.
     pub async fn alter_client_quotas(
         &self,
         request: AlterClientQuotasRequest,
@@ -255,18 +254,18 @@ impl ControllerHandle {
         self.decide(Instant::NEVER, request, decide, refused).await
     }
 
-    /// `version` is that of the request: it changes what the request may say, and what the answer has. Kafka ignores the timeout.
+    /// Updates feature levels. `version` is the request's API version. As in Kafka, the request's timeout is ignored.
     pub async fn update_features(&self, request: UpdateFeaturesRequest, version: i16) -> UpdateFeaturesResponse {
         let decide = move |state: &ControllerState, request: &_| features::update(state, request, version);
         self.decide(Instant::NEVER, request, decide, |_, error| features::update_refused(error)).await
     }
 
-    /// Allocates a block of ids that nobody else gets, not even after a crash.
+    /// Allocates a block of producer ids that is never given out again, not even after a crash.
     pub async fn allocate_producer_ids(&self, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
         self.decide(Instant::NEVER, request, producer_ids::allocate, producer_ids::allocate_refused).await
     }
 
-    /// Registers a broker, once at each of its starts and before it serves.
+    /// Registers a broker, which does so at every start before it serves clients.
     pub async fn register_broker(
         &self,
         request: BrokerRegistrationRequest,
@@ -289,10 +288,10 @@ impl ControllerHandle {
         self.decide(now + HEARTBEAT_WAIT_MAX, request, brokers::heartbeat, brokers::heartbeat_refused).await
     }
 
-    /// Fences a broker whose process is gone, without waiting for its session to end. The sign is that its address
-    /// refuses connections, and had accepted one from here since the registration of this epoch.
+    /// Fences a broker whose process has died, without waiting for its session timeout. The evidence is that its
+    /// address now refuses connections, after it accepted one from this node in this broker epoch.
     pub async fn suspect(&self, broker: BrokerId, epoch: i64) {
-        // A controller that does not lead cannot fence. The node that leads gets the same report.
+        // Ignore NOT_CONTROLLER: the node of the active controller detects the same failure.
         let _ = self.send(Instant::NEVER, move |state| brokers::suspect(state, broker, epoch)).await;
     }
 
@@ -308,25 +307,25 @@ impl ControllerHandle {
         self.decide(Instant::NEVER, request, controllers::unregister, controllers::unregister_refused).await
     }
 
-    /// Changes the in-sync set of partitions, as their leader asks.
+    /// Changes the ISR of partitions at their leader's request.
     pub async fn alter_partition(&self, request: AlterPartitionRequest) -> AlterPartitionResponse {
         self.decide(Instant::NEVER, request, partitions::alter, partitions::alter_refused).await
     }
 
-    /// Notes in which log directories a broker has its replicas.
+    /// Records which log directory holds each replica of a broker.
     pub async fn assign_replicas_to_dirs(&self, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
         self.decide(Instant::NEVER, request, partitions::assign, partitions::assign_refused).await
     }
 
     /// Stops taking requests, waits for proposals to be committed, and closes the log.
     pub async fn close(&self) {
-        // A controller that has ended is closed.
+        // Sending fails only if the controller has already stopped.
         let _ = self.messages.send(Message::Close).await;
         self.ended().await;
     }
 
-    /// Waits until the controller's task has ended: after `close`, or because its log has failed. A broker cannot go on
-    /// without it.
+    /// Waits until the controller's task has ended, after `close` or because the metadata log has failed. A broker
+    /// cannot continue without it.
     pub async fn ended(&self) {
         let closed = self.ended.acquire().await;
         assert!(closed.is_err(), "nobody adds permits to this semaphore");
@@ -341,7 +340,7 @@ impl ControllerHandle {
         self.clock.now() + Duration::from_millis(timeout_ms.max(0) as u64)
     }
 
-    /// Has the controller decide on a request. If it cannot, `refused` makes the answer.
+    /// Passes a request to the active controller. If that fails, `refused` builds the error response.
     async fn decide<Q: Send + Sync + 'static, A: Send + 'static>(
         &self,
         deadline: Instant,

@@ -1,8 +1,8 @@
-//! Decides on the cluster's metadata, as Apache Kafka's `QuorumController` does. Every node follows the committed log
-//! and publishes its image. The node that leads the quorum decides: with pure functions, on the image as it will be
-//! when all proposed records are committed. An answer leaves once its records are committed and published.
+//! The KRaft controller, like Apache Kafka's `QuorumController`. Every node replays the committed metadata log and
+//! publishes its image. The quorum leader handles requests with pure functions over an image that includes uncommitted
+//! records, and responds once the records are committed and published.
 //!
-//! The controller knows no socket, no version of the wire and no authorization: `server` has dealt with them before it calls.
+//! Networking, wire versions and authorization are handled by the caller.
 
 mod acls;
 mod active_controller;

@@ -1,5 +1,5 @@
-//! Follows the committed log on every node: applies its records, publishes the image, and takes snapshots when they are
-//! due. Decides nothing.
+//! Replays the committed metadata log on every node, publishes the image, and takes snapshots, like Kafka's
+//! `MetadataLoader` and `SnapshotGenerator`.
 
 use std::sync::Arc;
 
@@ -14,12 +14,13 @@ use crate::handle::ControllerMetrics;
 use crate::log::{Batches, MetadataLog};
 use crate::options::{ControllerOptions, SnapshotPolicy};
 
-/// Gets each new image before any answer that rests on it leaves. The first update names everything in the image.
+/// The callback for each new image. It runs before any response that depends on the image is sent, and the first update
+/// covers the whole image.
 pub type OnUpdate = Box<dyn FnMut(&Update) + Send>;
 
 /// Kafka's `LeaderRecoveryState` of a partition whose new leader may lack acknowledged records.
 const RECOVERING: i8 = 1;
-/// The bytes that a record takes in the log beside its value, roughly.
+/// The approximate size of a record in the log beyond its value.
 const RECORD_OVERHEAD_BYTES: u64 = 10;
 
 pub struct MetadataLoader {
@@ -29,7 +30,7 @@ pub struct MetadataLoader {
     on_update: OnUpdate,
     counts: Arc<ControllerMetrics>,
     has_published: bool,
-    /// Whether this node may lead. If so, it must not go on with an image that lacks a record.
+    /// Whether a replay error is fatal. A controller must not become active with an incomplete image.
     stops_on_replay_error: bool,
     snapshots: SnapshotPolicy,
     bytes_since_snapshot: u64,
@@ -70,7 +71,7 @@ impl MetadataLoader {
     pub fn load_snapshot(&mut self, id: OffsetAndEpoch, batches: Batches, now: Instant) -> Result<(), LoadError> {
         self.loader.begin_snapshot();
         self.registered_at.clear();
-        // A broker that has read up to the snapshot's end has read every registration in it.
+        // Use the snapshot's last offset for its registrations: a broker that has reached it has seen them all.
         let last = Offset(id.offset.value() - 1);
         for value in batches.flatten() {
             self.load(&value, last)?;
@@ -99,13 +100,13 @@ impl MetadataLoader {
         }
     }
 
-    /// Publishes the newest image. The first one has the whole log: with an older image this node would serve topics
-    /// that were deleted long ago, and take the logs of newer topics for strays.
+    /// Publishes the latest image. The first publication waits for the high watermark: with an older image, this node
+    /// would serve deleted topics and treat the logs of newer topics as stray.
     pub fn publish(&mut self, log: &dyn MetadataLog) {
         if !self.has_published {
             let image = self.loader.stable_image();
             let is_whole = log.high_watermark().is_some_and(|end| end <= self.loader.image().position.offset);
-            // A log without its first records says nothing yet (KAFKA-15389).
+            // Do not publish before the bootstrap records have been replayed (KAFKA-15389).
             if !is_whole || image.features.level(MetadataVersion::FEATURE).is_none() || self.loader.is_in_transaction()
             {
                 return;
@@ -114,7 +115,7 @@ impl MetadataLoader {
         }
         let Some(update) = self.loader.take_update() else { return };
         self.has_published = true;
-        // The node acts on the update first: when an answer says that a topic exists, its partitions should be served.
+        // Notify the node first, so that a topic's partitions are served by the time a response says that it exists.
         (self.on_update)(&update);
         self.published.store(update.image);
     }
@@ -124,8 +125,7 @@ impl MetadataLoader {
         if self.has_published { self.published.load().position.offset } else { Offset::ZERO }
     }
 
-    /// Takes a snapshot after enough bytes or enough time, as Kafka does (`SnapshotGenerator`), but not during a
-    /// metadata transaction.
+    /// Takes a snapshot after enough bytes or time, but not during a metadata transaction (`SnapshotGenerator`).
     pub fn take_snapshot_if_due(&mut self, log: &dyn MetadataLog, now: Instant) {
         let is_late = self.snapshots.after.is_some_and(|after| now >= self.last_snapshot_at + after);
         let is_due = self.bytes_since_snapshot >= self.snapshots.after_bytes || is_late;
@@ -136,7 +136,7 @@ impl MetadataLoader {
         }
     }
 
-    /// The image that a new controller goes on from, and whether it has to abort a transaction first.
+    /// The image that a newly active controller starts from, and whether it must abort a metadata transaction.
     pub fn stable(&self) -> (Image, bool) {
         (self.loader.stable_image().clone(), self.loader.is_in_transaction())
     }

@@ -1,5 +1,5 @@
-//! Limits how many partitions a client may create or delete. A change takes its partitions from the allowance once it
-//! is known to be valid. The code that made the allowance counts them.
+//! The controller mutation quota (KIP-599), which limits how many partitions a client may create or delete. A change is
+//! charged only after it has been validated. The caller does the accounting.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::api_error::ApiError;
 pub struct MutationQuota(Option<Arc<dyn Fn(usize) -> bool + Send + Sync>>);
 
 impl MutationQuota {
-    /// `take` gets a number of partitions, and returns whether the client may change as many.
+    /// Creates a quota. `take` charges a number of partitions, and returns whether the quota allows it.
     pub fn new(take: impl Fn(usize) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(take)))
     }

@@ -1,4 +1,4 @@
-//! What a controller needs to know of its node and its cluster when it starts.
+//! The configuration that a controller is started with.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -11,34 +11,34 @@ use record::BrokerId;
 
 use crate::delegation_tokens::TokenOptions;
 
-/// Checks new values for keys of this broker, which may change while it runs. A value of `None` removes the config; the
-/// flag says that the values are for all brokers. Names are in Kafka's order, and the error is for the client. Only the
-/// node can check them: it knows its listeners, directories and certificates.
+/// Validates changes of dynamic broker configs, which only the node can do since it knows its listeners, directories
+/// and certificates. A value of `None` deletes a config, and the flag marks cluster-wide defaults. Names are in Kafka's
+/// hash map order, and the error goes to the client.
 pub type CheckBroker = dyn Fn(&Image, &[(&str, Option<&str>)], bool) -> Result<(), (ErrorCode, String)> + Send + Sync;
 
 pub struct ControllerOptions {
     pub node_id: BrokerId,
-    /// Whether this node may lead the quorum (`process.roles` has `controller`). Like Kafka's controllers, such a node ends at a
-    /// committed record that does not fit: another node may decide better. A mere broker goes on without that record.
+    /// Whether `process.roles` includes `controller`. As in Kafka, a controller halts when a committed record fails to
+    /// replay, whereas a broker-only node skips the record.
     pub is_controller: bool,
     pub defaults: TopicDefaults,
     pub placement: Placement,
-    /// The values that this broker's configuration sets, by the brokers' own keys.
+    /// The broker configs that this node's static configuration sets.
     pub broker_configs: BrokerConfigs,
     pub check_broker: Arc<CheckBroker>,
-    /// The features that this node supports, with their levels. The quorum has `kraft.version`.
+    /// The features and levels that this node supports, except for `kraft.version`, which the Raft layer manages.
     pub features: Vec<(&'static str, RangeInclusive<i16>)>,
-    /// The first records of a new cluster: levels of features, and credentials. Empty if the operator has chosen nothing.
+    /// The bootstrap records of a new cluster: feature levels and SCRAM credentials. Empty means the defaults.
     pub bootstrap_records: Vec<MetadataRecord>,
     pub times: ControllerTimeouts,
     pub tokens: TokenOptions,
     pub snapshots: SnapshotPolicy,
-    /// Most requests that may wait for a decision; further callers wait.
+    /// The capacity of the request queue. Further callers wait.
     pub requests_max: usize,
 }
 
 impl ControllerOptions {
-    /// The value of `min.insync.replicas` in this broker's configuration, for a cluster that has not agreed on one.
+    /// This node's static `min.insync.replicas`, for a cluster that has no cluster-wide value yet.
     pub fn min_isr(&self) -> String {
         self.broker_configs.value("min.insync.replicas").unwrap_or("1").to_owned()
     }
@@ -54,27 +54,26 @@ pub struct TopicDefaults {
     pub delete_enabled: bool,
 }
 
-/// `ottla.replica.placement`
+/// The replica placement strategy, set by `ottla.replica.placement`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Placement {
-    /// Kafka's placement: it respects racks, and each round begins elsewhere.
+    /// Kafka's striped placement, which is rack-aware and starts at a random broker.
     #[default]
     RackAware,
-    /// Partition i is led by broker i mod n, and its replica j is on broker (i + j) mod n: the same on each run.
+    /// Deterministic placement: replica j of partition i is on broker (i + j) mod n, and replica 0 leads.
     RoundRobin,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct ControllerTimeouts {
-    /// `broker.session.timeout.ms`: a broker that is silent for longer is fenced.
+    /// `broker.session.timeout.ms`: a broker that sends no heartbeat for this long is fenced.
     pub session_max: Duration,
-    /// `metadata.max.idle.interval.ms`: after this time without a record the log gets an empty one, which shows all
-    /// nodes that the quorum lives. `None`: never. A node that is alone needs none.
+    /// `metadata.max.idle.interval.ms`: after this time without a record, a NoOpRecord shows all nodes that the quorum
+    /// is alive. `None` disables it, and a single node writes none.
     pub idle_max: Option<Duration>,
-    /// `leader.imbalance.check.interval.seconds`: how often partitions are given back to their preferred leaders.
-    /// `None`: only on request (`auto.leader.rebalance.enable`).
+    /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is false.
     pub rebalance_interval: Option<Duration>,
-    /// `ottla.leader.election.wait.ms`: how long a partition without a leader waits for absent replicas.
+    /// `ottla.leader.election.wait.ms`: how long the election for a leaderless partition waits for offline replicas.
     pub election_wait: Duration,
     /// `unclean.leader.election.interval.ms`
     pub unclean_election_interval: Duration,
@@ -82,17 +81,16 @@ pub struct ControllerTimeouts {
     pub token_check_interval: Duration,
 }
 
-/// When the log gets a snapshot.
+/// When a snapshot of the metadata log is taken.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotPolicy {
     /// `metadata.log.max.record.bytes.between.snapshots`
     pub after_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`. `None`: no snapshot is taken because of time alone.
+    /// `metadata.log.max.snapshot.interval.ms`. `None` disables time-based snapshots.
     pub after: Option<Duration>,
 }
 
 impl Default for ControllerTimeouts {
-    /// Kafka's defaults.
     fn default() -> Self {
         Self {
             session_max: Duration::from_secs(9),
@@ -106,7 +104,6 @@ impl Default for ControllerTimeouts {
 }
 
 impl Default for SnapshotPolicy {
-    /// Kafka's defaults.
     fn default() -> Self {
         Self { after_bytes: 20 * 1024 * 1024, after: Some(Duration::from_secs(3600)) }
     }

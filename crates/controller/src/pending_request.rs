@@ -1,5 +1,5 @@
-//! The messages to the controller's task: questions, each with the channel for its answer. A question that is dropped
-//! is answered with NOT_CONTROLLER.
+//! The messages to the controller's task: requests, each with the channel for its response. A request that is dropped
+//! fails with NOT_CONTROLLER.
 
 use env::Instant;
 use protocol::ErrorCode;
@@ -14,10 +14,10 @@ pub enum Message {
 }
 
 pub trait QueuedRequest: Send {
-    /// Decides, and keeps the answer until it may leave. Returns `None` if the question has waited for too long. It is
-    /// called again if the records could not be proposed at the offsets that they name.
+    /// Handles the request, and stores the response until it may be sent. Returns `None` if the request has timed out
+    /// in the queue. It is called again if the log end offset changed before the proposal.
     fn decide(&mut self, state: &ControllerState) -> Option<(ImageDraft, Option<SoftStateUpdate>)>;
-    /// Sends the answer that was decided on, or an error in its place.
+    /// Sends the stored response, or an error in its place.
     fn respond(self: Box<Self>, refusal: Option<ErrorCode>);
 }
 
@@ -31,7 +31,7 @@ pub struct PendingRequest<A, F> {
 impl<A: Send, F: FnMut(&ControllerState) -> Decision<A> + Send> QueuedRequest for PendingRequest<A, F> {
     fn decide(&mut self, state: &ControllerState) -> Option<(ImageDraft, Option<SoftStateUpdate>)> {
         if state.now > self.deadline {
-            return None; // As in Kafka, the deadline is for the wait before the decision, not for the commit.
+            return None; // As in Kafka, the deadline limits the time in the queue, not the time to commit.
         }
         let Decision { draft, response, note } = (self.decide)(state);
         self.decided = Some(response);
@@ -43,6 +43,6 @@ impl<A: Send, F: FnMut(&ControllerState) -> Decision<A> + Send> QueuedRequest fo
             (None, Some(response)) => Ok(response),
             (refusal, _) => Err(refusal.unwrap_or(ErrorCode::NotController)),
         };
-        let _ = self.reply.send(response); // A caller that has stopped waiting needs no answer.
+        let _ = self.reply.send(response); // Sending fails only if the caller has stopped waiting.
     }
 }

@@ -1,4 +1,4 @@
-//! The tasks that a controller does by itself, and when each is due. There is no regular tick: a node with nothing to do sleeps.
+//! Schedules the controller's periodic tasks. There is no fixed tick: an idle node sleeps until the next task is due.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ pub enum PeriodicTask {
     NoOp,
 }
 
-/// The pause before a task that could not be carried out is tried again.
+/// The backoff before a failed task is retried.
 pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// The pause before a long task goes on. Requests are decided in between.
+/// The delay before a long task continues, so that requests are handled in between.
 const CONTINUE_DELAY: Duration = Duration::from_millis(10);
 
 pub struct PeriodicTasks {
@@ -57,7 +57,7 @@ impl PeriodicTasks {
         tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list has five tasks")
     }
 
-    /// Plans when a task is due again. `None` means that it could not be carried out.
+    /// Schedules the next run of a task. An `outcome` of `None` means that the task failed.
     pub fn done(&mut self, task: PeriodicTask, outcome: Option<TaskOutcome>, state: &ControllerState) {
         let times = &state.options.times;
         let next = |interval: Duration| match outcome {
@@ -77,8 +77,7 @@ impl PeriodicTasks {
         }
     }
 
-    /// A controller that wakes up much too late did not run, and has heard no broker meanwhile. That time does not
-    /// count against the brokers.
+    /// Extends the broker sessions if the controller was stalled, and so could not receive heartbeats.
     pub fn compensate_stall(&self, sessions: &BrokerSessions, late: Duration, now: Instant) {
         if late > sessions.max / 4 {
             tracing::warn!(late_ms = late.as_millis() as u64, "this controller did not run for a while");
@@ -87,16 +86,16 @@ impl PeriodicTasks {
     }
 }
 
-/// When a task is due again.
+/// The result of a periodic task, which determines when it runs next.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TaskOutcome {
-    /// The task has more to do.
+    /// The task has more work to do, and continues soon.
     Again,
     At(Instant),
     Done,
 }
 
-/// Whether no other node reads the log, so that no record need show that the quorum lives.
+/// Whether this is a single-node cluster, which needs no NoOpRecords.
 fn is_alone(state: &ControllerState) -> bool {
     let controllers = &state.image.controllers;
     state.quorum.voters.len() <= 1 && state.image.brokers.len() <= 1 && controllers.iter().nth(1).is_none()

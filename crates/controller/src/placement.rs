@@ -1,6 +1,6 @@
-//! Places replicas on brokers, by default as Kafka's `StripedReplicaPlacer` does. Leaders go round the racks and, in a
-//! rack, round its brokers. Each round starts one further, so that the failure of one broker does not move all its
-//! partitions to the same neighbour. The replicas of one partition are spread over as many racks as there are.
+//! Places replicas on brokers, by default as Kafka's `StripedReplicaPlacer` does. Leaders rotate over the racks, and
+//! within a rack over its brokers. Each round starts one position later, so that a failed broker's partitions do not
+//! all move to the same broker. A partition's replicas span as many racks as possible.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,14 +14,14 @@ use crate::api_error::ApiError;
 use crate::controller_state::ControllerState;
 use crate::options::Placement;
 
-/// Replicas for these partitions, the leader first.
+/// Returns the replica assignments for these partitions, each with the preferred leader first.
 pub fn place(
     state: &ControllerState,
     partitions: Range<usize>,
     replication_factor: i16,
 ) -> Result<Vec<Replicas>, ApiError> {
     let brokers = state.image.brokers.iter().map(|broker| &**broker);
-    // A broker keeps the mark of a controlled shutdown after it has stopped. From then on it counts like any fenced broker.
+    // A stopped broker keeps its controlled shutdown flag, but counts like any other fenced broker.
     let usable = brokers.filter(|broker| (broker.fenced || !broker.in_controlled_shutdown) && broker.takes_replicas());
     let usable: Vec<&Broker> = usable.collect();
     let demoted = with_demoted_as_fenced(state, &usable);
@@ -32,8 +32,8 @@ pub fn place(
     }
 }
 
-/// A broker whose disks are all demoted is placed like a fenced one: last, and never as the leader. Returns `None` if there
-/// is no such broker, or no better one.
+/// Marks brokers whose disks are all unhealthy (demoted) as fenced, so that they are placed last and never as leaders.
+/// Returns `None` if there is no such broker, or no better one.
 fn with_demoted_as_fenced(state: &ControllerState, brokers: &[&Broker]) -> Option<Vec<Broker>> {
     let is_avoided = |broker: &Broker| broker.fenced || state.sessions.disks.is_wholly_demoted(broker);
     let has_choice = brokers.iter().any(|broker| is_avoided(broker) != broker.fenced)
@@ -95,11 +95,11 @@ struct Racks {
     racks: Vec<Rack>,
     /// The rack in which the search for the next partition's leader begins.
     offset: usize,
-    /// Partitions placed so far.
+    /// The number of partitions placed so far.
     partition: usize,
-    /// Partitions placed since racks and brokers were last shuffled.
+    /// The number of partitions placed since racks and brokers were last shuffled.
     placed: usize,
-    /// Brokers that are not fenced.
+    /// The number of unfenced brokers.
     active: usize,
 }
 
@@ -108,7 +108,7 @@ struct Rack {
     fenced: Ring,
 }
 
-/// Brokers that take replicas in turn. Each partition begins one broker after the beginning of the partition before.
+/// A list of brokers that get replicas round-robin. Each partition starts one broker later than the previous one.
 struct Ring {
     brokers: Vec<BrokerId>,
     start: usize,
@@ -121,7 +121,7 @@ impl Ring {
         shuffle(&mut self.brokers, rng);
     }
 
-    /// `partition` counts from 1.
+    /// Returns the next broker for a partition, or `None` if all have a replica of it. `partition` counts from 1.
     fn next(&mut self, partition: usize) -> Option<BrokerId> {
         if self.partition != partition {
             self.partition = partition;
@@ -171,7 +171,7 @@ impl Racks {
             .find(|rack| !self.racks[*rack].active.brokers.is_empty())
             .expect("there is an active broker");
         replicas.extend(self.racks[leader_rack].active.next(partition));
-        // The replicas go round the racks until there are enough. The first round skips the leader's rack.
+        // Cycle through the racks until there are enough replicas. The first round skips the leader's rack.
         let mut step = 0;
         while replicas.len() < replication_factor {
             let rack = (self.offset + step) % count;
@@ -191,7 +191,7 @@ fn random_below(rng: &dyn Rng, bound: usize) -> usize {
     (rng.next_u64() % bound as u64) as usize
 }
 
-/// The shuffle of Fisher and Yates.
+/// The Fisher-Yates shuffle.
 fn shuffle<T>(items: &mut [T], rng: &dyn Rng) {
     for last in (1..items.len()).rev() {
         items.swap(last, random_below(rng, last + 1));
@@ -207,7 +207,6 @@ mod tests {
 
     use super::*;
 
-    /// The generator SplitMix64.
     struct SeededRng(AtomicU64);
 
     impl Rng for SeededRng {
@@ -221,7 +220,7 @@ mod tests {
         }
     }
 
-    /// Broker ids by rack; negative ones are fenced.
+    /// Builds brokers from their ids, grouped by rack. A negative id marks a fenced broker.
     fn brokers(racks: &[&[i32]]) -> Brokers {
         let mut image = Image::default();
         for (rack, ids) in racks.iter().enumerate() {
@@ -284,7 +283,7 @@ mod tests {
         };
         for seed in 0..50 {
             assert_eq!(leads(&[&[1, 2, 3, 4]], BrokerId::value, seed), [9; 4]);
-            // With several racks, not even Kafka's placement gives every broker as many.
+            // With several racks, only the racks lead equally often, not the brokers. Kafka's placement is the same.
             assert_eq!(leads(&[&[1, 2, 3], &[4, 5, 6], &[7, 8, 9]], |id| (id.value() - 1) / 3, seed), [12; 3]);
         }
     }
@@ -296,7 +295,7 @@ mod tests {
             let three = placed(&brokers, 3, 3, seed);
             let [first, second, third] = &three[..] else { panic!("three were asked for") };
             let next = |id: BrokerId| BrokerId(if id.value() % 3 == 0 { id.value() - 2 } else { id.value() + 1 });
-            // A0 B0 C0, B1 C1 A1, C2 A2 B2.
+            // With racks A, B and C, the expected assignments are A0 B0 C0, then B1 C1 A1, then C2 A2 B2.
             assert_eq!(second[..], [next(first[1]), next(first[2]), next(first[0])], "{three:?}");
             assert_eq!(third[..], [next(second[1]), next(second[2]), next(second[0])], "{three:?}");
         }

@@ -1,5 +1,5 @@
-//! Allocates blocks of producer ids (`ProducerIdControlManager`). No block is ever given twice, so that two producers
-//! never share an id. Ids of a block that a broker does not use are lost.
+//! Allocates blocks of producer ids (`ProducerIdControlManager`). No block is allocated twice, so two producers never
+//! share an id. Ids that a broker does not use are not reclaimed.
 
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
@@ -10,7 +10,7 @@ use record::BrokerId;
 use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft};
 
-/// `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`
+/// Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`.
 const BLOCK_IDS: i32 = 1000;
 
 pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> AllocateProducerIdsResponse {

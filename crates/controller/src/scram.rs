@@ -1,5 +1,4 @@
-//! AlterUserScramCredentials changes what brokers know of users' passwords. The rules and texts are those of Kafka's
-//! `ScramControlManager`. A request can alter each user only once.
+//! Handles AlterUserScramCredentials, with the rules and messages of Kafka's `ScramControlManager`.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +59,7 @@ pub fn alter(
     Decision { draft, response: response(outcomes), note: None }
 }
 
-/// Adds the outcome for a user. The first error of a user stays; a second change turns a success into an error.
+/// Records the result for a user. The user's first error is kept, and a second change turns a success into an error.
 fn add<'r>(outcomes: &mut Outcomes<'r>, user: &'r str, outcome: impl FnOnce() -> Result<MetadataRecord, ApiError>) {
     let outcome = match outcomes.get(user) {
         None => outcome(),
@@ -116,7 +115,8 @@ fn upsert(wanted: &ScramCredentialUpsertion) -> Result<MetadataRecord, ApiError>
         _ => return Err(unacceptable("Too many iterations")),
     }
     if wanted.salted_password.is_empty() {
-        return Err(ErrorCode::UnknownServerError.into()); // Java makes no key from an empty password, and Kafka does not handle that error.
+        // Java rejects an empty HMAC key, and Kafka does not handle that exception.
+        return Err(ErrorCode::UnknownServerError.into());
     }
     let hash = match mechanism {
         ScramMechanism::Sha256 => ScramHash::Sha256,

@@ -1,4 +1,4 @@
-//! The random secret from which all nodes make up the same SCRAM salts for unknown users. Only a cluster with SCRAM
+//! The random secret from which all nodes derive the same fake SCRAM salts for unknown users. Only a cluster with SCRAM
 //! credentials gets one, and no client can read or change it.
 
 use metadata::own_configs::config_record;
@@ -9,7 +9,7 @@ use crate::api_error::ApiError;
 use crate::controller_state::ControllerState;
 use crate::decision::ImageDraft;
 
-/// Adds the record of a new secret if the draft has credentials and no secret.
+/// Adds a record with a new secret if the image has SCRAM credentials but no secret.
 pub fn add_if_missing(state: &ControllerState, draft: &mut ImageDraft) {
     let scram = &draft.image().scram;
     if scram.decoy_secret().is_none() && scram.iter().next().is_some() {

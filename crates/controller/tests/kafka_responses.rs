@@ -1,5 +1,5 @@
-//! Compares the controller's answers to a script of requests with those of Apache Kafka 4.4: codes, texts and all.
-//! `kafka/Answers.java` made the file and says how.
+//! Compares the controller's responses to a script of requests with those of Apache Kafka 4.4, including error
+//! messages. `kafka/Answers.java` recorded Kafka's responses, and explains how.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ fn value<'a>(fields: &Fields<'a>, wanted: &str) -> Option<&'a str> {
     fields.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value)
 }
 
-/// The fields that are neither among `known` nor assignments.
+/// Returns the fields that are neither in `known` nor replica assignments, which are the configs.
 fn others<'a>(fields: &Fields<'a>, known: &[&str]) -> Fields<'a> {
     fields.iter().copied().filter(|(name, _)| !known.contains(name) && !name.starts_with("a:")).collect()
 }
@@ -84,7 +84,7 @@ impl Client {
             "describe" => self.describe(rest),
             _ => panic!("{line}"),
         };
-        responses.sort(); // Answers.java sorts them, too.
+        responses.sort(); // `Answers.java` sorts Kafka's responses too.
         responses
     }
 
@@ -292,7 +292,7 @@ impl Client {
     }
 }
 
-/// Switches the feature off, as it was in the Kafka that gave the answers.
+/// Disables ELR, as it was in the Kafka cluster whose responses were recorded.
 async fn without_eligible_leader_replicas(handle: &ControllerHandle) {
     let feature = "eligible.leader.replicas.version".to_owned();
     let update = FeatureUpdateKey { feature, max_version_level: 0, upgrade_type: 2, ..Default::default() };

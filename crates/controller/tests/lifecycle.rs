@@ -1,5 +1,4 @@
-//! Follows requests through the controller in the simulated world: decision, proposal, sync, commit, image and answer.
-//! A restart then reads everything back.
+//! End-to-end tests of the controller in the simulator, from request to response and across restarts.
 
 use std::time::Duration;
 
@@ -79,7 +78,7 @@ fn a_topic_is_made_served_deleted_and_stays_so_after_a_restart() {
     });
 }
 
-/// Creates topics until the power fails. Returns the acknowledged ones, and all that were asked for.
+/// Creates topics until the simulated power loss. Returns the acknowledged topics and all requested ones.
 async fn create_until_power_fails(handle: ControllerHandle, prefix: String) -> (Vec<String>, Vec<String>) {
     let (mut acknowledged, mut requested) = (Vec::new(), Vec::new());
     for number in 0.. {
@@ -116,7 +115,7 @@ fn what_was_acknowledged_survives_power_losses_and_nothing_is_there_in_part() {
                 let (handle, _) = start(&env, &quorum).await;
                 assert_kept(&handle, &acknowledged, &requested);
                 machine.power_loss_in(20 + seed * 7 % 50);
-                // The client outlives the broker, since it does not run on the broker's machine.
+                // The client survives the power loss, since it does not run on the broker's host.
                 let (kept, tried) = create_until_power_fails(handle, format!("t{start_number}")).await;
                 acknowledged.extend(kept);
                 requested.extend(tried);

@@ -1,8 +1,6 @@
-//! The integration tests of `controller`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `controller`. They form one binary, so that shared code is compiled and linked once.
 
-// Helpers.
 mod support;
 
-// Tests.
 mod kafka_responses;
 mod lifecycle;

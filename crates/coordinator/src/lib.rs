@@ -1,6 +1,6 @@
-//! The coordinators of a broker: machines whose hard state is a partition of an internal topic. Here are groups, transactions,
-//! and what share groups have done with their records. Knows no socket, no log, no task and no clock: the server brings
-//! requests, the log and the time, and sends the answers.
+//! The group, transaction and share coordinators, and share partitions. Each coordinator is a state machine whose
+//! persistent state is a partition of an internal topic. The crate does no I/O: the server provides requests, the log
+//! and the time, and sends the responses.
 
 pub mod group;
 mod planted_bugs;

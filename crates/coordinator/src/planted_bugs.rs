@@ -1,49 +1,49 @@
-//! Bugs that are planted on purpose, one at a time. Those of consumer groups each change a transcript, or the tests do not cover
-//! their rule; the random lives also find the bugs that clients can see. The simulator finds those of share groups and of streams
-//! groups. Only builds with the feature `mutants` have them.
+//! Deliberate bugs for mutation testing, enabled one at a time and only in builds with the feature `mutants`. Each
+//! consumer group bug must change a test transcript, and the randomized tests must find those that clients can observe.
+//! The simulator must find the bugs of share groups and streams groups.
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Mutant {
-    // Consumer groups.
-    /// A target is made from what members have at present, and not from their last target.
+    // Bugs in consumer groups.
+    /// The assignor starts from the members' current assignments instead of their previous target.
     AssignorForgetsTarget,
-    /// A static member that goes for a while has a whole new session from then on.
+    /// A static member that leaves temporarily gets its session timeout restarted.
     AwayRestartsSession,
-    /// SyncGroup tells a member of the classic protocol its whole target, including partitions that others still have.
+    /// SyncGroup gives a classic member its whole target assignment, including partitions that others still own.
     ClassicGetsTarget,
-    /// A commit counts in any earlier epoch, whatever the member has had since.
+    /// An offset commit with any older member epoch is accepted, even for partitions that were assigned later.
     CommitInAnyEpoch,
-    /// A group that becomes a classic one goes on without a rebalance.
+    /// A group is downgraded to a classic group without a rebalance.
     DowngradeWithoutRebalance,
-    /// A member that has nothing left is not told that.
+    /// The heartbeat response omits an assignment that has become empty.
     EmptyAssignmentUnsaid,
-    /// If the next target is the same as the last, the epoch that it is for is not written.
+    /// The assignment epoch is not written if the target assignment is unchanged.
     EpochOfSameTargetUnwritten,
-    /// A member reaches the next epoch before it has given up what it has to.
+    /// A member advances to the next epoch before it has revoked its partitions.
     EpochPrecedesRevocation,
-    /// The epoch before counts, whatever the member claims to own.
+    /// The previous member epoch is accepted without checking the member's owned partitions.
     OldEpochUnproved,
-    /// A new coordinator waits for ever for members that have to give something up.
+    /// After a load, the coordinator sets no rebalance timeout for members that must revoke partitions.
     RevocationUntimedAfterLoad,
-    /// A heartbeat without partitions proves that the member gave up what it had to.
+    /// A heartbeat with null owned partitions counts as acknowledging a revocation.
     SilenceProvesRevocation,
-    /// A partition is free as soon as it is no longer in its owner's target.
+    /// A partition counts as released as soon as it leaves its owner's target assignment.
     TargetFreesPartitions,
-    /// Members of a classic group that becomes a consumer group have nothing.
+    /// An upgrade to a consumer group drops the assignments of the classic members.
     UpgradeForgetsAssignments,
 
-    // Share groups.
-    /// An acknowledgement counts, and is answered, without being written.
+    // Bugs in share groups.
+    /// An acknowledgement succeeds without being persisted.
     AcknowledgedUnwritten,
-    /// A record that one member has is given to another one, too.
+    /// An acquired record is also delivered to another member.
     AcquiredIsFree,
-    /// The start passes records that nobody was given.
+    /// The share partition's start offset advances past records that were never delivered.
     HolesArePassed,
-    /// A record that is given back counts as never delivered.
+    /// Releasing a record decrements its delivery count.
     ReleaseForgetsDelivery,
 
-    // Streams groups.
-    /// A task is free as soon as its member shall not run it.
+    // Bugs in streams groups.
+    /// An active task is assigned to its new owner before the old one has revoked it.
     TargetFreesTasks,
 }
 
@@ -74,7 +74,7 @@ std::thread_local! {
     static PLANTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
-/// Plants a bug in the coordinators and share partitions of this thread.
+/// Enables a planted bug in the coordinators and share partitions of this thread.
 #[cfg(feature = "mutants")]
 pub fn plant(mutant: Option<Mutant>) {
     PLANTED.set(mutant);

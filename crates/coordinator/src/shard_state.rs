@@ -1,4 +1,4 @@
-//! The stages of a coordinator's partition, from loading to the loss of leadership. All coordinators share them.
+//! The lifecycle of a coordinator shard: loading, active and unloaded. All coordinators share it.
 use env::Instant;
 use machine::{CoordinatorRuntime, Now, PartitionWriter, Responses, StateMachine, Step};
 use record::Offset;
@@ -6,12 +6,12 @@ use record::Offset;
 pub(crate) enum ShardState<L, M: StateMachine> {
     Loading(L),
     Active(CoordinatorRuntime<M>),
-    /// The log cannot be written, or another broker leads it now.
+    /// The log cannot be written, or another broker leads the partition now.
     Unloaded,
 }
 
 impl<L, M: StateMachine> ShardState<L, M> {
-    /// The state into which records are replayed.
+    /// The state into which records are replayed. Panics unless the shard is loading.
     pub fn loading(&mut self) -> &mut L {
         match self {
             ShardState::Loading(loading) => loading,
@@ -19,7 +19,7 @@ impl<L, M: StateMachine> ShardState<L, M> {
         }
     }
 
-    /// The whole log has been replayed. The caller makes the stage active.
+    /// Takes the replayed state at the end of the load. The caller then makes the shard active.
     pub fn end_loading(&mut self) -> L {
         match std::mem::replace(self, ShardState::Unloaded) {
             ShardState::Loading(loading) => loading,
@@ -34,7 +34,7 @@ impl<L, M: StateMachine> ShardState<L, M> {
         }
     }
 
-    /// The machine, unless it is loading or lost.
+    /// The state machine, if the shard is active.
     pub fn machine(&self) -> Option<&M> {
         match self {
             ShardState::Active(runtime) => Some(runtime.machine()),
@@ -42,12 +42,12 @@ impl<L, M: StateMachine> ShardState<L, M> {
         }
     }
 
-    /// The machine. Only its soft state may be changed.
+    /// The state machine, if the shard is active. The caller may change only state that is not persisted.
     pub fn machine_mut(&mut self) -> Option<&mut M> {
         self.active().map(CoordinatorRuntime::machine_mut)
     }
 
-    /// Runs a step that no request asked for.
+    /// Runs an operation that belongs to no request.
     pub fn step(
         &mut self,
         log: &mut dyn PartitionWriter<M::Record>,
@@ -59,8 +59,7 @@ impl<L, M: StateMachine> ShardState<L, M> {
         answers
     }
 
-    /// Fires the timers that are due, and fails the answers that have waited too long. A timer may set another that is due at
-    /// once, and a sweep goes on for as long as it finds something.
+    /// Fires timers until none is due, and fails deferred responses that have timed out.
     pub fn tick<K>(
         &mut self,
         log: &mut dyn PartitionWriter<M::Record>,
@@ -76,12 +75,12 @@ impl<L, M: StateMachine> ShardState<L, M> {
         answers
     }
 
-    /// Fails the answers that have waited too long.
+    /// Fails the deferred responses that have timed out.
     pub fn expire(&mut self, now: Instant) -> Responses<M> {
         self.active().map(|runtime| runtime.expire(now)).unwrap_or_default()
     }
 
-    /// To be called after every request: its append may have failed for good.
+    /// Marks the shard as unloaded if an append has failed fatally. It must be called after every request.
     pub fn check_unloaded(&mut self) {
         if matches!(self, ShardState::Active(runtime) if runtime.is_unloaded()) {
             *self = ShardState::Unloaded;
@@ -92,18 +91,18 @@ impl<L, M: StateMachine> ShardState<L, M> {
         matches!(self, ShardState::Unloaded)
     }
 
-    /// The high watermark of the partition has moved.
+    /// Advances the high watermark, and returns the responses that were waiting for it.
     pub fn committed(&mut self, high_watermark: Offset) -> Responses<M> {
         self.active().map(|runtime| runtime.committed(high_watermark)).unwrap_or_default()
     }
 
-    /// When an answer has waited too long, or the first timer of the machine is due.
+    /// The earlier of the next response timeout and the state machine's next timer.
     pub fn next_deadline(&self, next_timer: impl FnOnce(&M) -> Option<Instant>) -> Option<Instant> {
         let ShardState::Active(runtime) = self else { return None };
         [runtime.next_deadline(), next_timer(runtime.machine())].into_iter().flatten().min()
     }
 
-    /// This broker leads the partition no longer.
+    /// Fails all pending requests because this broker no longer leads the partition.
     pub fn resign(&mut self) -> Responses<M> {
         self.active().map(CoordinatorRuntime::resign).unwrap_or_default()
     }

@@ -1,7 +1,7 @@
-//! Random lives of groups under a log that lags, refuses and fails. Whatever happens: every ticket is answered once; what
-//! is acknowledged is committed; a generation has one leader and grows; a member gets what its leader assigned to it in
-//! that generation, or nothing; an offset counts if it is the last in the log that stands outside of a transaction or in
-//! a committed one; and what a restart finds is what the log says.
+//! Randomized tests of classic groups on a log that lags, rejects appends and fails. The invariants: every request gets
+//! one response; only committed writes are acknowledged; generations increase and have one leader; a member gets what
+//! its leader assigned in that generation, or nothing; the last committed offset in the log wins; and a reload restores
+//! what the log holds.
 
 mod client_actions;
 
@@ -45,7 +45,7 @@ fn invariants_hold_in_random_scenarios() {
     }
 }
 
-/// A client that takes part, though not always in the right order.
+/// A simulated group member, which sometimes sends requests out of order.
 #[derive(Clone, Default)]
 struct Client {
     group: &'static str,
@@ -54,19 +54,19 @@ struct Client {
     generation: i32,
     leads: bool,
     synced: bool,
-    /// The members that the client leads.
+    /// The member ids that the client has received as the group's leader.
     members: Vec<String>,
-    /// The ticket of the answer that the client waits for.
+    /// The handle of the client's pending request.
     handle: Option<String>,
 }
 
 struct SentRequest {
-    /// None if the request is a producer's, or about its transaction.
+    /// The index of the sending client, or `None` for a transactional request.
     client: Option<usize>,
-    /// The end of the log once the request was decided.
+    /// The log end offset right after the request was handled.
     log_end: Offset,
     generation: i32,
-    /// How many groups of this name had been deleted.
+    /// How often a group with this id had been deleted when the request was sent.
     deleted: usize,
 }
 
@@ -77,7 +77,7 @@ struct Scenario {
     clients: Vec<Client>,
     request_count: usize,
     waiting: BTreeMap<String, SentRequest>,
-    /// The newest generation of each group that a member was told, and the leader of that generation.
+    /// The latest generation that any member of each group has received, with its leader.
     generations: BTreeMap<&'static str, (i32, String)>,
     deleted: BTreeMap<String, usize>,
 }
@@ -100,7 +100,7 @@ impl Scenario {
             generations: BTreeMap::new(),
             deleted: BTreeMap::new(),
         };
-        scenario.world.held = true; // This test moves the high watermark itself.
+        scenario.world.held = true; // This test advances the high watermark itself.
         for index in 0..7 {
             let instance_id = (index % 3 == 0).then(|| format!("i{index}"));
             scenario.clients.push(Client {
@@ -176,7 +176,7 @@ impl Scenario {
         assert!(self.waiting.is_empty(), "life {}: who resigns answers everyone", self.seed);
         let answers = self.world.restart();
         assert!(answers.is_empty());
-        // A generation that no member has synced is forgotten.
+        // A generation is lost in a reload if its assignment was never written.
         self.generations =
             GROUPS.map(|group| (group, (log_model::generation(&self.world.log.records, group), String::new()))).into();
     }
@@ -184,7 +184,7 @@ impl Scenario {
     fn take(&mut self, answers: Responses<String>, counts: &mut BTreeMap<&'static str, usize>) {
         for record in self.world.log.appended.drain(..) {
             if let GroupRecord::GroupMetadata { group_id, value: None } = record {
-                self.generations.retain(|group, _| *group != group_id); // The next group of this name begins anew.
+                self.generations.retain(|group, _| *group != group_id); // A new group with this id starts over.
                 *self.deleted.entry(group_id).or_default() += 1;
             }
         }
@@ -201,7 +201,7 @@ impl Scenario {
                 continue;
             };
             if self.clients[client].handle.as_ref() != Some(&handle) {
-                continue; // The client that asked is gone.
+                continue; // The client that sent the request has crashed.
             }
             self.clients[client].handle = None;
             if error_code(&answer) != 0 {
@@ -219,7 +219,7 @@ impl Scenario {
                     if let Some((generation, member_id)) = assignment.split_once('/') {
                         assert_eq!(generation, asked.generation.to_string(), "life {}", self.seed);
                         let client = &self.clients[client];
-                        // A static member goes on with what the one before it was assigned.
+                        // A static member inherits the assignment of its previous member id.
                         assert!(client.instance_id.is_some() || member_id == client.member_id, "life {}", self.seed);
                     }
                 }
@@ -263,7 +263,7 @@ impl Scenario {
             self.seed
         );
         if is_of_a_former_group {
-            return; // The answer was decided before the deletion, and waited for the log.
+            return; // The response was computed before the group was deleted, and then deferred.
         }
         let (generation, leader) = self.generations.entry(client.group).or_insert((-1, String::new()));
         assert!(join.generation_id >= *generation, "life {}: generation {generation}, then {join:?}", self.seed);
@@ -288,13 +288,13 @@ impl Scenario {
         }
     }
 
-    /// Nothing is acknowledged whose records are not committed.
+    /// Asserts that the records of an acknowledged request are below the high watermark.
     fn check_acknowledged(&self, asked: &SentRequest) {
         let (high_watermark, log_end) = (self.world.high_watermark, asked.log_end);
         assert!(high_watermark >= log_end, "life {}: acknowledged at {high_watermark}, needs {log_end}", self.seed);
     }
 
-    /// What is fetched is what the log says: the last offset that counts, unless a transaction is open there.
+    /// Asserts that OffsetFetch returns the log's last committed offset, or an error while a transaction is open.
     fn check_offsets(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
         let said = log_model::offsets(&self.world.log.records);
         for group in GROUPS {
@@ -311,7 +311,7 @@ impl Scenario {
         }
     }
 
-    /// The committed offset, and the error.
+    /// Fetches the committed offset of a partition, with its error code.
     fn fetch(&mut self, group: &str, partition: i32, require_stable: bool) -> (i64, i16) {
         let topic =
             OffsetFetchRequestTopics { name: "t".to_owned(), partition_indexes: vec![partition], ..Default::default() };
@@ -323,7 +323,6 @@ impl Scenario {
         (found.committed_offset, found.error_code)
     }
 
-    /// splitmix64
     fn below(&mut self, bound: usize) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;

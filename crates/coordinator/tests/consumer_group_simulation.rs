@@ -1,6 +1,6 @@
-//! Random lives of consumer groups: members join, leave, fall silent, change their minds and come back in the other protocol,
-//! answers are lost, topics grow, and the coordinator moves. Whatever happens: no two clients own a partition at once; epochs and
-//! committed offsets never go back; and once it is quiet, every partition that somebody wants has an owner.
+//! Randomized tests of consumer groups: members join, leave, crash, change subscriptions and switch protocols,
+//! responses are lost, topics grow, and the coordinator fails over. No partition may have two owners, epochs and
+//! committed offsets never decrease, and after the faults stop every subscribed partition has an owner.
 
 mod classic_client;
 mod consumer_client;
@@ -52,7 +52,7 @@ fn nobody_owns_what_another_owns_in_the_other_protocol() {
 #[test]
 fn every_planted_bug_that_clients_can_see_is_found() {
     use coordinator::{Mutant, plant};
-    /// These bugs change when something happens, or what is written. The transcripts tell of them.
+    /// These bugs change only timing or records, which clients cannot observe. The transcript tests find them.
     const INVISIBLE: [Mutant; 5] = [
         Mutant::AssignorForgetsTarget,
         Mutant::AwayRestartsSession,
@@ -76,7 +76,7 @@ fn every_planted_bug_that_clients_can_see_is_found() {
     assert!(lost.is_empty(), "not found: {lost:?}");
 }
 
-/// A client that keeps to its protocol as the Java client does.
+/// A simulated consumer that follows its protocol as the Java client does.
 #[derive(Clone, Debug, Default)]
 struct Client {
     instance_id: Option<String>,
@@ -86,11 +86,11 @@ struct Client {
     epoch: i32,
     is_member: bool,
     topics: BTreeSet<&'static str>,
-    /// Owned partitions, each with the offset that the client goes on from.
+    /// The owned partitions, each with the consumer's position.
     owned: BTreeMap<Partition, i64>,
-    /// The next heartbeat has to name the owned partitions.
+    /// Whether the next heartbeat must list the owned partitions.
     says_owned: bool,
-    /// The next heartbeat has to name the topics.
+    /// Whether the next heartbeat must list the subscribed topics.
     says_topics: bool,
     heard_at: Duration,
     classic: classic_client::ClassicClientState,
@@ -99,9 +99,9 @@ struct Client {
 struct Scenario {
     seed: u64,
     state: u64,
-    /// Some clients speak the classic protocol.
+    /// Whether some clients use the classic protocol.
     is_mixed: bool,
-    /// No answer is lost any more.
+    /// Whether the final phase has begun, in which no response is lost.
     is_quiet: bool,
     world: TestShard,
     clock: Duration,
@@ -159,7 +159,7 @@ impl Scenario {
             }
             85..88 => self.leave(index, counts),
             88..91 => {
-                // The process is killed; its session ends by and by.
+                // The client's process is killed, and its session expires later.
                 self.clients[index].forget();
                 *counts.entry("silent").or_default() += 1;
             }
@@ -201,7 +201,7 @@ impl Scenario {
     }
 
     fn act(&mut self, index: usize, counts: &mut Counts) {
-        // A client that has not reached its coordinator for a session gives everything up by itself.
+        // A client that has not reached its coordinator for a session timeout drops its partitions on its own.
         let client = &mut self.clients[index];
         let waits = matches!(client.classic, classic_client::ClassicClientState::Waits(_));
         if client.is_member && !waits && self.clock - client.heard_at >= SESSION {
@@ -232,11 +232,11 @@ impl Scenario {
 
     fn pass(&mut self, span: Duration, counts: &mut Counts) {
         let answers = self.world.advance(span);
-        self.take(answers, counts); // All count as if they had come at the beginning of the span.
+        self.take(answers, counts); // The responses count as received at the start of the interval.
         self.clock += span;
     }
 
-    /// The answer, or the ticket if there is none yet. Answers that other clients have waited for go to them.
+    /// Sends a request, and returns its response, or its handle if it is pending. Other clients get their responses.
     fn send(&mut self, version: i16, request: GroupRequest, counts: &mut Counts) -> Result<GroupResponse, String> {
         self.request_count += 1;
         let handle = self.request_count.to_string();
@@ -250,7 +250,7 @@ impl Scenario {
         self.send(version, request, counts).expect("everything is committed at once")
     }
 
-    /// Commits one more record of each partition. If a committed offset went back, a record would be consumed twice.
+    /// Advances and commits the position of each owned partition, and asserts that no committed offset decreases.
     fn commit(&mut self, index: usize, counts: &mut Counts) {
         let client = &mut self.clients[index];
         client.owned.values_mut().for_each(|offset| *offset += 1);
@@ -285,8 +285,7 @@ impl Scenario {
         }
     }
 
-    /// The offsets at which a client goes on with new partitions. The coordinator must know everything that was
-    /// committed.
+    /// Returns a client's positions, fetching the offsets of new partitions, and asserts that none was lost.
     fn positions(
         &mut self,
         partitions: &BTreeSet<Partition>,
@@ -318,7 +317,7 @@ impl Scenario {
         partitions.iter().map(position).collect()
     }
 
-    /// A client that was not heard for a session has stopped by itself.
+    /// Asserts that no partition has two owners. Clients whose session has expired are ignored.
     fn check_owners(&self) {
         let mut owners: BTreeMap<Partition, &str> = BTreeMap::new();
         for client in self.clients.iter().filter(|client| self.clock - client.heard_at < SESSION) {
@@ -342,7 +341,7 @@ impl Scenario {
         self.is_consumer_group = is_consumer_group;
     }
 
-    /// All clients act, and nothing else happens.
+    /// Lets all clients run without faults, and asserts that the group converges.
     fn settle(&mut self, counts: &mut Counts) {
         self.is_quiet = true;
         for _ in 0..60 {
@@ -374,7 +373,6 @@ impl Scenario {
         }
     }
 
-    /// splitmix64
     fn below(&mut self, bound: usize) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
@@ -385,7 +383,7 @@ impl Scenario {
 }
 
 impl Client {
-    /// The process is gone, and with it what only it knew.
+    /// Simulates a crash, in which the client loses its membership and partitions.
     fn forget(&mut self) {
         (self.is_member, self.epoch, self.classic) = (false, 0, classic_client::ClassicClientState::default());
         self.owned.clear();

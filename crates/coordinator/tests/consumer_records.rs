@@ -1,4 +1,4 @@
-//! The bytes of the records of consumer groups, as Kafka 4.4.0's own classes wrote them.
+//! Compares the encoding of consumer group records with bytes that Kafka 4.4.0 wrote.
 
 use coordinator::GroupRecord;
 use coordinator::group::{ConsumerChange, Replayed};
@@ -14,7 +14,7 @@ use protocol::consumer_group_target_assignment_member_value::{
 };
 use protocol::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 
-/// Each change with its key and its value.
+/// One record of each type, with its expected key and value in hex.
 fn records() -> Vec<(ConsumerChange, &'static str, &'static str)> {
     let topic_id = Uuid((1u128 << 64 | 2).to_be_bytes());
     let member_id = || "m".to_owned();

@@ -1,4 +1,4 @@
-//! What every request hears from a partition that is loading, or lost: each in its own shape.
+//! Tests the error response of every group API while the shard is loading and after it was unloaded.
 
 use std::sync::Arc;
 
@@ -84,7 +84,7 @@ fn an_error_of_the_group_stands_where_the_version_has_a_place_for_it() {
     assert_eq!(refused(3).into_leave_group(2).error_code, code);
 }
 
-/// One request of every kind. The first one writes.
+/// One request of every API. The first one writes a record.
 fn requests() -> Vec<GroupRequest> {
     let protocol = JoinGroupRequestProtocol { name: "range".into(), ..Default::default() };
     let join = JoinGroupRequest {

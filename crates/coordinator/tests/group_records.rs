@@ -1,4 +1,4 @@
-//! The bytes of `__consumer_offsets`, as Kafka 4.4.0's own classes wrote them, and bytes that nobody should have written.
+//! Compares the encoding of `__consumer_offsets` records with bytes that Kafka 4.4.0 wrote, and tests malformed ones.
 
 use coordinator::group::Replayed;
 use coordinator::{
@@ -14,9 +14,9 @@ use crate::support::{self, LogEntry, TestShard};
 const LEGACY_OFFSET_KEY: &str = "000000076772c3bc70706500017400000007";
 const OFFSET_KEY: &str = "000100076772c3bc70706500017400000007";
 const GROUP_KEY: &str = "000200076772c3bc707065";
-/// A key of a kind that no Kafka has so far.
+/// A key with a record type that no Kafka version has so far.
 const LATER_KEY: &str = "006300076772c3bc707065";
-/// Versions 0 to 4; only 1 has an expiry, from 3 on there is a leader epoch, in 4 an id of the topic.
+/// OffsetCommitValue in versions 0 to 4. Only 1 has an expiry time, 3 adds the leader epoch, and 4 the topic id.
 const OFFSET_VALUES: [&str; 5] = [
     "0000000000000000002a00016d00000000000003e8",
     "0001000000000000002a00016d00000000000003e800000000000007d0",
@@ -25,7 +25,7 @@ const OFFSET_VALUES: [&str; 5] = [
     "0004000000000000002a00000003026d00000000000003e801001000000000000000010000000000000002",
 ];
 const OFFSET_VALUE_WITHOUT_ANYTHING: &str = "0004000000000000002affffffff0100000000000003e800";
-/// Versions 0 to 4.
+/// GroupMetadataValue in versions 0 to 4.
 const GROUP_VALUES: [&str; 5] = [
     "00000008636f6e73756d657200000005000572616e67650003692d31000000010003692d31000163000a2f3132372e302e302e31000027100000000201020000000103",
     "00010008636f6e73756d657200000005000572616e67650003692d31000000010003692d31000163000a2f3132372e302e302e310000ea60000027100000000201020000000103",
@@ -47,7 +47,7 @@ fn offsets_are_written_as_kafka_writes_them() {
     };
     assert_eq!(offset(Some(value.clone())).key(), bytes(OFFSET_KEY));
     assert_eq!(offset(Some(value.clone())).value(), Some(bytes(OFFSET_VALUES[4])));
-    // An offset with an expiry of its own is written in the only version that has one, without newer fields.
+    // An offset with an expiry time is written in version 1, which lacks the newer fields.
     let expiring = OffsetCommitValue { expire_timestamp: 2000, ..value };
     assert_eq!(offset(Some(expiring)).value(), Some(bytes(OFFSET_VALUES[1])));
     let bare = OffsetCommitValue { offset: 42, commit_timestamp: 1000, ..Default::default() };
@@ -121,7 +121,7 @@ fn records_of_later_kafkas_are_skipped() {
     let skipped = |kind| Ok(Replayed::Skipped { kind });
     assert_eq!(replay(LATER_KEY, Some("000000000001")), skipped(99));
     assert_eq!(replay(LATER_KEY, None), skipped(99));
-    assert_eq!(replay("03e7ffff", Some("")), skipped(999)); // Not even its key can be read.
+    assert_eq!(replay("03e7ffff", Some("")), skipped(999)); // The rest of this key is malformed.
     assert_eq!(replay("ffff", None), skipped(-1));
 
     // Records between skipped ones are loaded.
@@ -231,7 +231,7 @@ fn shard() -> GroupShard<String> {
     )
 }
 
-/// The stable offset of the one partition, and its error.
+/// Fetches the offset of the test's partition with `require_stable`, and returns it with its error code.
 fn fetch(world: &mut TestShard) -> (i64, i16) {
     let topic = OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![7], ..Default::default() };
     let group = OffsetFetchRequestGroup { group_id: "grüppe".into(), topics: Some(vec![topic]), ..Default::default() };

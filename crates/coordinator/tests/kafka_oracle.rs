@@ -1,11 +1,10 @@
-//! Kafka 4.4's own group coordinator as the judge: random lives of groups, led side by side through Kafka's classes (from
-//! its jar) and ours. After every event both have given the same answers, encoded at the version that was asked, and
-//! written the same bytes to the log.
+//! Differential tests against Kafka 4.4's group coordinator: random scenarios run through Kafka's classes and through
+//! ours. After every event, both must have returned the same responses and written the same bytes to the log.
 //!
-//! Needs a JDK and maven; without them the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
+//! The test needs a JDK and Maven. Without them it prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 //!
-//! Where Kafka's answer hangs on the order of a hash map, the lives avoid the question: a group has two members at most,
-//! so that there is one to lead after the leader, and all members rank protocols alike.
+//! To avoid results that depend on Kafka's hash map order, a group has at most two members, and all members rank
+//! protocols alike.
 
 mod requests;
 
@@ -92,7 +91,7 @@ fn classic_groups_behave_as_in_kafka() {
 struct Scenario {
     rng: Dice,
     pair: CoordinatorPair,
-    /// Ids that were given out, with their instance id.
+    /// The member ids that the coordinator has returned, each with its instance id.
     ids: Vec<(String, Option<String>)>,
     generations: BTreeMap<&'static str, i32>,
 }
@@ -120,7 +119,7 @@ impl Scenario {
         let die = self.rng.below(100);
         let answers = match die {
             0..10 => {
-                // Times are not round, so that two deadlines hardly ever fall together.
+                // Use odd durations, so that two deadlines rarely coincide.
                 let milliseconds = if self.rng.one_in(6) { 70_001 } else { 1 + self.rng.below(9001) as i64 };
                 self.pair.advance(milliseconds, kafka, coverage)
             }
@@ -168,7 +167,7 @@ impl Scenario {
             self.ids.push((join.member_id.clone(), instance.map(str::to_owned)));
         }
         if join.error_code == 0 {
-            // The answer does not name its group, so all groups are asked.
+            // The response has no group id, so search all groups for the member.
             for group in GROUPS {
                 if self.members(group).contains(&join.member_id) {
                     self.generations.insert(group, join.generation_id);
@@ -178,7 +177,6 @@ impl Scenario {
     }
 }
 
-/// splitmix64: the same seed, the same life.
 struct Dice(u64);
 
 impl Dice {

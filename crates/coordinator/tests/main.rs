@@ -1,6 +1,5 @@
-//! The integration tests of `coordinator`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `coordinator`. They form one binary, so that shared code is compiled and linked once.
 
-// Helpers.
 #[path = "oracle/coordinator_pair.rs"]
 mod coordinator_pair;
 #[path = "oracle/kafka_process.rs"]
@@ -9,7 +8,6 @@ mod kafka_process;
 mod normalization;
 mod support;
 
-// Tests.
 mod classic_group_simulation;
 mod consumer_group_simulation;
 mod consumer_records;

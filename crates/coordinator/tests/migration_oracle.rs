@@ -1,7 +1,7 @@
-//! Groups that change between the protocols while they run, in Kafka's own coordinator and in ours: the same answers and the same
-//! records, whoever joins, leaves, falls silent or comes back in the other protocol. Needs what `kafka_oracle.rs` needs.
+//! Differential tests of online migration between the classic and consumer protocols: Kafka's coordinator and ours must
+//! return the same responses and write the same records. The requirements are those of `kafka_oracle.rs`.
 //!
-//! The assignor is `range`, whose outcome hangs on no hash map, and a classic group has two members at most.
+//! To avoid Kafka's hash map order, the assignor is `range`, and a classic group has at most two members.
 
 mod requests;
 
@@ -69,19 +69,19 @@ fn groups_change_their_protocol_as_in_kafka() {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum GroupKind {
     Classic,
-    /// All members speak the consumer protocol.
+    /// All members use the consumer protocol.
     Consumer,
     Mixed,
     Empty,
 }
 
-/// What our coordinator says of a member.
+/// A member as our coordinator describes it.
 #[derive(Clone, Debug)]
 struct Member {
     id: String,
     instance_id: Option<String>,
     is_classic: bool,
-    /// The member epoch, or in a classic group the generation that the member was told last.
+    /// The member epoch, or in a classic group the last generation that the member received.
     epoch: i32,
     owned: Vec<i32>,
 }
@@ -124,12 +124,11 @@ impl Scenario {
     fn event(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) {
         let answers = match self.rng.below(100) {
             0..12 => {
-                // Odd, so that hardly two deadlines fall together.
+                // Use odd durations, so that two deadlines rarely coincide.
                 let milliseconds = if self.rng.one_in(12) { 46_001 } else { 1 + self.rng.below(4001) as i64 };
                 self.pair.advance(milliseconds, kafka, coverage)
             }
-            // The two logs name different leaders for a classic group that was a consumer group, so such a group is not
-            // loaded again.
+            // Kafka and we pick different leaders for a downgraded group, so a classic group is never reloaded.
             12 if self.kind() != GroupKind::Classic => self.pair.restart(kafka, coverage),
             13 if self.partitions < 9 => {
                 self.partitions += 1;
@@ -207,7 +206,6 @@ impl Scenario {
     }
 }
 
-/// splitmix64: the same seed, the same life.
 struct Dice(u64);
 
 impl Dice {

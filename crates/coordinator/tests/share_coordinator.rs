@@ -1,4 +1,4 @@
-//! The share coordinator's machine, step by step, as the leaders of partitions and its log see it.
+//! Tests of the share coordinator: fencing, snapshots, pruning and the encoding of records.
 
 use coordinator::share_state::{
     ShareKey, ShareStateRecord, Snapshot, StateChange, StateOperation, StateSummary, Update,
@@ -24,7 +24,7 @@ fn a_new_leader_goes_on_where_the_last_one_has_written() {
     assert_eq!(parts(&world.read(1).unwrap()), expected);
 }
 
-/// The old leader writes after the new one has read.
+/// A write from the old leader is fenced after the new leader has read the state.
 #[test]
 fn whoever_reads_fences_the_leaders_before_also_across_a_move() {
     let mut world = TestShard::new(500);
@@ -38,7 +38,7 @@ fn whoever_reads_fences_the_leaders_before_also_across_a_move() {
         assert_eq!(parts(&world.read(4).unwrap()).1, Some(1));
         world.fail_over();
     }
-    // A write of a later leader counts and fences nobody.
+    // A write with a higher leader epoch is accepted, but does not fence the current leader.
     world.write((2, 7), 2, &[]).unwrap();
     world.write((2, 4), 3, &[]).unwrap();
     assert_eq!(parts(&world.read(4).unwrap()).1, Some(3));
@@ -115,12 +115,12 @@ fn no_response_is_sent_before_the_commit() {
     world.is_committing = false;
     let asked = request(0, StateOperation::Write(write((1, 0), 5, 0, &[])));
     assert!(world.shard.request(&mut world.log, &asked, 100, world.now).is_empty());
-    // A read sees the write, so it waits as long.
+    // A read sees the uncommitted write, so its response is deferred too.
     assert!(world.shard.request(&mut world.log, &request(0, StateOperation::ReadSummary), 101, world.now).is_empty());
     world.is_committing = true;
     let answered: Vec<u32> = world.commit().into_iter().map(|(handle, _)| handle).collect();
     assert_eq!(answered, [100, 101]);
-    // A change that the log refuses has not happened.
+    // A write that the log rejects leaves the state unchanged.
     world.log.refuse_next = Some(AppendError::NotEnoughReplicas);
     assert_eq!(world.write((1, 0), 9, &[]), Err(ErrorCode::CoordinatorNotAvailable));
     assert_eq!(world.summary(0).start_offset, Some(Offset(5)));
@@ -154,7 +154,7 @@ fn what_is_pruned_was_needed_by_nobody() {
         }
     }
     assert_eq!(world.advance(INTERVAL), Some(Offset(2)), "partition 2 rests, and its only snapshot is needed");
-    // By then partition 2 has been written once more.
+    // By the next pruning, partition 2 has got a cold snapshot.
     let needed_from = world.advance(INTERVAL).expect("the next pruning");
     assert!(needed_from > Offset(10), "{needed_from}");
     let before: Vec<StateSummary> = (0..3).map(|partition| world.summary(partition)).collect();
@@ -194,7 +194,7 @@ fn topics_take_their_states_with_them() {
     assert!(world.shard.is_empty());
 }
 
-/// The bytes are those that Kafka 4.4.0's own classes wrote.
+/// The expected bytes were written by Kafka 4.4.0.
 #[test]
 fn records_are_written_and_read_as_kafka_does_it() {
     let share =

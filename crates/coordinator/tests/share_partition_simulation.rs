@@ -1,9 +1,9 @@
-//! Random lives of a share partition beside a plain model, which has one state for each offset: members fetch, acknowledge,
-//! fall silent and leave, writes are late or fail, the log loses its beginning and its cleaner makes holes, leaders change.
-//! Whatever happens: no record has two owners; what was acknowledged and written never comes back; counts only grow, up to the
-//! limit for each leader; the start passes only what is done with; and once it is quiet, nothing is left over.
+//! Randomized tests of a share partition against a simple per-offset model. Members fetch, acknowledge, time out and
+//! leave; writes are delayed or fail; retention and compaction remove records; leaders change. The invariants: no
+//! record has two owners; a persisted acknowledgement is final; delivery counts only grow, up to the limit per leader;
+//! the start offset passes only completed records; and in the end all records are completed.
 //!
-//! The same lives with a bug planted show that each of these rules is checked.
+//! The same scenarios with planted bugs show that each invariant is checked.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -28,13 +28,13 @@ const RULES: SharePartitionConfig = SharePartitionConfig {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Bug {
-    /// A member hears that its acknowledgement counts before it is written.
+    /// An acknowledgement is confirmed to the member before it is persisted.
     RespondsBeforeTheWrite,
-    /// A release takes the delivery back.
+    /// Releasing a record decrements its delivery count.
     ReleaseLowersTheCount,
-    /// A new leader takes records without a written state for done.
+    /// A new leader treats records without persisted state as completed.
     StartPassesHoles,
-    /// Two fetches read at a time, each as if it was alone.
+    /// Two concurrent fetches acquire records without seeing each other.
     TwoFetchesAtATime,
 }
 
@@ -81,7 +81,7 @@ fn assert_noticed(bug: Bug, expected: &str) {
     assert!(violation.contains(expected), "{bug:?}: {violation}");
 }
 
-/// The state that the share coordinator keeps: the fold of all writes, one state for each offset.
+/// A model of the share coordinator's state: the result of all writes, with one entry per offset.
 #[derive(Clone, Default)]
 struct PersistedState {
     start: i64,
@@ -89,7 +89,7 @@ struct PersistedState {
 }
 
 impl PersistedState {
-    /// The higher count wins, then the state that comes later in a record's life.
+    /// Applies a write. The higher delivery count wins, then the higher state.
     fn write(&mut self, write: &StateWrite) {
         self.start = self.start.max(write.start.0);
         for batch in &write.batches {
@@ -114,27 +114,26 @@ impl PersistedState {
     }
 }
 
-/// What the test knows of a record.
+/// The model's state of one record.
 #[derive(Clone, Debug, Default)]
 struct Record {
-    /// The member that has the record, and until when.
+    /// The member that has acquired the record, and when its lock expires.
     owner: Option<(usize, Instant)>,
-    /// Deliveries under the present leader.
+    /// The delivery count under the current partition leader.
     deliveries: i16,
-    /// Deliveries under all leaders.
+    /// The number of deliveries under all partition leaders together.
     deliveries_ever: i32,
-    /// The record was accepted, rejected or said not to be there, and the member has heard that this counts.
+    /// Whether the member got a successful response for acknowledging the record as Accept, Reject or Gap.
     is_done: bool,
-    /// Nobody has to get the record: it was given up, lost with the log's beginning, cleaned away, or is of an aborted
-    /// transaction.
+    /// Whether the record need not be delivered: it was archived, deleted by retention, compacted away, or aborted.
     is_exempt: bool,
 }
 
 struct PendingWrite {
     write: StateWrite,
-    /// Offsets that are done once the member hears of the write.
+    /// The offsets that are completed once the write succeeds.
     done: Vec<i64>,
-    /// The write is of locks that have run out: the records are free already.
+    /// Whether the write is for expired locks, whose records are already available again.
     is_lock_expiry: bool,
 }
 
@@ -169,7 +168,7 @@ impl Scenario {
         }
     }
 
-    /// xorshift
+    /// Returns a pseudo-random number below `limit` (xorshift).
     fn below(&mut self, limit: usize) -> usize {
         self.state ^= self.state << 13;
         self.state ^= self.state >> 7;
@@ -273,7 +272,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// The partition as if it had just been read back, which is all that the planted bug needs.
+    /// Builds a fresh partition at the same start offset, which is enough of a copy for the planted bug.
     fn clone_partition(&self) -> SharePartition {
         SharePartition::load(0, self.partition.start(), &[]).unwrap()
     }
@@ -330,7 +329,7 @@ impl Scenario {
         }
         let first = self.below(own.len());
         let last = first + self.below(own.len() - first);
-        // Neighbouring records that the member has, and now and then one that it does not have.
+        // Acknowledge adjacent records that the member owns, and sometimes one that it does not own.
         let run = (first..=last).take_while(|index| own[*index] - own[first] == (index - first) as i64).count() as i64;
         let stranger = i64::from(self.below(15) == 0);
         let offsets = own[first]..own[first] + run + stranger;
@@ -383,7 +382,7 @@ impl Scenario {
         (0..count).map(|_| KINDS[self.below(KINDS.len())]).collect()
     }
 
-    /// The member has heard that its acknowledgement counts.
+    /// Marks records as completed, because their acknowledgement was confirmed to the member.
     fn finish(&mut self, offsets: &[i64]) {
         for offset in offsets {
             if let Some(record) = self.records.get_mut(offset) {
@@ -408,13 +407,13 @@ impl Scenario {
         self.release_expired();
     }
 
-    /// Offsets whose acknowledgement is being written.
+    /// The offsets whose acknowledgement is being persisted.
     fn being_written(&self) -> BTreeSet<i64> {
         let batches = self.writes.iter().filter(|way| !way.is_lock_expiry).flat_map(|way| &way.write.batches);
         batches.flat_map(|batch| batch.offsets.start.0..batch.offsets.end.0).collect()
     }
 
-    /// Frees the records whose lock has run out, unless an acknowledgement is being written.
+    /// Releases the model's records whose lock has expired, unless their acknowledgement is being persisted.
     fn release_expired(&mut self) {
         let being_written = self.being_written();
         for (offset, record) in &mut self.records {
@@ -449,7 +448,7 @@ impl Scenario {
         }
     }
 
-    /// The cleaner takes a batch out of the middle.
+    /// Simulates compaction by removing a batch from the middle of the log.
     fn clean(&mut self) {
         if self.log.len() > 4 {
             let index = 1 + self.below(self.log.len() - 2);
@@ -463,7 +462,7 @@ impl Scenario {
     }
 
     fn change_leader(&mut self) {
-        // A write that is on its way arrives before the new leader reads, or is fenced.
+        // Each in-flight write either lands before the new leader reads the state, or is fenced.
         while !self.writes.is_empty() {
             let PendingWrite { write, done, .. } = self.writes.remove(0);
             if self.below(2) == 0 {
@@ -496,7 +495,7 @@ impl Scenario {
         }
     }
 
-    /// Everything is written, and members accept whatever they get.
+    /// Runs without faults, accepting every record, and checks that all records are completed in the end.
     fn settle(mut self) -> Result<(), String> {
         for _ in 0..2000 {
             while !self.writes.is_empty() {

@@ -1,5 +1,5 @@
-//! The life of share partitions, told in `share_partitions/*.txt`: commands above `----`, what came of them below. Run with
-//! `OTTLA_TRANSCRIPTS=rewrite` the files are written anew, to be read in review.
+//! Transcript tests of share partitions. In `share_partitions/*.txt`, commands are above `----` and the expected output
+//! is below. With `OTTLA_TRANSCRIPTS=rewrite`, the files are regenerated for review.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -32,7 +32,7 @@ fn share_partitions_match_the_transcripts() {
     }
 }
 
-/// The transcript as it turns out.
+/// Runs the commands of a transcript, and returns it with the actual output.
 fn play(expected: &str) -> String {
     let (mut out, mut outcome) = (String::new(), String::new());
     let (mut transcript, mut is_outcome) = (Transcript::new(), false);
@@ -48,7 +48,7 @@ fn play(expected: &str) -> String {
                 out.push('\n');
                 is_outcome = false;
             }
-            _ if is_outcome => {} // What was told before.
+            _ if is_outcome => {} // Skip the expected output.
             _ => {
                 let _ = writeln!(out, "{line}");
                 if !line.starts_with("//") {
@@ -69,7 +69,7 @@ struct Transcript {
     written: usize,
 }
 
-/// `0-4`, both inclusive, or one offset.
+/// Parses an inclusive offset range such as `0-4`, or a single offset.
 fn offsets(text: &str) -> Range<Offset> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     Offset(first.parse().expect("an offset"))..Offset(last.parse::<i64>().expect("an offset") + 1)
@@ -169,7 +169,7 @@ impl Transcript {
         }
     }
 
-    /// `load 5 5-9:available:2 12:archived:1`
+    /// Runs a command such as `load 5 5-9:available:2 12:archived:1`: a start offset and persisted state batches.
     fn load(&mut self, words: &[&str], out: &mut String) {
         let batch = |word: &&str| {
             let parts: Vec<&str> = word.split(':').collect();
@@ -193,7 +193,7 @@ impl Transcript {
         self.writes.clear();
     }
 
-    /// `fetch a max=10 records batch=5 0-4 5-9 !10-14`: batches of the log, where `!` marks an aborted transaction.
+    /// Runs a command such as `fetch a max=10 records 0-4 !5-9`, which lists record batches. `!` marks an aborted one.
     fn fetch(&mut self, words: &[&str], out: &mut String) {
         let (member, mut mode): (MemberId, _) = (words[0].into(), AcquireMode::BatchOptimized);
         let (mut records_max, mut batch_records, mut batches) = (500, 500, Vec::new());
@@ -218,7 +218,7 @@ impl Transcript {
         let _ = writeln!(out, "{member} has{}", acquired.collect::<String>());
     }
 
-    /// `ack a 0-4:accept 5-6:release,reject`
+    /// Runs a command such as `ack a 0-4:accept 5-6:release,reject`.
     fn acknowledge(&mut self, words: &[&str], out: &mut String) {
         let acknowledgement = |word: &&str| {
             let (range, kinds) = word.split_once(':').expect("offsets and kinds");

@@ -1,7 +1,7 @@
-//! Kafka 4.4's own share coordinator as the judge: random lives of states, led side by side through Kafka's classes (from its
-//! jar) and ours. After every event both have given the same answer, and written the same bytes to the log.
+//! Differential tests against Kafka 4.4's share coordinator: random scenarios run through Kafka's classes and through
+//! ours. After every event, both must have returned the same response and written the same bytes to the log.
 //!
-//! Needs a JDK and maven; without them the test prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
+//! The test needs a JDK and Maven. Without them it prints `not run: reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +73,7 @@ impl Scenario {
                 let ours = self.ours.advance(INTERVAL).expect("pruning is due");
                 let theirs = kafka.advance(INTERVAL.as_millis() as i64);
                 let needed_from = i64::from_be_bytes(theirs.answers[0].1[..].try_into().expect("a number"));
-                // After a deletion Kafka looks again only with the next snapshot.
+                // We may prune further, since after a deletion Kafka updates its offset only at the next snapshot.
                 assert!(ours.0 >= needed_from, "{}\nKafka prunes to {needed_from}, we to {ours}", self.history());
                 self.compare_records(theirs.records);
             }
@@ -136,13 +136,13 @@ impl Scenario {
         }
     }
 
-    /// One of two topics that exist, or rarely one that does not.
+    /// Picks one of two existing topics, or rarely an unknown one.
     fn topic(&mut self) -> Uuid {
         Uuid([[1, 2, 9][if self.below(12) == 0 { 2 } else { self.below(2) }]; 16])
     }
 
     fn compare_records(&mut self, theirs: Vec<(Vec<u8>, Option<Vec<u8>>)>) {
-        // Kafka goes through its states in the order of a hash map.
+        // Compare as sets, because Kafka writes in hash map order.
         let ours: BTreeSet<_> = self.ours.log.records[self.compared..].iter().cloned().collect();
         self.compared = self.ours.log.records.len();
         let theirs: BTreeSet<_> = theirs.into_iter().collect();
@@ -154,7 +154,6 @@ impl Scenario {
         format!("life {}\n{}", self.seed, self.events[from..].join("\n"))
     }
 
-    /// splitmix64: the same seed, the same life.
     fn below(&mut self, bound: usize) -> usize {
         self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.dice;
@@ -164,7 +163,7 @@ impl Scenario {
     }
 }
 
-/// Requests as Kafka reads them, and answers as numbers.
+/// Encodes requests for Kafka, and converts the responses of both coordinators to comparable tuples.
 mod requests {
     use protocol::delete_share_group_state_request::{self as delete, DeleteShareGroupStateRequest, DeleteStateData};
     use protocol::delete_share_group_state_response::DeleteShareGroupStateResponse;
@@ -184,7 +183,7 @@ mod requests {
 
     use super::*;
 
-    /// Error code, numbers of the state, and its batches.
+    /// A response as its error code, its numeric fields and its state batches.
     pub type ResponseTuple = (i16, Vec<i64>, Vec<(i64, i64, i8, i16)>);
 
     macro_rules! body {

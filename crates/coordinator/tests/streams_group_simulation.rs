@@ -1,7 +1,7 @@
-//! Random lives of streams groups: members join, leave and fall silent, answers are lost, topics grow, and the coordinator
-//! moves. Whatever happens: no task runs twice, and no process has a task twice; epochs never go back; the log can be loaded by
-//! Kafka, and says all that the coordinator knew; and once it is quiet, every task runs, with its copy elsewhere. Bugs that are
-//! planted here are found.
+//! Randomized tests of streams groups: members join, leave and crash, responses are lost, topics grow, and the
+//! coordinator fails over. The invariants: no task is active twice or twice in one process; epochs never decrease;
+//! Kafka could replay the log, and it holds the whole state; and after the faults stop every task is assigned, with its
+//! standbys. Planted bugs must be found.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,7 +22,7 @@ const CLIENTS: usize = 6;
 const PROCESSES: usize = 4;
 const SESSION: Duration = Duration::from_secs(45);
 
-/// Subtopology and partition.
+/// A subtopology id and a partition.
 type Task = (String, i32);
 
 #[test]
@@ -39,13 +39,13 @@ fn no_task_runs_twice() {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Bug {
-    /// Tasks are free as soon as their member has been told to give them up.
+    /// Tasks count as released as soon as their member is asked to revoke them.
     NoProofOfRelease,
-    /// The epoch of the target is not written.
+    /// The assignment epoch is not written.
     NoTargetEpoch,
-    /// The tombstone of a member comes before that of its progress.
+    /// A member's tombstone is written before that of its current assignment.
     MemberGoesFirst,
-    /// Copies of a task go to whoever has room, the process that runs it included.
+    /// Standby tasks may go to the process that runs the active task.
     NoProcesses,
 }
 
@@ -59,7 +59,7 @@ fn planted_bugs_are_found() {
     }
 }
 
-/// A client that keeps to the protocol as the Java client does.
+/// A simulated Streams client that follows the protocol as the Java client does.
 #[derive(Clone, Debug, Default)]
 struct Client {
     instance_id: Option<String>,
@@ -69,9 +69,9 @@ struct Client {
     is_member: bool,
     runs: BTreeSet<Task>,
     keeps: BTreeSet<Task>,
-    /// Active and standby tasks that the client was told to give up, and has not stopped yet.
+    /// The active and standby tasks that the client must revoke, and has not closed yet.
     stopping: [BTreeSet<Task>; 2],
-    /// The next heartbeat has to name the tasks.
+    /// Whether the next heartbeat must list the owned tasks.
     says_tasks: bool,
     heard_at: Duration,
 }
@@ -130,7 +130,7 @@ impl Scenario {
             }
             85..89 => self.leave(index, counts),
             89..92 => {
-                // The process is killed; its session ends by and by.
+                // The client's process is killed, and its session expires later.
                 self.clients[index].stop();
                 *counts.entry("silent").or_default() += 1;
             }
@@ -151,7 +151,7 @@ impl Scenario {
         }
     }
 
-    /// The changelog topic grows with the source topic, as operators see to it.
+    /// Publishes the topics. The changelog topic grows with the source topic, as an operator would arrange.
     fn publish_topics(&mut self) {
         let count = self.partitions;
         self.world.set_topics(&[("t", count), ("s", count)]);
@@ -169,7 +169,7 @@ impl Scenario {
         assert_eq!(self.described(), before, "life {}: the log does not say it all", self.seed);
     }
 
-    /// The described group without its soft state: offsets, and how the topology fits its topics.
+    /// Describes the group without the topology, whose partition counts are not persisted.
     fn described(&mut self) -> String {
         let answer = self.send(GroupRequest::StreamsGroupDescribe(vec!["g".to_owned()]));
         let mut groups = answer.into_streams_group_describe();
@@ -182,7 +182,7 @@ impl Scenario {
         self.world.advance(span);
     }
 
-    /// A client that has not reached its coordinator for a session gives everything up by itself.
+    /// Sends a client's heartbeat. A client whose session has timed out first drops its tasks.
     fn send_heartbeat(&mut self, index: usize, counts: &mut BTreeMap<&'static str, usize>) {
         if self.clients[index].is_member && self.clock - self.clients[index].heard_at >= SESSION {
             self.clients[index].rejoin();
@@ -194,7 +194,7 @@ impl Scenario {
         let answer = answer.into_streams_group_heartbeat().response;
         let client = &mut self.clients[index];
         if loses_answer {
-            client.says_tasks = true; // After any error a client says everything again.
+            client.says_tasks = true; // After any error, a client sends a full heartbeat.
             *counts.entry("lost answers").or_default() += 1;
             return;
         }
@@ -231,7 +231,7 @@ impl Scenario {
             }
         }
         let joins = client.epoch == 0;
-        // With this bug clients claim to have no tasks, so nothing proves what they gave up.
+        // With this bug, clients always report no tasks, which falsely acknowledges every revocation.
         let asks_nobody = self.bug == Some(Bug::NoProofOfRelease);
         let says = joins || client.says_tasks || asks_nobody;
         let [runs, keeps] = match asks_nobody {
@@ -287,7 +287,7 @@ impl Scenario {
         answer
     }
 
-    /// A client that was not heard for a session has stopped by itself.
+    /// Asserts that no task is active twice or twice in one process. Clients whose session has expired are ignored.
     fn check_tasks(&self) {
         let (mut runners, mut places) = (BTreeMap::new(), BTreeSet::new());
         for client in self.clients.iter().filter(|client| self.clock - client.heard_at < SESSION) {
@@ -303,7 +303,7 @@ impl Scenario {
         }
     }
 
-    /// Everybody does what a client does, and nothing else happens.
+    /// Lets all clients run without faults, and asserts that every task is assigned.
     fn settle(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
         for _ in 0..40 {
             self.pass(Duration::from_secs(5));
@@ -321,7 +321,7 @@ impl Scenario {
         }
     }
 
-    /// What Kafka requires of a log that it loads (`GroupMetadataManager.replay`).
+    /// Asserts that the records are in an order that Kafka can replay (`GroupMetadataManager.replay`).
     fn check_log(&self) {
         let (mut members, mut targets, mut has_target_epoch) = (BTreeMap::new(), BTreeSet::new(), false);
         let mut changes: Vec<StreamsChange> = self.world.log.records.iter().filter_map(change).collect();
@@ -372,7 +372,7 @@ impl Client {
         let gives_up = !self.runs.is_subset(&runs) || !self.keeps.is_subset(&keeps);
         *counts.entry(if gives_up { "given up" } else { "assigned" }).or_default() += 1;
         self.says_tasks |= gives_up;
-        // A task that changes its role changes it at once.
+        // A task that only changes its role does not have to be closed first.
         let assigned = &runs | &keeps;
         for (stopping, had) in self.stopping.iter_mut().zip([&self.runs, &self.keeps]) {
             stopping.extend(had.difference(&assigned).cloned());

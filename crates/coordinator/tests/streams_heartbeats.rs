@@ -1,4 +1,4 @@
-//! What KIP-1071 promises to applications, one promise a test.
+//! Tests of the heartbeat behaviour that KIP-1071 specifies, one guarantee per test.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl StreamsFixture {
         StreamsFixture { world, request_count: 0 }
     }
 
-    /// `id=A epoch=1 ...`, as in the transcripts.
+    /// Sends a heartbeat that is given in the syntax of the transcripts, such as `id=A epoch=1`.
     fn send_heartbeat(&mut self, words: &str) -> StreamsHeartbeat {
         self.request_count += 1;
         let (fields, words): (Vec<&str>, Vec<&str>) = words.split_whitespace().partition(|word| word.contains('='));
@@ -90,7 +90,7 @@ fn another_topology_is_refused_and_an_older_one_hears_that_it_is_old() {
         assert_eq!(refused.response.error_code, ErrorCode::InvalidRequest.code(), "{other}");
     }
     assert_eq!(statuses(&play.send_heartbeat("id=B app=store topology=2")), [0, 5]);
-    // Also when nobody is left: the group has to be deleted first.
+    // The topology cannot change even when the group is empty: the group must be deleted first.
     play.send_heartbeat("id=A epoch=-1");
     play.send_heartbeat("id=B epoch=-1");
     assert_eq!(play.send_heartbeat("id=C app=store topology=3").response.error_code, ErrorCode::InvalidRequest.code());

@@ -1,4 +1,4 @@
-//! The bytes of the records of streams groups, as Kafka 4.4.0's own classes wrote them.
+//! Compares the encoding of streams group records with bytes that Kafka 4.4.0 wrote.
 
 use coordinator::GroupRecord;
 use coordinator::group::{Replayed, StreamsChange};
@@ -13,7 +13,7 @@ use protocol::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
 
-/// Each change with its key and its value.
+/// One record of each type, with its expected key and value in hex.
 fn records() -> Vec<(StreamsChange, &'static str, &'static str)> {
     let member_id = || "m".to_owned();
     let text = |text: &str| text.to_owned();

@@ -1,4 +1,4 @@
-//! The transaction coordinator's machine, step by step, as its producers and its log see it.
+//! Tests of the transaction coordinator: epochs, fencing, timeouts, markers and failover.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,14 +28,14 @@ impl PartitionWriter<TransactionRecord> for MemoryLog {
     }
 }
 
-/// One partition of `__transaction_state`, and time in the hand of the test.
+/// A transaction coordinator shard on an in-memory `__transaction_state` partition, with a manual clock.
 struct TestShard {
     log: MemoryLog,
     shard: TransactionShard<u32>,
     now: Now,
     version: i16,
     next_producer_id: i64,
-    /// The high watermark follows the log's end.
+    /// Whether the high watermark follows the log end offset automatically.
     is_committing: bool,
     request_count: u32,
 }
@@ -53,7 +53,7 @@ impl TestShard {
         world
     }
 
-    /// Another broker takes the partition over, with all that its log holds.
+    /// Simulates a coordinator failover: a new shard loads the log.
     fn fail_over(&mut self) {
         self.shard = TransactionShard::new(Arc::new(TransactionConfig::default()), self.version);
         for (offset, (key, value)) in self.log.records.iter().enumerate() {
@@ -103,7 +103,7 @@ impl TestShard {
         self.send(request).into_producer().map(pair)
     }
 
-    /// All markers are written.
+    /// Completes all prepared transactions as if their markers had been written.
     fn complete(&mut self) -> Vec<TxnMarkers> {
         let markers = self.shard.take_markers();
         for markers in &markers {
@@ -129,7 +129,7 @@ impl TestShard {
         self.shard.find(ID).unwrap().state
     }
 
-    /// Brings the producer to this epoch as quickly as may be.
+    /// Repeats InitProducerId until the producer has this epoch.
     fn at_epoch(&mut self, epoch: i16) -> (i64, i16) {
         let mut who = self.init(None).unwrap();
         while who.1 < epoch {
@@ -165,14 +165,14 @@ fn each_transaction_has_an_epoch_of_its_own() {
     world.add(first, P0).unwrap();
     world.add(first, &[("a", 0), ("b", 3)]).unwrap();
     assert_eq!(world.end(first, true), Ok((101, 1)));
-    // Until every partition has its marker, nothing else begins.
+    // No new transaction can start until all markers are written.
     assert_eq!(world.add((101, 1), P0), Err(ErrorCode::ConcurrentTransactions));
     let markers = world.complete();
     assert_eq!(markers.len(), 1);
     assert_eq!((pair(markers[0].producer), markers[0].commits, markers[0].version), ((101, 1), true, 2));
     assert_eq!(markers[0].partitions, set(&[("a", 0), ("b", 3)]));
     assert_eq!(world.state(), TransactionState::CompleteCommit);
-    // The answer was lost: the same request has the same answer, and the other decision is refused.
+    // A retry after a lost response gets the same result, and the opposite result is rejected.
     assert_eq!(world.end(first, true), Ok((101, 1)));
     assert_eq!(world.end(first, false), Err(ErrorCode::InvalidTxnState));
     world.add((101, 1), P0).unwrap();
@@ -231,7 +231,7 @@ fn init_producer_id_during_an_own_transaction_gives_the_next_epoch() {
     assert_eq!(world.init(Some(first)), Ok((first.0, first.1 + 1)));
 }
 
-/// A client of the old protocol has the epoch that one of the new protocol would get for its transaction.
+/// The successor uses transaction version 0, so the fenced producer's EndTxn looks like a retry after an epoch bump.
 #[test]
 fn who_was_replaced_does_not_get_the_epoch_of_its_successor() {
     let mut world = TestShard::new(2);
@@ -298,7 +298,7 @@ fn the_last_epoch_gives_way_to_another_producer_id_also_across_a_move() {
     world.add(next, P0).unwrap();
     assert_eq!(world.end(who, true), Err(ErrorCode::InvalidProducerIdMapping));
 
-    // The broker's own abort uses the last epoch up as well.
+    // An abort on timeout also exhausts the last epoch.
     let mut world = TestShard::new(2);
     let who = world.at_epoch(i16::MAX - 1);
     world.add(who, P0).unwrap();
@@ -347,7 +347,7 @@ fn a_new_coordinator_sends_the_markers_again() {
     world.fail_over();
     let markers = world.shard.take_markers();
     assert_eq!((markers.len(), pair(markers[0].producer), markers[0].commits), (1, (101, 1), true));
-    // The log does not take the completion: it is asked for again.
+    // The append of CompleteCommit fails, so the completion must be retried.
     world.log.refuse_next = Some(AppendError::NotEnoughReplicas);
     assert!(!world.shard.complete(&mut world.log, &markers[0], world.now).0);
     assert_eq!(world.state(), TransactionState::PrepareCommit);

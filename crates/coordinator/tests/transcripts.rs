@@ -1,5 +1,5 @@
-//! The life of groups, told in `transcripts/*.txt`: commands above `----`, what came of them below. Run with
-//! `OTTLA_TRANSCRIPTS=rewrite` the files are written anew, to be read in review.
+//! Transcript tests of the group coordinator. In `transcripts/*.txt`, commands are above `----` and the expected output
+//! is below. With `OTTLA_TRANSCRIPTS=rewrite`, the files are regenerated for review.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -46,7 +46,7 @@ fn groups_match_the_transcripts() {
     }
 }
 
-/// Rules that no story depends on could be broken without a word.
+/// Checks the coverage of the transcripts: each planted bug must change the output of at least one.
 #[cfg(feature = "mutants")]
 #[test]
 fn every_planted_bug_changes_a_transcript() {
@@ -66,7 +66,7 @@ fn every_planted_bug_changes_a_transcript() {
     assert!(untold.is_empty(), "no story depends on these rules: {untold:?}");
 }
 
-/// The transcript as it turns out.
+/// Runs the commands of a transcript, and returns it with the actual output.
 fn play(expected: &str) -> String {
     let mut out = String::new();
     let mut transcript = Transcript { world: TestShard::new(GroupConfig::default()), answered: Vec::new() };
@@ -84,7 +84,7 @@ fn play(expected: &str) -> String {
                 out.push('\n');
                 in_outcome = false;
             }
-            _ if in_outcome => {} // What was told before.
+            _ if in_outcome => {} // Skip the expected output.
             _ => {
                 let _ = writeln!(out, "{line}");
                 if !line.starts_with("//") {
@@ -98,7 +98,7 @@ fn play(expected: &str) -> String {
 
 struct Transcript {
     world: TestShard,
-    /// Tickets, to see that none is answered twice.
+    /// The handles of completed requests, to detect a second response.
     answered: Vec<String>,
 }
 
@@ -133,7 +133,7 @@ impl<'a> Command<'a> {
         self.text("group", "g")
     }
 
-    /// `t-0,t-1`
+    /// Parses the command's words as topic partitions, such as `t-0`.
     fn partitions(&self) -> Vec<(String, i32)> {
         let topic_partition = |word: &&str| {
             let (topic, index) = word.rsplit_once('-').expect("topic-partition");
@@ -204,7 +204,7 @@ impl Transcript {
             }
             "topic_deleted" => {
                 let name = command.handle.to_owned();
-                // Without `id` the topic has the id that the cluster knows.
+                // Without an `id` field, use the topic's id from the cluster metadata.
                 let id = match command.fields.contains_key("id") {
                     true => id(command.number("id", 0)),
                     false => support::consumer::topic_id(&name),
@@ -328,7 +328,7 @@ fn request(verb: &str, command: &Command<'_>) -> GroupRequest {
         }),
         "leave" => {
             let identity = |word: &str| {
-                // id, id/instance or /instance
+                // A member is written as `id`, `id/instance` or `/instance`.
                 let (id, instance) = word.split_once('/').map_or((word, None), |(id, instance)| (id, Some(instance)));
                 let group_instance_id = instance.map(str::to_owned);
                 MemberIdentity { member_id: lengthen(id), group_instance_id, ..Default::default() }
@@ -409,7 +409,7 @@ fn commit(command: &Command<'_>) -> OffsetCommitRequest {
     }
 }
 
-/// `epoch` is the producer's.
+/// Builds a TxnOffsetCommit. The `epoch` field is the producer epoch.
 fn commit_in_transaction(command: &Command<'_>) -> TxnOffsetCommitRequest {
     let topics = command.partitions().into_iter().map(|(name, partition_index)| TxnOffsetCommitRequestTopic {
         name,
@@ -435,7 +435,7 @@ fn commit_in_transaction(command: &Command<'_>) -> TxnOffsetCommitRequest {
     }
 }
 
-/// `c-#1:all,c-#2:nothing`; `c-#1:[t-0;t-1]` is an assignment of consumers.
+/// Parses a leader's assignments: opaque as in `c-#1:all,c-#2:nothing`, or partitions as in `c-#1:[t-0;t-1]`.
 fn assignments(command: &Command<'_>) -> Vec<SyncGroupRequestAssignment> {
     let assign = command.fields.get("assign").copied().unwrap_or_default();
     let parts = assign.split(',').filter_map(|part| part.split_once(':'));
@@ -450,7 +450,8 @@ fn assignments(command: &Command<'_>) -> Vec<SyncGroupRequestAssignment> {
     parts.map(assignment).collect()
 }
 
-/// `range:t,sticky:x`: the metadata of a protocol is a subscription to a topic; of `x` not even that. `owned` is `t-0,t-1`.
+/// Parses protocols such as `range:t,sticky:x`. Each subscribes to the named topic, and `x` gives malformed metadata.
+/// `owned` has the form `t-0,t-1`.
 fn protocols(text: &str, owned: Option<&str>) -> Vec<JoinGroupRequestProtocol> {
     let owned: Vec<&str> = owned.into_iter().flat_map(|owned| owned.split(',')).collect();
     let owned_partitions = owned.iter().map(|partition| {

@@ -1,7 +1,8 @@
-//! The one shape of the coordinators: *decide* (reads state, yields records and answers) -> *append* to the log ->
-//! *apply* -> hold each answer until the records that it may depend on are committed. Knows no group, no transaction,
-//! no clock, no task and no log format: the caller brings the machine, the log and the time, and sends the answers that
-//! come back.
+//! The runtime that all coordinators share, like Kafka's `CoordinatorRuntime`. An operation reads the state and yields
+//! records and responses. The runtime appends the records, applies them, and defers each response until the records
+//! that it may depend on are committed.
+//!
+//! The crate does no I/O: the caller provides the state machine, the log and the time, and sends the responses.
 
 mod partition_writer;
 mod runtime;

@@ -1,26 +1,26 @@
-//! The log under a machine, as far as the machine sees it: records go in, an end offset comes out.
+//! The interface through which a coordinator appends records to its partition.
 
 use record::Offset;
 
-/// The partition that a machine writes to. Only that machine appends to it.
+/// The partition that a state machine writes to. No other writer appends to it.
 pub trait PartitionWriter<R> {
-    /// Appends `records`, at least one of them, as one batch. A batch that would be too large may be split unless it is
-    /// `atomic`. Returns the log's end behind the records. After an error none of them was written.
+    /// Appends `records`, which must not be empty, as one batch. A batch that would be too large may be split unless it
+    /// is `atomic`. Returns the new log end offset. After an error, no record was written.
     fn append(&mut self, records: &[R], atomic: bool) -> Result<Offset, AppendError>;
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AppendError {
-    /// Too few replicas are in sync. The machine lives on.
+    /// The ISR is below `min.insync.replicas`. The state machine stays loaded.
     NotEnoughReplicas,
-    /// This broker leads the partition no longer: the machine is lost.
+    /// This broker no longer leads the partition. The state machine is unloaded.
     NotLeader,
-    /// The log cannot be written: the machine is lost.
+    /// The log cannot be written. The state machine is unloaded.
     Storage,
-    /// The transaction that the records are in was ended, or not begun. The machine lives on.
+    /// The records belong to a transaction that has ended or never began. The state machine stays loaded.
     NotInTransaction,
-    /// The log refuses the producer in whose transaction the records are. The machine lives on.
+    /// The log rejects the transactional producer of the records. The state machine stays loaded.
     ProducerFenced,
-    /// The batch exceeds what the topic takes. The machine lives on.
+    /// The batch exceeds the topic's maximum size. The state machine stays loaded.
     TooLarge,
 }

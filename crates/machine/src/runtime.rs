@@ -1,5 +1,5 @@
-//! Takes a machine through its steps and holds back each answer until all records behind it are committed, as Kafka's
-//! `CoordinatorRuntime` does. Every ticket that comes in goes out exactly once, and the number of tickets is limited.
+//! Runs the operations of a state machine, and defers each response until all earlier records are committed, as Kafka's
+//! `CoordinatorRuntime` does. Every request gets exactly one response, and the number of pending requests is limited.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use crate::{AppendError, Now, PartitionWriter, Response, Responses, StateMachine
 
 pub struct CoordinatorRuntime<M: StateMachine> {
     machine: M,
-    // committed <= written, unless another machine has appended records behind this one's.
+    // The log end offset after the last write. `committed <= written`, unless a later leader has appended records.
     written: Offset,
     committed: Offset,
-    // Ordered by `written` and by `deadline` alike, for neither ever goes back.
+    // Deferred responses, ordered both by `written` and by `deadline`, since neither ever decreases.
     deferred: VecDeque<DeferredResponse<M>>,
-    // Counts the tickets in `deferred` and inside the machine.
+    // The number of requests that wait in `deferred` or inside the state machine.
     pending_requests: usize,
     limits: RuntimeLimits,
     unloaded: bool,
@@ -32,16 +32,16 @@ struct DeferredResponse<M: StateMachine> {
 #[derive(Clone, Copy, Debug)]
 pub struct RuntimeLimits {
     pub pending_requests_max: usize,
-    /// How long an answer waits for its records.
+    /// How long a response may wait for its records to be committed.
     pub commit_timeout: Duration,
 }
 
-/// The machine has `pending_requests_max` tickets, and gives this one back.
+/// The error that returns a request's handle because `pending_requests_max` requests are pending already.
 #[derive(Debug)]
 pub struct TooManyRequests<T>(pub T);
 
 impl<M: StateMachine> CoordinatorRuntime<M> {
-    /// `machine` must have applied all records of the log below `log_end`.
+    /// Creates a runtime for a state machine that has applied all records below `log_end`.
     pub fn new(machine: M, log_end: Offset, high_watermark: Offset, limits: RuntimeLimits) -> CoordinatorRuntime<M> {
         CoordinatorRuntime {
             machine,
@@ -58,22 +58,22 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         &self.machine
     }
 
-    /// Only for changes of soft state: timers, and what the machine notes for its caller. Hard state changes by records alone.
+    /// Gives mutable access to the state machine. Only state that is not persisted, such as timers, may be changed.
     pub fn machine_mut(&mut self) -> &mut M {
         &mut self.machine
     }
 
-    /// The end of the log after the machine's last write.
+    /// The log end offset after the state machine's last write.
     pub fn written(&self) -> Offset {
         self.written
     }
 
-    /// The high watermark, as far as the machine was told.
+    /// The highest high watermark that was passed to the runtime.
     pub fn high_watermark(&self) -> Offset {
         self.committed
     }
 
-    /// Whether the machine is lost: all tickets are answered, and it must be loaded anew.
+    /// Whether the state machine was unloaded: no request is pending, and the partition must be loaded again.
     pub fn is_unloaded(&self) -> bool {
         self.unloaded
     }
@@ -82,7 +82,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.pending_requests
     }
 
-    /// Takes the step that a request asks for.
+    /// Runs an operation for a client's request.
     pub fn request(
         &mut self,
         log: &mut dyn PartitionWriter<M::Record>,
@@ -97,7 +97,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         Ok(self.step(log, now, |machine, step| decide(machine, handle, step)))
     }
 
-    /// Takes a step that no request has asked for, such as that of a timer.
+    /// Runs an operation that belongs to no request, such as that of a timer.
     pub fn step(
         &mut self,
         log: &mut dyn PartitionWriter<M::Record>,
@@ -122,7 +122,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.count_completed(responses)
     }
 
-    /// Returns the answers whose records are committed now.
+    /// Advances the high watermark, and returns the responses whose records are committed now.
     pub fn committed(&mut self, high_watermark: Offset) -> Responses<M> {
         self.committed = self.committed.max(high_watermark);
         let ready = self.deferred.partition_point(|deferred| deferred.written <= self.committed);
@@ -130,19 +130,19 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.count_completed(responses)
     }
 
-    /// When the first answer has waited too long for its records.
+    /// The time at which the oldest deferred response times out.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.deferred.front().map(|deferred| deferred.deadline)
     }
 
-    /// Fails the answers that have waited too long.
+    /// Fails the deferred responses that have timed out.
     pub fn expire(&mut self, now: Instant) -> Responses<M> {
         let due = self.deferred.partition_point(|deferred| deferred.deadline <= now);
         let responses = self.deferred.drain(..due).map(|deferred| (deferred.handle, deferred.response)).collect();
         self.count_completed(failed::<M>(responses, WriteFailure::TimedOut))
     }
 
-    /// Gives the machine up, and fails all its tickets. The records in the log stay valid.
+    /// Unloads the state machine, and fails all pending requests. The records in the log stay valid.
     pub fn resign(&mut self) -> Responses<M> {
         self.unloaded = true;
         let mut responses: Responses<M> =

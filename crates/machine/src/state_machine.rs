@@ -1,50 +1,51 @@
-//! The trait of machines, and the records and answers of one step.
+//! The trait that coordinators implement, and the records and responses that one operation yields.
 
 use crate::Now;
 
-/// A deterministic state machine whose hard state is what its log says.
+/// A deterministic state machine whose persistent state is the result of replaying its log.
 ///
-/// Deciding may change soft state only (who waits, timers, which member has come); `apply` alone changes hard state, and
-/// cannot fail: a record reaches the log only if it can be applied. Loading a partition is the same `apply`.
+/// An operation may change only in-memory state, such as waiting requests and timers. `apply` alone changes persistent
+/// state, and cannot fail: a record reaches the log only if it can be applied. Loading a partition uses the same
+/// `apply`.
 pub trait StateMachine {
     type Record;
-    /// Says whom an answer goes to. Each ticket is answered exactly once, by any step.
+    /// Identifies the request that a response belongs to. Each request is completed exactly once, by any operation.
     type RequestHandle;
     type Response: Response;
 
     fn apply(&mut self, record: &Self::Record);
 
-    /// The log has refused all `records`, and their step's answers carry the failure already. The machine mends its
-    /// soft state so that it can go on, and writes nothing.
+    /// Called when the log has rejected `records`; the operation's responses have been failed already. The state
+    /// machine repairs its in-memory state so that it can continue, and must write nothing.
     fn append_failed(&mut self, records: &[Self::Record], failure: WriteFailure, now: Now, step: &mut Step<Self>);
 
-    /// Takes every ticket that waits inside, each with an answer that the caller turns into a failure.
+    /// Removes all requests that wait inside the state machine. The caller turns their responses into errors.
     fn drain(&mut self) -> Responses<Self>;
 }
 
 pub type Responses<M> = Vec<(<M as StateMachine>::RequestHandle, <M as StateMachine>::Response)>;
 
-/// An answer, which becomes a failure if its records are not committed.
+/// A response that can be turned into an error if its records are not committed.
 pub trait Response {
     fn fail(&mut self, failure: WriteFailure);
 }
 
-/// Why a failure replaces the answer that the machine had decided on.
+/// The reason why an error replaces the response that the state machine has computed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum WriteFailure {
-    /// This broker leads the partition no longer, or cannot write it.
+    /// This broker no longer leads the partition, or cannot write to it.
     Unloaded,
     NotEnoughReplicas,
-    /// The transaction that the records are in was ended, or not begun.
+    /// The records belong to a transaction that has ended or never began.
     NotInTransaction,
-    /// The producer in whose transaction the records are has been fenced.
+    /// The transactional producer of the records has been fenced.
     ProducerFenced,
-    /// The high watermark did not come in time. The records may still be committed.
+    /// The high watermark did not pass the records in time. They may still be committed.
     TimedOut,
     TooLarge,
 }
 
-/// Collects what one decision yields.
+/// The records and responses of one operation, like Kafka's `CoordinatorResult`.
 pub struct Step<M: StateMachine + ?Sized> {
     pub(crate) records: Vec<M::Record>,
     pub(crate) atomic: bool,
@@ -64,12 +65,12 @@ impl<M: StateMachine + ?Sized> Step<M> {
         &self.records
     }
 
-    /// The records may be written in more than one batch: each of them is right without the others.
+    /// Allows the records to be split over several batches, because each is valid without the others.
     pub fn set_non_atomic(&mut self) {
         self.atomic = false;
     }
 
-    /// Answers once everything that the machine has written so far, this step's records included, is committed.
+    /// Sends the response once all records written so far, including those of this operation, are committed.
     pub fn respond(&mut self, handle: M::RequestHandle, response: M::Response) {
         self.once_committed.push((handle, response));
     }

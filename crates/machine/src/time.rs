@@ -1,14 +1,14 @@
-//! The times that a machine is told: one that only grows, for its timers, and the calendar's, for its records.
+//! The current time as a state machine gets it: monotonic time for timers, and wall-clock time for records.
 
 use env::{Clock, Instant};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Now {
     pub at: Instant,
-    /// Milliseconds since the Unix epoch; may jump.
+    /// Wall-clock time in milliseconds since the Unix epoch. It may jump.
     pub wall_ms: i64,
-    /// The time by which records expire. It is earlier than `wall_ms` while the clocks of the cluster disagree, and 0
-    /// while the time is unknown.
+    /// The time against which records expire. It is earlier than `wall_ms` while the clocks of the cluster's nodes
+    /// disagree, and 0 while the time is unknown.
     pub expiry_ms: i64,
 }
 

@@ -1,4 +1,5 @@
-//! Deadlines by name. Setting a name again moves its deadline. Costs a logarithm, holds no clock and wakes nobody.
+//! Timers by key. Setting a key again moves its deadline. Operations take logarithmic time. The caller polls for due
+//! timers; nothing here reads a clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,7 @@ use env::Instant;
 
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
-    // Has the same pairs as `set`, but sorted by time.
+    // The same entries as in `set`, sorted by deadline.
     due: BTreeSet<(Instant, K)>,
     set: BTreeMap<K, Instant>,
 }
@@ -19,7 +20,7 @@ impl<K: Clone + Ord> Timers<K> {
         self.due.insert((at, key));
     }
 
-    /// Sets a deadline unless the name has one already.
+    /// Sets a deadline unless the key has one already.
     pub fn set_if_absent(&mut self, key: K, at: Instant) {
         if !self.set.contains_key(&key) {
             self.set(key, at);
@@ -40,7 +41,7 @@ impl<K: Clone + Ord> Timers<K> {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Takes the name with the earliest due deadline. Of several names at that time, takes the least.
+    /// Removes and returns the key with the earliest deadline, if that is due. A tie goes to the smallest key.
     pub fn pop_due(&mut self, now: Instant) -> Option<K> {
         if self.next_deadline()? > now {
             return None;

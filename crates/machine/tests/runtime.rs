@@ -1,4 +1,4 @@
-//! The runner with the plainest machine: a sum, to which requests add, and a request that waits for the sum to be great.
+//! Tests of the coordinator runtime with a minimal state machine: a sum that requests add to or wait on.
 
 use std::time::Duration;
 
@@ -216,7 +216,7 @@ fn timers_fire_in_order_and_only_when_last_set() {
     timers.set("b", Instant(20));
     timers.set("a", Instant(20));
     timers.set("c", Instant(10));
-    timers.set("c", Instant(30)); // Moved.
+    timers.set("c", Instant(30)); // Setting a key again postpones its deadline.
     timers.set("d", Instant(5));
     timers.cancel(&"d");
     timers.cancel(&"unknown");
@@ -226,6 +226,6 @@ fn timers_fire_in_order_and_only_when_last_set() {
         (timers.pop_due(Instant(20)), timers.pop_due(Instant(20)), timers.pop_due(Instant(20))),
         (Some("a"), Some("b"), None)
     );
-    timers.set("c", Instant(1)); // Earlier.
+    timers.set("c", Instant(1)); // Setting a key again can also make its deadline earlier.
     assert_eq!((timers.pop_due(Instant(20)), timers.is_empty()), (Some("c"), true));
 }

@@ -1,5 +1,4 @@
-//! Fences or removes a broker that no longer serves: it was silent for too long, its process is gone, or an operator
-//! unregisters it.
+//! Fences a broker whose session has expired or whose process has died, and handles UnregisterBroker.
 
 use protocol::ErrorCode;
 use protocol::broker_registration_change_record::BrokerRegistrationChangeRecord;
@@ -14,10 +13,10 @@ use crate::decision::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, too_ma
 use crate::partitions::{ShutdownKind, leave};
 use crate::periodic_tasks::TaskOutcome;
 
-/// Fences a broker. Others lead its partitions, and it leaves every in-sync set.
+/// Fences a broker: moves its leaderships to other brokers, and removes it from every ISR.
 pub fn fence(state: &ControllerState, draft: &mut ImageDraft, id: BrokerId) {
     let Some(broker) = state.image.brokers.find(id) else { return };
-    // A fenced broker may still be in an in-sync set: as its last member, from before `elr` was kept.
+    // An already fenced broker may still be the last member of an ISR, from before ELR was enabled.
     leave(state, draft, id, ShutdownKind::Clean, |_| true);
     if broker.fenced {
         return;
@@ -30,8 +29,7 @@ pub fn fence(state: &ControllerState, draft: &mut ImageDraft, id: BrokerId) {
     });
 }
 
-/// Fences one broker whose session is over. It is only one, since the next one's decision must see the new state of the
-/// partitions.
+/// Fences one broker whose session has expired. Only one is taken, since the next must see the updated partitions.
 pub fn sweep(state: &ControllerState) -> Decision<TaskOutcome> {
     match state.sessions.next_to_end() {
         None => Decision::nothing(TaskOutcome::Done),
@@ -45,8 +43,7 @@ pub fn sweep(state: &ControllerState) -> Decision<TaskOutcome> {
     }
 }
 
-/// Fences a broker at once, because its process is gone. A false alarm costs the broker its leaderships until its next
-/// heartbeat, and loses no record.
+/// Fences a broker at once, because its process seems to have died. A false alarm moves leaders, but loses no record.
 pub fn suspect(state: &ControllerState, broker: BrokerId, epoch: i64) -> Decision<()> {
     if state.image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
         return Decision::nothing(());
@@ -72,8 +69,8 @@ fn refused(error: ApiError) -> UnregisterBrokerResponse {
     UnregisterBrokerResponse { error_code: error.code.code(), error_message: error.message, ..Default::default() }
 }
 
-/// UnregisterBroker removes a broker that will not come back. A partition still waits if only that broker has all its records:
-/// the broker stays eligible until one registers under its id, which then counts as one that may have lost records.
+/// Handles UnregisterBroker. A partition whose only complete replica is on that broker stays offline: the broker
+/// remains in the ELR until another registers with its id, which counts as an unclean shutdown.
 pub fn unregister(state: &ControllerState, request: &UnregisterBrokerRequest) -> Decision<UnregisterBrokerResponse> {
     let id = BrokerId(request.broker_id);
     let Some(broker) = state.image.brokers.find(id) else {

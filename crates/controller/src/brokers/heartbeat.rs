@@ -1,4 +1,4 @@
-//! BrokerHeartbeat: a broker says which state it wants, and hears which one it has
+//! Handles BrokerHeartbeat, which moves a broker between the fenced, unfenced and shutdown states
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
 use metadata::disks::FailingDisk;
@@ -18,7 +18,7 @@ use crate::partitions::{ShutdownKind, demote, elect_leaderless, leave, take_repo
 enum ControlState {
     Fenced,
     Unfenced,
-    /// The broker gives up its leaderships, and waits until all other brokers know.
+    /// The broker's leaderships are moved away, and it waits until all other brokers have seen that.
     ControlledShutdown,
     /// The broker may stop its process.
     ShutdownNow,
@@ -51,7 +51,7 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
         broker_epoch: request.broker_epoch,
         ..Default::default()
     };
-    // Failed directories go first, so that the broker is not elected for partitions in them.
+    // Handle failed log directories first, so that the broker is not elected for partitions in them.
     if state.image.metadata_version().has_directories() {
         take_offline(state, &mut draft, broker, &request.offline_log_dirs);
     }
@@ -92,15 +92,16 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
     };
     let (offset, is_shutting_down) = (request.current_metadata_offset, next == ControlState::ControlledShutdown);
     let note = match next {
-        // The broker's next process must not wait for this session to time out.
+        // End the session now, so that the restarted broker can register without waiting for the timeout.
         ControlState::ShutdownNow => SoftStateUpdate::SessionEnded { broker: id },
         _ => SoftStateUpdate::Heartbeat { broker: id, offset, is_shutting_down },
     };
     Decision { draft, response, note: Some(note) }
 }
 
-/// The positions of the broker's journals, if the metadata is to keep them. A single broker has nothing to be compared
-/// with, and Kafka's brokers and older releases would do needless work for each of these records.
+/// Returns the positions of the broker's journals (write-ahead logs) if they should be stored in the metadata, to
+/// detect a later disk rollback. They are not stored for a single broker, or while brokers of Kafka or older releases
+/// would process these records in vain.
 fn new_journal_positions(
     state: &ControllerState,
     broker: &Broker,
@@ -131,7 +132,7 @@ fn next_state(
         },
         (false, Some(shutdown_offset)) => match !leads() && shutdown_offset <= lowest_offset(state) {
             true => ControlState::ShutdownNow,
-            // Some clients may still send requests to this broker, and would get no answer.
+            // Some clients may still send requests to this broker, and would get no response.
             false => ControlState::ControlledShutdown,
         },
         (false, None) => match (request.want_fence, request.want_shut_down) {
@@ -144,23 +145,24 @@ fn next_state(
     }
 }
 
-/// The offset that all others must have read before a broker that shuts down may stop. `None` if it does not shut down.
+/// The metadata offset that all other brokers must reach before this one may stop, if it is in controlled shutdown.
 fn shutdown_offset(state: &ControllerState, broker: BrokerId) -> Option<i64> {
     state.heartbeats.get(&broker).and_then(|heartbeat| heartbeat.shutdown_offset)
 }
 
-/// The offset up to which every unfenced broker that does not shut down has read the log.
+/// The lowest metadata offset among the unfenced brokers that are not shutting down.
 fn lowest_offset(state: &ControllerState) -> i64 {
     let serving = state.image.brokers.unfenced().map(|broker| broker.id);
     let staying = serving.filter(|id| shutdown_offset(state, *id).is_none());
     staying.map(|id| state.heartbeats.get(&id).map_or(-1, |heartbeat| heartbeat.offset)).min().unwrap_or(i64::MAX)
 }
 
-/// Takes failed log directories from a broker's registration, and gives away its partitions there (`handleDirectoriesOffline`).
+/// Removes failed log directories from a broker's registration, and takes their replicas out of leadership and ISR
+/// (`handleDirectoriesOffline`).
 fn take_offline(state: &ControllerState, draft: &mut ImageDraft, broker: &Broker, offline: &[Uuid]) {
     let online: Vec<Uuid> = broker.directories.iter().copied().filter(|known| !offline.contains(known)).collect();
     if online.len() == broker.directories.len() || online.is_empty() {
-        return; // A broker without any directory is fenced instead: no record can say that it has none.
+        return; // No record can express an empty directory list, so a broker without any is fenced instead.
     }
     let has_failed = |id: PartitionId| {
         let partition = state.image.topics.partition(id);

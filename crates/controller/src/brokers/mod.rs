@@ -1,5 +1,5 @@
-//! The life of a broker as the controller sees it: it registers, sends heartbeats, serves, falls silent, shuts down,
-//! and is unregistered. The rules are those of Kafka's `ClusterControlManager` and `BrokerHeartbeatManager`.
+//! The lifecycle of brokers: registration, heartbeats, fencing, controlled shutdown and unregistration. The rules are
+//! those of Kafka's `ClusterControlManager` and `BrokerHeartbeatManager`.
 
 mod fencing;
 mod heartbeat;

@@ -1,5 +1,4 @@
-//! BrokerRegistration: a broker has started. The partitions that its earlier process led or had in sync are first given
-//! to other brokers.
+//! Handles BrokerRegistration. A restarted broker first loses its previous leaderships and ISR memberships.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +13,13 @@ use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
 use crate::partitions::{ShutdownKind, leave};
 
-/// What is known of the process that had the broker's id before.
+/// What is known about the previous process with the same broker id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OldProcess {
-    /// The old process may live. As long as its session lasts, no other process gets its id.
+    /// The old process may still run, so its id cannot be registered again until its session expires.
     MaybeAlive,
-    /// The old process is gone. The boot id in its directories says that it ran on this kernel, and its address refuses
-    /// connections, or the new process answers there.
+    /// The old process has ended: the boot id in its log directories shows that it ran on this kernel, and its address
+    /// refuses connections or belongs to the new process.
     Dead,
 }
 
@@ -35,7 +34,7 @@ pub fn register(
 ) -> Decision<BrokerRegistrationResponse> {
     let id = BrokerId(request.broker_id);
     if let Err(error) = check(state, request, old) {
-        // The answer has no field for the reason.
+        // Log the reason, because the response has no field for it.
         tracing::warn!(broker = %id, code = error.code.name(), reason = error.message, "a broker cannot register");
         return Decision::nothing(register_refused(request, error.code));
     }
@@ -51,7 +50,7 @@ pub fn register(
     }
     let broker = Broker {
         id,
-        // The epoch is below the offset of this record if `leave` has written records before it.
+        // The epoch is lower than this record's offset if partition changes were written before it.
         epoch: same.map_or(state.next_offset.value(), |same| same.epoch),
         incarnation: request.incarnation_id,
         endpoints: request
@@ -77,14 +76,14 @@ pub fn register(
         journal_positions: same.map(|same| same.journal_positions.clone()).unwrap_or_default(),
         has_lost_records,
     };
-    // The registration comes last: if its partitions need several batches and not all are written, the broker registers again.
+    // Write the registration last: if only some batches of partition changes are written, the broker retries.
     draft.push(broker.to_record(state.image.metadata_version()));
     let response = BrokerRegistrationResponse { broker_epoch: broker.epoch, ..Default::default() };
     let note = same.is_none().then_some(SoftStateUpdate::SessionEnded { broker: id });
     Decision { draft, response, note }
 }
 
-/// Whether a broker still has all that it had under its `known` registration.
+/// Classifies a broker's last shutdown, by whether it still has all records from its `known` registration.
 fn judge_last_run(known: &Broker, last_run: &LastRun) -> ShutdownKind {
     if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions) {
         tracing::warn!(
@@ -100,7 +99,7 @@ fn judge_last_run(known: &Broker, last_run: &LastRun) -> ShutdownKind {
     }
 }
 
-/// Checks a registration in Kafka's order.
+/// Validates a registration, with the checks in Kafka's order.
 fn check(state: &ControllerState, request: &BrokerRegistrationRequest, old: OldProcess) -> Result<(), ApiError> {
     let id = BrokerId(request.broker_id);
     let cluster_id = &state.quorum.cluster_id;
@@ -110,9 +109,9 @@ fn check(state: &ControllerState, request: &BrokerRegistrationRequest, old: OldP
     }
     let other = state.image.brokers.find(id).filter(|known| known.incarnation != request.incarnation_id);
     let is_live = other.is_some_and(|other| state.sessions.is_live(id, other.epoch, state.now));
-    // A new controller does not know which brokers live. A process that has all directories of the old one has their
-    // locks, too, so the old process is gone. If the directories are copies, the old process lives, and its next
-    // heartbeat comes within moments.
+    // A new controller does not know yet which brokers are alive. A process with all the old log directories also holds
+    // their locks, so the old process has ended. If the directories are copies, the old process's next heartbeat
+    // arrives within moments.
     let has_its_directories = || {
         other.is_some_and(|other| {
             !other.directories.is_empty() && other.directories.iter().all(|one| request.log_dirs.contains(one))

@@ -1,5 +1,6 @@
-//! The checks of the broker that is asked to alter configs, before the controller gets the request: the form of the request, and
-//! the configs of brokers, which only the broker itself can judge. The rules and texts are those of Kafka's `ConfigAdminManager`.
+//! The checks that a broker runs on AlterConfigs and IncrementalAlterConfigs before it forwards them to the controller:
+//! the form of the request, and dynamic broker configs. The rules and messages are those of Kafka's
+//! `ConfigAdminManager`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,18 +19,18 @@ use crate::api_error::ApiError;
 use crate::options::CheckBroker;
 use crate::scram_decoy_secret;
 
-/// The broker that got the request.
+/// Validates config changes on the broker that received the request.
 pub struct BrokerValidator<'a> {
     pub node_id: BrokerId,
     pub image: &'a Image,
     pub check_broker: &'a CheckBroker,
 }
 
-/// A config of the request: its name, the code of the operation, and its value.
+/// A config change in a request: its name, operation code and value.
 type RequestedConfig<'r> = (&'r str, i8, Option<&'r str>);
 
 impl BrokerValidator<'_> {
-    /// Removes from the request the resources that the controller need not see, and returns their answers.
+    /// Removes invalid resources from an IncrementalAlterConfigs request, and returns their error responses.
     pub fn refuse_incremental(&self, request: &mut IncrementalAlterConfigsRequest) -> Vec<IncrementallyAltered> {
         let outcomes = self.outcomes(request.resources.iter().map(|resource| {
             let configs = resource.configs.iter();
@@ -54,7 +55,7 @@ impl BrokerValidator<'_> {
         let outcomes = self.outcomes(request.resources.iter().map(|resource| {
             let set = Operation::Set as i8;
             let configs = resource.configs.iter().map(|config| (&*config.name, set, config.value.as_deref()));
-            // The request deletes what it leaves out, and a deletion could take a listener's protection away.
+            // Also validate the configs that AlterConfigs deletes by omission, since that could expose a listener.
             let stored = Resource::of(resource.resource_type, &resource.resource_name);
             let stored = stored.and_then(|stored| self.image.configs.of(&stored)).into_iter().flat_map(Overrides::iter);
             let deleted = stored.map(|(name, _)| name).filter(|name| {
@@ -123,7 +124,7 @@ impl BrokerValidator<'_> {
     fn check_broker(&self, resource: &Resource, configs: &[RequestedConfig<'_>]) -> Result<(), ApiError> {
         let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
         for (name, operation, value) in configs {
-            scram_decoy_secret::check_config_name(name)?; // A controller of Kafka would accept it.
+            scram_decoy_secret::check_config_name(name)?; // A Kafka controller would accept this name.
             let Some(operation) = Operation::of(*operation) else {
                 return Err(invalid(format!("Unknown operations type {operation}")));
             };

@@ -1,6 +1,6 @@
-//! AlterConfigs and IncrementalAlterConfigs, by the rules of Kafka's `ConfigurationControlManager`. Each resource is
-//! altered whole or not at all, and independently of the others. The broker that was asked has already checked what
-//! only a broker can judge ([`at_broker`]).
+//! Handles AlterConfigs and IncrementalAlterConfigs, by the rules of Kafka's `ConfigurationControlManager`. Each
+//! resource is altered atomically, and independently of the others. The forwarding broker has already run the checks in
+//! [`broker_validation`].
 
 pub mod broker_validation;
 mod operations;
@@ -28,23 +28,23 @@ use crate::features::MIN_ISR;
 use crate::scram_decoy_secret;
 use crate::topics::check_topic_name;
 
-/// Java's `Short.MAX_VALUE`, counted in Java's characters.
+/// The maximum length of a config value: Java's `Short.MAX_VALUE`, counted in UTF-16 code units.
 const VALUE_LENGTH_MAX: usize = 32_767;
 const CORDONED_DIRECTORIES: &str = "cordoned.log.dirs";
 
-/// Who has sent the request, and so whether a broker has checked the configs of brokers.
+/// Where a request comes from, which determines whether a broker has validated the broker configs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RequestOrigin {
-    /// A broker has checked the request, and passes it on.
+    /// A broker has validated the request and forwarded it.
     Broker,
-    /// A client has asked the controller itself, so no broker has checked the request.
+    /// A client has sent the request directly to the controller, so no broker has validated it.
     Client,
 }
 
-/// New values by name. `None` removes a config.
+/// New config values by name. `None` deletes a config.
 type Changes = BTreeMap<String, Option<String>>;
 
-// IncrementalAlterConfigs changes single configs.
+// Builds the response that fails every resource of an IncrementalAlterConfigs request.
 
 pub fn alter_incrementally_refused(
     request: &IncrementalAlterConfigsRequest,
@@ -102,11 +102,12 @@ fn incremental_changes(
 ) -> Result<Changes, ApiError> {
     let order = HashOrder::grown(wanted.configs.len());
     let mut configs: Vec<_> = wanted.configs.iter().collect();
-    configs.sort_by_key(|config| order.place(&config.name)); // Kafka's error names the first one that it cannot change.
+    configs.sort_by_key(|config| order.place(&config.name)); // Kafka reports the first failure in hash map order.
     let mut changes = Changes::new();
     for config in configs {
         let Some(operation) = Operation::of(config.config_operation) else {
-            return Err(ErrorCode::UnknownServerError.into()); // Kafka does not handle this case, and answers without a text.
+            // Kafka does not handle this case, and returns no message.
+            return Err(ErrorCode::UnknownServerError.into());
         };
         let value = match operation {
             Operation::Set => config.value.clone(),
@@ -126,7 +127,7 @@ fn incremental_changes(
     Ok(changes)
 }
 
-// AlterConfigs replaces all configs of a resource: those that it does not name lose their values.
+// Builds the response that fails every resource of an AlterConfigs request.
 
 pub fn alter_refused(request: &AlterConfigsRequest, code: ErrorCode) -> AlterConfigsResponse {
     let responses = request
@@ -165,7 +166,7 @@ pub fn alter_legacy(
     Decision { draft, response: AlterConfigsResponse { responses, ..Default::default() }, note: None }
 }
 
-// Both requests share the rest.
+// Returns the resources that appear more than once in a request.
 
 fn repeated<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
     let mut seen = BTreeSet::new();
@@ -196,7 +197,7 @@ struct ConfigUpdater<'m> {
 impl ConfigUpdater<'_> {
     fn alter(&mut self, resource: &Resource, changes: Changes, dropped: &[String]) -> Result<(), ApiError> {
         let present = self.state.image.configs.of(resource).cloned().unwrap_or_default();
-        // A broker's configs are written even if they stay the same: the broker may have to read a file again (KAFKA-14136).
+        // Broker configs are written even if unchanged, so that the broker reloads files (KAFKA-14136).
         let is_broker = matches!(resource, Resource::Broker(_) | Resource::BrokerDefault);
         let changes: Changes =
             changes.into_iter().filter(|(name, value)| is_broker || present.value(name) != value.as_deref()).collect();
@@ -206,7 +207,7 @@ impl ConfigUpdater<'_> {
         let unchanged = present.iter().filter(|(name, _)| !all().any(|(changed, _)| changed == *name));
         let resulting: Overrides = unchanged.chain(all().filter_map(|(name, value)| Some((name, value?)))).collect();
         self.check(resource, &resulting)?;
-        // This is needed even if the feature is off: some partition may still have eligible replicas from before.
+        // Clear the ELR even if the feature is disabled, since partitions may still have one from before.
         let has_eligible = self.state.image.metadata_version().has_eligible_leader_replicas();
         let clears = has_eligible && all().any(|(name, _)| name == MIN_ISR);
         if !self.draft.has_capacity_for(all().count() + usize::from(clears)) {
@@ -221,14 +222,14 @@ impl ConfigUpdater<'_> {
             self.draft.push(config_record(resource, topic, name, value));
         }
         if clears {
-            // A replica that was eligible by the old number may lack records that are acknowledged by the new one.
+            // A replica in the ELR may lack records that can be committed under the new `min.insync.replicas`.
             let topic_name = if topic.is_some() { resource.name() } else { String::new() };
             self.draft.push(ClearElrRecord { topic_name, ..Default::default() });
         }
         Ok(())
     }
 
-    /// Checks one config, independently of the others.
+    /// Validates one config, independently of the others.
     fn check_one(
         &self,
         resource: &Resource,
@@ -253,7 +254,7 @@ impl ConfigUpdater<'_> {
                          4.3-IV0",
                     );
                 }
-                // Only the broker knows which paths it has.
+                // Only the broker knows its log directories, so a request that bypasses it may only uncordon.
                 let paths = |text: Option<&str>| -> BTreeSet<String> {
                     text.into_iter().flat_map(|text| text.split(',')).map(|path| path.trim().to_owned()).collect()
                 };
@@ -274,7 +275,7 @@ impl ConfigUpdater<'_> {
         }
     }
 
-    /// Checks that the resource exists, and all configs that it would have (`ControllerConfigurationValidator`).
+    /// Checks that the resource exists, and validates its resulting configs (`ControllerConfigurationValidator`).
     fn check(&self, resource: &Resource, resulting: &Overrides) -> Result<(), ApiError> {
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
         let state = self.state;

@@ -1,4 +1,4 @@
-//! Operations on configs (`AlterConfigOp.OpType`), and how they add elements to lists and remove them.
+//! The operations of IncrementalAlterConfigs (`AlterConfigOp.OpType`), including APPEND and SUBTRACT on lists.
 
 use configs::{ConfigType, broker_key, topic_key};
 use metadata::{Image, Resource};
@@ -28,8 +28,7 @@ impl Operation {
     }
 }
 
-/// The value of a list with elements added or removed. A list that was never set starts from its default. `None` if the
-/// config is no list.
+/// Applies APPEND or SUBTRACT to a list config, or to its default if it is unset. Returns `None` for other types.
 pub fn changed_list(
     image: &Image,
     resource: &Resource,

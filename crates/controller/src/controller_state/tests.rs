@@ -1,4 +1,4 @@
-//! A machine for the tests of decisions.
+//! Builds a controller state for unit tests.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::delegation_tokens::TokenOptions;
 use crate::options::{ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
 
-/// The generator SplitMix64.
+/// A seeded random number generator (SplitMix64).
 pub struct SeededRng(pub std::sync::atomic::AtomicU64);
 
 impl env::Rng for SeededRng {
@@ -25,7 +25,7 @@ impl env::Rng for SeededRng {
 pub const CLUSTER: &str = "Ottla-test-cluster-ids";
 pub const SESSION: Duration = Duration::from_secs(9);
 
-/// A controller that has just begun to lead.
+/// The state of a controller that has just become active.
 pub fn state(image: Image) -> ControllerState {
     let options = ControllerOptions {
         node_id: BrokerId(1),

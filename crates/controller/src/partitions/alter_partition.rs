@@ -1,5 +1,4 @@
-//! AlterPartition: a leader says which replicas are in sync with it. The rules are those of Kafka's
-//! `ReplicationControlManager.alterPartition`.
+//! Handles AlterPartition, by which a leader changes its ISR, like Kafka's `ReplicationControlManager.alterPartition`.
 
 use metadata::{Partition, PartitionId, Replicas};
 use protocol::alter_partition_request::{AlterPartitionRequest, PartitionData as Wanted};
@@ -12,18 +11,18 @@ use super::disk_demotion::adds_demoted;
 use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft, SoftStateUpdate};
 
-/// The tag under which an Ottla broker sends the number of its attempt. Kafka's controllers skip it.
+/// The tagged field in which an Ottla broker sends the request's sequence number. Kafka controllers ignore it.
 const ATTEMPT_TAG: u32 = 0x0774_6c61;
 
-/// Numbers the attempts of one broker epoch upwards. So the controller can recognise a late copy of an earlier request,
-/// whose sender may have gone on as if it had never sent it.
+/// Sets the request's sequence number, which increases within a broker epoch. The controller uses it to reject a
+/// delayed earlier request, whose sender may have assumed that it failed.
 pub fn set_attempt(request: &mut AlterPartitionRequest, number: u64) {
     request.unknown_tagged_fields.retain(|field| field.tag != ATTEMPT_TAG);
     let value = number.to_be_bytes().to_vec().into();
     request.unknown_tagged_fields.push(TaggedField { tag: ATTEMPT_TAG, value });
 }
 
-/// The number of the attempt, or `None` if the broker does not number them.
+/// The request's sequence number, or `None` if the broker sends none.
 pub fn attempt(request: &AlterPartitionRequest) -> Option<u64> {
     let field = request.unknown_tagged_fields.iter().find(|field| field.tag == ATTEMPT_TAG)?;
     Some(u64::from_be_bytes(field.value[..].try_into().ok()?))
@@ -89,8 +88,7 @@ fn alter_one(
     });
     let after = draft.image().topics.partition(id).expect("it was there a moment ago");
     if record.is_some() && after.leader != Some(sender) {
-        // The change has completed a reassignment that took the leader away. Kafka answers with an error although the
-        // change is made.
+        // The change completed a reassignment that removed the leader. As in Kafka, it applies despite the error.
         return Err(ErrorCode::NewLeaderElected);
     }
     Ok(PartitionData {
@@ -105,7 +103,7 @@ fn alter_one(
     })
 }
 
-/// Returns the wanted in-sync set if the partition may have it (`validateAlterPartitionData`).
+/// Validates the request for one partition, and returns the new ISR (`validateAlterPartitionData`).
 fn check(
     state: &ControllerState,
     sender: BrokerId,
@@ -113,7 +111,7 @@ fn check(
     wanted: &Wanted,
 ) -> Result<Replicas, ErrorCode> {
     let leader_epoch = LeaderEpoch(wanted.leader_epoch);
-    // A leader that knows a later epoch than this controller has heard of it from a newer one.
+    // If the leader knows a higher epoch than this controller, a newer controller must exist.
     if leader_epoch > partition.leader_epoch || wanted.partition_epoch > partition.partition_epoch {
         return Err(ErrorCode::NotController);
     }
@@ -126,7 +124,7 @@ fn check(
     if wanted.partition_epoch < partition.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
-    // Up to version 2 the request does not name the epochs of the brokers.
+    // Up to version 2, the request has no broker epochs for the ISR members.
     let of_any_epoch = wanted.new_isr.iter().map(|broker| (BrokerId(*broker), -1));
     let members = wanted.new_isr_with_epochs.iter().map(|member| (BrokerId(member.broker_id), member.broker_epoch));
     let members: Vec<(BrokerId, i64)> = of_any_epoch.chain(members).collect();

@@ -1,5 +1,5 @@
-//! Turns a wanted change of a partition into its record (`PartitionChangeBuilder`): completes a reassignment, keeps the
-//! replicas that may lead without a loss, elects, and counts epochs. No other code chooses leaders and in-sync sets.
+//! Builds the record for a partition change, like Kafka's `PartitionChangeBuilder`: completes reassignments, maintains
+//! the ELR, elects the leader and bumps epochs. All changes of leader and ISR go through it.
 
 use metadata::{Directories, MetadataVersion, Partition, PartitionId, Replicas};
 use protocol::Uuid;
@@ -8,36 +8,36 @@ use record::BrokerId;
 
 use super::log_comparison::{LogComparison, Unclean, Winner};
 
-/// How to find a leader when the present one cannot stay.
+/// How to elect a leader when the current one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Election {
     /// Elects a replica that has every acknowledged record.
     #[default]
     Online,
-    /// Elects like `Online`, but tries the first replica before the present leader.
+    /// Like `Online`, but tries the preferred replica before the current leader.
     Preferred,
-    /// Elects any replica, if none that has every acknowledged record can lead.
+    /// Elects any replica if no replica with every acknowledged record is available.
     Unclean,
-    /// Elects like `Unclean`, because an operator has asked for it.
+    /// Like `Unclean`, but explicitly requested through ElectLeaders.
     UncleanOnRequest,
 }
 
-/// The rules that a change follows.
+/// The configs and cluster state that a partition change depends on.
 pub struct ChangeRules<'a> {
-    /// The logs of the replicas, for an election without a running member of the ISR. `None` if they cannot be compared.
+    /// Returns the replicas' log reports for an election without a live ISR member, if they can be compared.
     pub comparison: &'a dyn Fn() -> Option<LogComparison<'a>>,
     pub version: MetadataVersion,
-    /// `eligible.leader.replicas.version` is 1 (KIP-966).
+    /// Whether `eligible.leader.replicas.version` is 1 (KIP-966).
     pub is_elr_enabled: bool,
-    /// `min.insync.replicas`. A partition with fewer replicas needs all of them.
+    /// `min.insync.replicas`. It is capped by the partition's number of replicas.
     pub min_isr: usize,
-    /// Whether a broker's replica could lead now: the broker serves, and so does the replica's directory.
+    /// Whether a broker's replica could lead now: the broker is active, and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
-    /// The directory of a new replica on this broker.
+    /// Returns the log directory for a new replica on a broker.
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
 }
 
-/// A wanted change of a partition.
+/// The requested state of a partition, from which the change record is built.
 pub struct ChangeBuilder<'a> {
     before: &'a Partition,
     pub isr: Replicas,
@@ -46,16 +46,17 @@ pub struct ChangeBuilder<'a> {
     pub removing: Replicas,
     pub is_recovering: bool,
     pub election: Election,
-    /// This broker has ended uncleanly, and may lack records that it had.
+    /// A broker that had an unclean shutdown and may have lost records.
     pub lost: Option<BrokerId>,
-    /// This broker has moved its replica to that directory.
+    /// A broker that has moved its replica, and the new log directory.
     pub moved: Option<(BrokerId, Uuid)>,
-    /// The new leader has reported its log in that directory, which the metadata may not know yet.
+    /// The new leader and the log directory that it reported, which may not be in the metadata yet.
     elected_in: Option<(BrokerId, Uuid)>,
 }
 
 impl<'a> ChangeBuilder<'a> {
-    /// Begins with an unchanged partition. Even so a record may follow, if an election is due or a reassignment complete.
+    /// Starts from the partition's current state. Even without changes a record may result, if an election is due or a
+    /// reassignment can complete.
     pub fn of(before: &'a Partition) -> Self {
         Self {
             before,
@@ -71,7 +72,7 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// The record of this change, if anything changes.
+    /// Builds the PartitionChangeRecord, or returns `None` if nothing changes.
     pub fn into_record(
         mut self,
         (topic, index): PartitionId,
@@ -80,7 +81,7 @@ impl<'a> ChangeBuilder<'a> {
         let before = self.before;
         self.complete_reassignment();
         let mut elr = self.eligible(rules);
-        // A restarted broker is in no ISR that has a leader, so these members have kept running.
+        // A restarted broker is removed from every ISR that has a leader, so these ISR members have not restarted.
         let has_running_isr = before.leader.is_some() && self.isr.iter().any(|broker| (rules.can_lead)(*broker));
         let (leader, is_clean) = match if has_running_isr { None } else { (rules.comparison)() } {
             Some(comparison) => self.elect_by_logs(&comparison, &mut elr),
@@ -89,7 +90,7 @@ impl<'a> ChangeBuilder<'a> {
         let elects = leader != before.leader;
         if let (true, Some(leader)) = (elects, leader) {
             if !is_clean {
-                // Records that only other replicas have are given up: these replicas follow the new leader from now on.
+                // An unclean election discards the records that only other replicas have, so the ELR is void.
                 self.is_recovering = true;
                 elr.clear();
                 self.isr = Replicas::from_slice(&[leader]);
@@ -103,15 +104,15 @@ impl<'a> ChangeBuilder<'a> {
         }
         if !rules.is_elr_enabled {
             if self.isr.is_empty() {
-                // Without the feature only the in-sync set tells who has every record, so its last member stays in it.
+                // Without ELR, only the ISR shows who has every record, so its last member stays in it.
                 self.isr = before.isr.clone();
             }
             if leader.is_some() {
                 elr.clear();
             }
         }
-        // A removed replica must not go on to follow in this epoch. Levels before 3.6 begin an epoch whenever the
-        // in-sync set shrinks.
+        // Bump the leader epoch when a replica is removed, so that it stops fetching. Metadata versions before 3.6 also
+        // bump it when the ISR shrinks.
         let loses = |old: &Replicas, new: &Replicas| !old.iter().all(|broker| new.contains(broker));
         let begins_epoch = elects
             || loses(&before.replicas, &self.replicas)
@@ -139,8 +140,7 @@ impl<'a> ChangeBuilder<'a> {
         before.change_to(&after, topic, index, begins_epoch)
     }
 
-    /// Drops the replicas to be removed, once all added ones are in sync
-    /// (`PartitionReassignmentReplicas.maybeCompleteReassignment`).
+    /// Drops the removing replicas once all adding replicas are in the ISR (`maybeCompleteReassignment`).
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -149,7 +149,7 @@ impl<'a> ChangeBuilder<'a> {
         let isr: Replicas = self.isr.iter().copied().filter(stays).collect();
         let replicas: Replicas = self.replicas.iter().copied().filter(stays).collect();
         let are_in_sync = |brokers: &Replicas| brokers.iter().all(|broker| isr.contains(broker));
-        // If the partition gets fewer replicas, all of them must be in sync: otherwise it would be safer as it is.
+        // When the replication factor decreases, all remaining replicas must be in the ISR, to keep durability.
         let is_complete =
             are_in_sync(&self.adding) && (self.adding.len() >= self.removing.len() || are_in_sync(&replicas));
         if !is_complete || !self.removing.is_empty() && isr.is_empty() {
@@ -160,18 +160,17 @@ impl<'a> ChangeBuilder<'a> {
         self.removing.clear();
     }
 
-    /// Whether enough replicas are in sync for records to be acknowledged. Leaders use the same rule
-    /// (`Partition.effectiveMinIsr`).
+    /// Whether the ISR is at least at its minimum size. Leaders use the same rule (`Partition.effectiveMinIsr`).
     fn is_safe(&self, rules: &ChangeRules<'_>) -> bool {
         self.isr.len() >= rules.min_isr.min(self.replicas.len())
     }
 
-    /// The replicas that have every acknowledged record without being in sync. While the in-sync set is below its
-    /// minimum nothing is acknowledged, so replicas that have left it since then have missed nothing.
+    /// Computes the ELR: the replicas outside the ISR that have every acknowledged record. Nothing is acknowledged
+    /// while the ISR is below its minimum, so replicas that leave it then miss nothing.
     fn eligible(&self, rules: &ChangeRules<'_>) -> Replicas {
         let may_lack = |broker: &BrokerId| self.lost == Some(*broker) || !self.replicas.contains(broker);
         if !rules.is_elr_enabled {
-            // The feature was switched off after the partition last changed. Without these replicas, nobody could lead it.
+            // ELR was disabled after the partition last changed. Keep its ELR, or no replica could be elected.
             return self.before.elr.iter().copied().filter(|broker| !may_lack(broker)).collect();
         }
         if self.is_safe(rules) {
@@ -184,8 +183,8 @@ impl<'a> ChangeBuilder<'a> {
         elr
     }
 
-    /// Returns the leader that the replicas' logs allow, and whether its election loses no record. Replicas that prove to
-    /// be rolled back leave the ELR, since the replica that shows it may stop again.
+    /// Elects by comparing the replicas' logs. Returns the leader and whether the election is clean. Replicas whose
+    /// disk was rolled back are removed from the ELR now, since the replica that proves it may go offline again.
     fn elect_by_logs(&mut self, comparison: &LogComparison<'_>, elr: &mut Replicas) -> (Option<BrokerId>, bool) {
         let rolled_back = comparison.rolled_back();
         elr.retain(|eligible| !rolled_back.contains(eligible));
@@ -194,7 +193,7 @@ impl<'a> ChangeBuilder<'a> {
             Election::Unclean => Unclean::Allowed,
             Election::UncleanOnRequest => Unclean::Requested,
         });
-        // The reports are of the replicas before this change, which may remove one.
+        // The reports cover the replicas from before this change, which may remove the winner.
         let Some(Winner { candidate, is_clean }) = winner.filter(|it| self.replicas.contains(&it.candidate.broker))
         else {
             return (None, true);
@@ -203,7 +202,7 @@ impl<'a> ChangeBuilder<'a> {
         (Some(candidate.broker), is_clean)
     }
 
-    /// Returns the leader by the metadata alone, as Kafka elects it, and whether its election loses no record.
+    /// Elects from the metadata alone, as Kafka does. Returns the leader and whether the election is clean.
     fn elect(&self, elr: &Replicas, rules: &ChangeRules<'_>) -> (Option<BrokerId>, bool) {
         let has_everything = |broker: &BrokerId| match self.isr.is_empty() {
             true => elr.contains(broker),
@@ -215,7 +214,7 @@ impl<'a> ChangeBuilder<'a> {
         if let Some(leader) = candidates.find(|broker| can_lead(broker)) {
             return (Some(*leader), true);
         }
-        // No replica has every record. The last leader has the most.
+        // The ISR and the ELR are empty, so fall back to the last known leader, which has the most records.
         if let (true, true, [last]) =
             (rules.is_elr_enabled, self.isr.is_empty() && elr.is_empty(), &self.before.last_known_elr[..])
             && (rules.can_lead)(*last)

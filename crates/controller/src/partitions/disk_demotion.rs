@@ -1,6 +1,6 @@
-//! What follows for partitions when a disk is demoted (`disks`), which Kafka does not have. Its replicas hand their
-//! leaderships to ISR members on good disks, and leave the ISR where min ISR and at least two good replicas remain. They
-//! stay electable: if nobody else can lead, they do.
+//! Moves load away from disks that `disk_health` has demoted as unhealthy; Kafka has no equivalent. Their replicas hand
+//! leadership to ISR members on healthy disks, and leave the ISR if min ISR and at least two healthy replicas remain.
+//! They can still be elected if no other replica can.
 
 use metadata::disks::isr_floor;
 use metadata::{Partition, PartitionId, Replicas, Standing};
@@ -10,7 +10,7 @@ use super::{PartitionUpdater, can_lead};
 use crate::controller_state::ControllerState;
 use crate::decision::ImageDraft;
 
-/// Takes what others can take over from the replicas of a broker that are on demoted disks that still fail.
+/// Removes a broker's replicas on failing, demoted disks from leadership and ISR, where other replicas can take over.
 pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId) {
     let mut failing = state.sessions.disks.failing();
     failing.retain(|disk| disk.broker == broker && disk.is_demoted && disk.state.is_failing());
@@ -39,7 +39,7 @@ pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId)
     }
 }
 
-/// Whether `wanted` adds a demoted replica to an ISR that can do without it.
+/// Whether the `wanted` ISR adds a replica on an unhealthy (demoted) disk although the ISR is large enough without it.
 pub(super) fn adds_demoted(
     updater: &mut PartitionUpdater<'_>,
     id: PartitionId,
@@ -53,7 +53,7 @@ pub(super) fn adds_demoted(
             >= min_good_replicas(updater, id, partition)
 }
 
-/// Whether the preferred leader of a partition is demoted, and so does not get the leadership back by itself.
+/// Whether the preferred replica is on a disk demoted as unhealthy, so that leader rebalancing must skip it.
 pub(super) fn prefers_demoted(state: &ControllerState, id: PartitionId) -> bool {
     let Some(partition) = state.image.topics.partition(id) else { return false };
     partition.preferred_leader().is_some_and(|preferred| is_demoted(state, partition, preferred))

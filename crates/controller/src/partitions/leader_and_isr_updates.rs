@@ -1,5 +1,5 @@
-//! A broker goes or comes back: its partitions get other leaders and smaller in-sync sets, and partitions without a
-//! leader get one (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
+//! Updates leaders and ISRs when a broker goes away, and elects leaders for offline partitions when one returns
+//! (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
 
 use metadata::{PartitionId, Standing};
 use record::BrokerId;
@@ -8,20 +8,20 @@ use super::PartitionUpdater;
 use crate::controller_state::ControllerState;
 use crate::decision::ImageDraft;
 
-/// How a broker goes.
+/// How a broker went away, which determines whether it stays in the ELR.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ShutdownKind {
-    /// The broker will not come back. Another replica may lead partitions for which only this one was eligible.
+    /// The broker was unregistered. Its partitions are re-evaluated even where it is only in the ELR.
     Unregistered,
-    /// The broker keeps all its records. Where it is eligible, it may lead again without a loss.
+    /// The broker still has all its records, so it can be elected cleanly where it is in the ELR.
     Clean,
-    /// The broker may lack records that it had, and is no longer eligible anywhere.
+    /// The broker may have lost records, and is removed from every ELR.
     Unclean,
-    /// The broker has crashed: it is `Unclean` for topics with `durability=relaxed`, and `Clean` for all others.
+    /// The broker has crashed. That counts as `Unclean` for topics with `durability=relaxed`, else as `Clean`.
     Crashed,
 }
 
-/// Removes a broker from every in-sync set, and has others lead its partitions. `concerns` selects the partitions.
+/// Removes a broker from ISRs, and elects new leaders where it led. `concerns` selects the partitions.
 pub fn leave(
     state: &ControllerState,
     draft: &mut ImageDraft,

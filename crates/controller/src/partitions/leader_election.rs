@@ -1,5 +1,5 @@
-//! ElectLeaders gives a partition back to its preferred leader, or lets any replica lead that can. The controller also does both
-//! by itself from time to time. The rules and texts are those of Kafka's `ReplicationControlManager.electLeaders`.
+//! Handles ElectLeaders, and the periodic preferred and unclean leader elections. The rules and messages are those of
+//! Kafka's `ReplicationControlManager.electLeaders`.
 
 use std::sync::Arc;
 
@@ -14,14 +14,14 @@ use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft};
 use crate::periodic_tasks::TaskOutcome;
 
-/// Most elections of one decision that the controller makes by itself (`MAX_ELECTIONS_PER_IMBALANCE`).
+/// The maximum number of elections in one run of a periodic task (`MAX_ELECTIONS_PER_IMBALANCE`).
 const ELECTIONS_MAX: usize = 1000;
 
 pub fn elect_refused(request: &ElectLeadersRequest, code: ErrorCode) -> ElectLeadersResponse {
     refused(request, &code.into())
 }
 
-/// Answers with one error for the whole request and for each partition in it.
+/// Builds a response with the same error at the top level and for each partition.
 fn refused(request: &ElectLeadersRequest, error: &ApiError) -> ElectLeadersResponse {
     let named = request.topic_partitions.iter().flatten().map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
@@ -46,7 +46,8 @@ fn result(index: i32, error: Option<ApiError>) -> PartitionResult {
 
 pub fn elect(state: &ControllerState, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
     if matches!(&request.topic_partitions, Some(topics) if topics.is_empty()) {
-        return Decision::nothing(ElectLeadersResponse::default()); // Kafka does not check the type of an empty request.
+        // Kafka does not validate the election type of an empty request.
+        return Decision::nothing(ElectLeadersResponse::default());
     }
     let election = match request.election_type {
         0 => Election::Preferred,
@@ -84,7 +85,7 @@ struct LeaderElector<'m> {
 }
 
 impl LeaderElector<'_> {
-    /// Elects in all partitions of a topic. The answer has only the partitions that needed an election.
+    /// Runs elections for all partitions of a topic. The result lists only the partitions that needed one.
     fn of_topic(&mut self, topic: &Arc<Topic>) -> ReplicaElectionResult {
         let mut partition_result = Vec::new();
         for (index, _) in topic.partitions.iter() {
@@ -121,7 +122,7 @@ impl LeaderElector<'_> {
         }
         let election = self.election;
         let changed = self.updater.change(&mut self.draft, id, |change, _| change.election = election);
-        // A record that only takes a rolled-back replica out of the ELR is no election.
+        // A record that only removes a replica from the ELR, after a disk rollback, does not count as an election.
         changed.filter(|record| election == Election::Preferred || record.leader >= 0).map(drop).ok_or_else(|| {
             match election {
                 Election::Preferred => {
@@ -136,13 +137,13 @@ impl LeaderElector<'_> {
     }
 }
 
-/// Leads partitions back to their preferred leaders.
+/// The periodic task that moves leaderships back to the preferred replicas.
 pub fn elect_preferred(state: &ControllerState) -> Decision<TaskOutcome> {
     let due = state.image.topics.not_led_as_preferred().filter(|id| !super::disk_demotion::prefers_demoted(state, *id));
     run_elections(state, due, |_| Some(Election::Preferred))
 }
 
-/// Lets any replica lead a partition without a leader, if its topic allows unclean elections.
+/// The periodic task that runs unclean elections for leaderless partitions whose topic allows them.
 pub fn elect_uncleanly(state: &ControllerState) -> Decision<TaskOutcome> {
     run_elections(state, state.image.topics.leaderless(), |is_unclean_allowed| {
         is_unclean_allowed.then_some(Election::Unclean)

@@ -1,6 +1,6 @@
-//! Chooses a leader by the logs of the replicas, for a partition whose leader has no running successor in the ISR. The
-//! metadata alone cannot: a member of the ELR may have come back with an older copy of its disk. This file has the
-//! rule and no state; `leaderless` collects the reports and keeps the time.
+//! Chooses a leader by comparing the replicas' logs, for a partition with no live ISR member. The metadata alone is not
+//! enough, because an ELR member may have restarted from an older copy of its disk. This file is stateless;
+//! `replica_log_reports` collects the reports and tracks the wait.
 
 use std::cmp::Reverse;
 
@@ -8,54 +8,54 @@ use metadata::Replicas;
 use metadata::replica_log::ReplicaLog;
 use record::BrokerId;
 
-/// A replica on a running broker that has described its log.
+/// A replica on a live broker that has reported its log.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
     pub broker: BrokerId,
     pub log: &'a ReplicaLog,
-    /// By the metadata the replica has every acknowledged record: it is in the ISR or the ELR.
+    /// Whether the replica is in the ISR or the ELR, and so should have every acknowledged record.
     pub is_eligible: bool,
-    /// The log is in the directory that the metadata names, and not on a disk that has taken its place.
+    /// Whether the log is in the directory that the metadata names, and not on a replacement disk.
     pub is_in_place: bool,
 }
 
 pub struct LogComparison<'a> {
-    /// In the order of the partition's replicas.
+    /// The replicas that have reported, in assignment order.
     pub candidates: Vec<Candidate<'a>>,
-    /// A running broker has not reported yet.
+    /// Whether a live broker with a replica has not reported yet.
     pub lacks_report: bool,
-    /// Every replica is a candidate, and no disk is missing that could have more.
+    /// Whether every replica has reported, and no original disk is missing that could hold more records.
     pub is_complete: bool,
-    /// The controller has waited long enough for absent replicas.
+    /// Whether `ottla.leader.election.wait.ms` has passed while waiting for offline replicas.
     pub is_wait_over: bool,
     pub last_leader: Option<BrokerId>,
 }
 
-/// Whether an election may give up acknowledged records.
+/// Whether an election may lose acknowledged records.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Unclean {
     Forbidden,
-    /// `unclean.leader.election.enable`
+    /// The topic has `unclean.leader.election.enable=true`.
     Allowed,
-    /// An operator has asked for the election. Even a replica on an empty new disk may lead.
+    /// An operator has requested an unclean election. Even a replica on an empty new disk may lead.
     Requested,
 }
 
 #[derive(Clone, Copy)]
 pub struct Winner<'a> {
     pub candidate: Candidate<'a>,
-    /// The log contains that of an eligible replica which shows no sign of a rollback.
+    /// Whether the winner's log contains the log of an ISR or ELR member that shows no sign of a disk rollback.
     pub is_clean: bool,
 }
 
 impl<'a> LogComparison<'a> {
-    /// The eligible replicas that lack records which a newer log has committed.
+    /// The ISR or ELR members that lack committed records of a newer log, so their disks must have been rolled back.
     pub fn rolled_back(&self) -> Replicas {
         let eligible = self.candidates.iter().filter(|candidate| candidate.is_eligible);
         eligible.filter(|candidate| self.is_behind(candidate.log)).map(|candidate| candidate.broker).collect()
     }
 
-    /// The best of the eligible replicas that show no sign of a rollback.
+    /// The best ISR or ELR member that shows no sign of a disk rollback.
     pub fn trusted(&self) -> Option<Candidate<'a>> {
         self.best(|candidate| self.is_trusted(candidate))
     }
@@ -73,8 +73,9 @@ impl<'a> LogComparison<'a> {
         let may_lead = |candidate: &Candidate<'_>| {
             candidate.is_in_place || candidate.log.end.0 > 0 || unclean == Unclean::Requested || self.is_complete
         };
-        // A longer log that contains the trusted one wins, in case that was rolled back unnoticed. A log that diverges
-        // from it does not, even with a higher epoch: its leader may have written alone (figure 8 of Raft's paper).
+        // A longer log that contains the trusted one wins, in case the trusted one was rolled back unnoticed. A
+        // diverging log does not, even with a higher epoch, since its leader may never have replicated it (figure 8 of
+        // the Raft paper).
         let base = trusted.or_else(|| self.best_untrusted(may_lead))?;
         let candidate = self.best(|candidate| may_lead(candidate) && candidate.log.contains(base.log)).unwrap_or(base);
         Some(Winner { candidate, is_clean: trusted.is_some() })
@@ -84,19 +85,20 @@ impl<'a> LogComparison<'a> {
         candidate.is_eligible && candidate.is_in_place && !self.is_behind(candidate.log)
     }
 
-    /// An older log proves nothing: an unclean election may have given up what it had committed.
+    /// Whether a newer log has committed records that `log` lacks. Older logs are ignored, since an unclean election
+    /// may have discarded their records.
     fn is_behind(&self, log: &ReplicaLog) -> bool {
         self.candidates.iter().any(|other| other.log.position() > log.position() && other.log.has_committed_beyond(log))
     }
 
-    /// The newest log, unless the last leader has committed records that it lacks.
+    /// Picks the newest log, or the last leader's if that has committed records which the newest lacks.
     fn best_untrusted(&self, may_lead: impl Fn(&Candidate<'_>) -> bool) -> Option<Candidate<'a>> {
         let newest = self.candidates.iter().copied().filter(may_lead).min_by_key(|it| Reverse(it.log.position()))?;
         let last_leader = self.candidates.iter().copied().find(|candidate| Some(candidate.broker) == self.last_leader);
         Some(last_leader.filter(|leader| leader.log.has_committed_beyond(newest.log)).unwrap_or(newest))
     }
 
-    /// Among equal logs an eligible replica wins, and then the first of the assignment.
+    /// Picks the best log. Among equal logs, an ISR or ELR member wins, then the first in assignment order.
     fn best(&self, is_wanted: impl Fn(&Candidate<'a>) -> bool) -> Option<Candidate<'a>> {
         let rank =
             |it: &Candidate<'_>| Reverse((!it.log.is_damaged, it.log.position(), it.is_eligible, it.is_in_place));

@@ -1,5 +1,5 @@
-//! All decisions on existing partitions: who leads, who is in sync, which brokers have a replica, and in which
-//! directory. The rules are those of Kafka's `ReplicationControlManager`.
+//! All changes of existing partitions: leaders, ISRs, replica assignments and log directories. The rules are those of
+//! Kafka's `ReplicationControlManager`.
 
 mod alter_partition;
 mod change_builder;
@@ -27,13 +27,13 @@ pub use self::replica_log_reports::{LeaderlessPartitions, take_reports};
 use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
 use crate::decision::ImageDraft;
 
-/// Changes partitions one after the other, and writes the records into a draft.
+/// Applies changes to partitions one by one, and collects their records.
 struct PartitionUpdater<'m> {
     state: &'m ControllerState,
     rules: TopicRulesCache,
-    /// This broker leads nothing from now on, whatever the image still says of it.
+    /// A broker that must not be elected, even though the image still shows it as active.
     gone: Option<BrokerId>,
-    /// These replicas of the next partition are not elected, since a better one can be.
+    /// Replicas that are skipped in the next election, because a healthier one is available.
     passed_over: Replicas,
 }
 
@@ -42,8 +42,8 @@ impl<'m> PartitionUpdater<'m> {
         Self { state, rules: TopicRulesCache::default(), gone, passed_over: Replicas::new() }
     }
 
-    /// Makes the change that `want` asks for, with all that follows from it. Returns the record, which is in the draft
-    /// already, or `None` if nothing changes.
+    /// Applies the change that `want` describes, including any resulting election. Returns the record, which is already
+    /// added to `draft`, or `None` if nothing changes.
     fn change(
         &mut self,
         draft: &mut ImageDraft,
@@ -72,14 +72,13 @@ impl<'m> PartitionUpdater<'m> {
     }
 }
 
-/// Whether this broker's replica could lead: the broker serves, and so does the replica's directory.
+/// Whether this broker's replica could lead: the broker is active, and the replica's log directory is online.
 pub fn can_lead(image: &Image, partition: &Partition, broker: BrokerId) -> bool {
     let serves = image.brokers.find(broker).filter(|broker| broker.is_active());
     serves.is_some_and(|serves| partition.directory_of(broker).is_some_and(|directory| serves.has_online(directory)))
 }
 
-/// The directory of a new replica (`ClusterControlManager.defaultDir`). A broker with several directories chooses one
-/// itself.
+/// The log directory of a new replica (`ClusterControlManager.defaultDir`). A broker with several picks one itself.
 pub fn default_directory(image: &Image, broker: BrokerId) -> Uuid {
     match image.brokers.find(broker).map(|broker| &broker.directories[..]) {
         Some([]) => directory_id::MIGRATING,

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments changes which brokers have a replica of a partition. Old and new brokers are both
-//! replicas until the new ones are in sync. The rules and texts are those of Kafka's `ReplicationControlManager`.
+//! Handles AlterPartitionReassignments and ListPartitionReassignments. Old and new brokers are both replicas until the
+//! new ones are in the ISR. The rules and messages are those of Kafka's `ReplicationControlManager`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub fn reassign(
         ..Default::default()
     });
     let response = AlterPartitionReassignmentsResponse {
-        // Kafka answers an empty request before it reads the other fields.
+        // Kafka responds to an empty request with default values, before it reads the other fields.
         allow_replication_factor_change: may_change_factor || request.topics.is_empty(),
         error_message: request.topics.is_empty().then(String::new),
         responses: responses.collect(),
@@ -104,7 +104,7 @@ impl Reassigner<'_> {
         may_change_factor: bool,
     ) -> Result<(), ApiError> {
         check_assignment(self.updater.state, target, None)?;
-        // If a reassignment is under way, the number of replicas that it will lead to counts.
+        // During a reassignment, compare with the replication factor that it will result in.
         let present = partition.replicas.iter().filter(|broker| !partition.removing.contains(broker)).count();
         if !may_change_factor && target.len() != present {
             let text = format!("The replication factor is changed from {present} to {}", target.len());
@@ -119,7 +119,7 @@ impl Reassigner<'_> {
         let removing = without(&partition.replicas, &target);
         let mut adding = without(&target, &partition.replicas);
         if adding.is_empty() {
-            // Replicas that an earlier reassignment was adding are still wanted.
+            // Keep the replicas that an earlier reassignment was adding, if they are in the new target.
             adding = partition.adding.iter().copied().filter(|broker| target.contains(broker)).collect();
         }
         self.updater.change(&mut self.draft, id, |change, _| {
@@ -138,7 +138,7 @@ impl Reassigner<'_> {
         let replicas: Replicas = partition.replicas.iter().copied().filter(stays).collect();
         let isr: Replicas = partition.isr.iter().copied().filter(stays).collect();
         if isr.is_empty() {
-            // Only new replicas are in sync, so an old one would have to lead without being in sync.
+            // Only adding replicas are in the ISR, so reverting needs an unclean election.
             let rules = self.updater.rules.of(self.updater.state, (topic.id, index));
             let image = self.draft.image();
             let leads = replicas.iter().any(|broker| can_lead(image, partition, *broker));

@@ -1,5 +1,5 @@
-//! AssignReplicasToDirs: a broker says in which of its log directories a replica is. A replica in a directory that does not serve
-//! leaves the in-sync set. The rules are those of Kafka's `ReplicationControlManager.handleAssignReplicasToDirs`.
+//! Handles AssignReplicasToDirs, by which a broker reports the log directory of each replica. A replica in an offline
+//! directory leaves the ISR. The rules are those of Kafka's `ReplicationControlManager.handleAssignReplicasToDirs`.
 
 use metadata::PartitionId;
 use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;

@@ -1,6 +1,6 @@
-//! Collects what brokers report about their logs of partitions without a leader, and keeps the time that the controller
-//! waits for absent replicas. None of this is in the metadata log: brokers repeat their reports in every heartbeat, so a
-//! new controller has them at once. Those heartbeats also end the wait.
+//! Collects the brokers' reports on their logs of leaderless partitions, and tracks how long an election has waited for
+//! offline replicas. This state is in memory only: brokers repeat the reports in every heartbeat, so a new controller
+//! has them at once. Heartbeats also trigger the election when the wait is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,24 +14,24 @@ use super::{PartitionUpdater, can_lead};
 use crate::controller_state::ControllerState;
 use crate::decision::ImageDraft;
 
-/// The reports of all partitions that have no leader.
+/// The replica log reports of all partitions that have no leader.
 #[derive(Default)]
 pub struct LeaderlessPartitions(BTreeMap<PartitionId, Reports>);
 
 struct Reports {
     leader_epoch: LeaderEpoch,
-    /// Each log with the epoch of the broker's registration that has reported it.
+    /// Each broker's reported log, with the broker epoch of the report.
     logs: BTreeMap<BrokerId, (i64, Option<ReplicaLog>)>,
     first_reported_at: Instant,
-    /// When a replica first reported that may lead once the wait is over.
+    /// When the wait for offline replicas began, which is when an electable replica first reported.
     waits_since: Option<Instant>,
-    /// When the operator was last told why the partition has no leader.
+    /// When the reason for the missing leader was last logged.
     warned_at: Option<Instant>,
 }
 
 impl LeaderlessPartitions {
-    /// What there is to compare. `None` if a running replica cannot be asked, because its broker is Kafka or an older
-    /// release: then Kafka's rule elects.
+    /// Gathers the replicas' logs for an election. Returns `None` if a live replica is on a Kafka broker or an older
+    /// release, which sends no reports; Kafka's election rule applies then.
     pub(super) fn comparison<'a>(
         &'a self,
         state: &ControllerState,
@@ -56,14 +56,14 @@ impl LeaderlessPartitions {
             let Some(log) = report.and_then(Option::as_ref).filter(|log| broker.has_online(log.directory)) else {
                 continue;
             };
-            // Without the ELR feature the last member of the ISR stays in it, whatever it has lost.
+            // Without ELR, the last ISR member stays in the ISR even if it has lost records.
             let is_in_isr = partition.isr.contains(&broker.id) && (log.kept_running || !broker.has_lost_records);
             let is_eligible = is_in_isr || partition.isr.is_empty() && partition.elr.contains(&broker.id);
             let is_in_place = log.kept_running || can_lead(image, partition, broker.id);
             candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place });
         }
         let last_leader = partition.last_known_elr.first().or(partition.isr.first()).copied();
-        // `ottla quorum recover` names no last leader. Its operator has said already that disks are gone for good.
+        // After `ottla quorum recover` there is no last leader, and the operator has given up on missing disks.
         let are_in_place = last_leader.is_none() || candidates.iter().all(|candidate| candidate.is_in_place);
         let wait = state.options.times.election_wait;
         Some(LogComparison {
@@ -87,7 +87,7 @@ fn is_leaderless_in(image: &Image, id: PartitionId, epoch: LeaderEpoch) -> bool 
     image.topics.partition(id).is_some_and(|partition| partition.leader.is_none() && partition.leader_epoch == epoch)
 }
 
-/// Keeps the reports of a heartbeat, and elects the leaders that they allow.
+/// Stores the log reports of a heartbeat, and elects leaders where the reports allow it.
 pub fn take_reports(
     state: &ControllerState,
     draft: &mut ImageDraft,
@@ -110,7 +110,7 @@ pub fn take_reports(
     wait_for_absent_replicas(state, draft.image(), &reported);
 }
 
-/// Begins the wait for partitions that still have no leader, and tells the operator what they wait for.
+/// Starts the election wait for partitions that still have no leader, and logs which brokers they wait for.
 fn wait_for_absent_replicas(state: &ControllerState, image: &Image, reported: &[PartitionId]) {
     let mut leaderless = state.leaderless.borrow_mut();
     let (mut waiting, mut blocked) = (Warning::default(), Warning::default());
@@ -128,7 +128,7 @@ fn wait_for_absent_replicas(state: &ControllerState, image: &Image, reported: &[
         if has_trusted != reports.waits_since.is_some() {
             (reports.waits_since, reports.warned_at) = (has_trusted.then_some(state.now), None);
         }
-        // The first broker that is back is often not eligible, and the others follow within moments.
+        // Delay the warning: the first broker to return is often not eligible, and the others follow within moments.
         let is_early = !has_trusted && state.now < reports.first_reported_at + state.options.times.election_wait;
         if !is_undecided && !is_early && reports.warned_at.is_none_or(|at| at + WARNING_INTERVAL <= state.now) {
             reports.warned_at = Some(state.now);
@@ -157,7 +157,7 @@ fn wait_for_absent_replicas(state: &ControllerState, image: &Image, reported: &[
 
 const WARNING_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// One line of the log stands for all partitions of a heartbeat.
+/// Aggregates the partitions of one heartbeat into a single log message.
 #[derive(Default)]
 struct Warning {
     first: Option<PartitionId>,

@@ -1,4 +1,4 @@
-//! What the controller makes of a broker during and after its controlled shutdown.
+//! Tests of replica placement and broker sessions during and after a controlled shutdown.
 
 use protocol::ErrorCode;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
@@ -30,7 +30,7 @@ fn create_with_three_replicas(world: &mut TestController, name: &str) -> i16 {
     world.execute(topics::create(&world.state, &request, &MutationQuota::default())).topics[0].error_code
 }
 
-/// Three brokers, of which one has led a partition and has begun its controlled shutdown.
+/// Builds three brokers, one of which has led a partition and has begun its controlled shutdown.
 fn during_a_shutdown() -> TestController {
     let mut world = TestController::new();
     for broker in (1..=3).map(BrokerId) {

@@ -1,4 +1,4 @@
-//! What must be true of every partition after every decision.
+//! The invariants that every partition must satisfy after every controller operation.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use record::BrokerId;
 use crate::controller_state::ControllerState;
 use crate::partitions::can_lead;
 
-/// Compares the state after a decision with the one before it.
+/// Checks all partitions, given the image from before the operation.
 pub fn check(state: &ControllerState, before: &Image) {
     for topic in state.image.topics.iter() {
         for (index, partition) in topic.partitions.iter() {
@@ -30,7 +30,7 @@ fn check_one(state: &ControllerState, id: PartitionId, partition: &Partition, be
     }
     assert!(all(&partition.isr, &|broker| !partition.elr.contains(broker)), "in sync and eligible: {}", context());
     assert_eq!(partition.directories.len(), partition.replicas.len(), "{}", context());
-    // If no other replica is eligible, the in-sync set keeps its last member, even if that broker is not active.
+    // Without ELR, the ISR keeps its last member even if that broker is not active.
     let is_last = partition.isr.len() == 1 && partition.leader.is_none();
     assert!(is_last || all(&partition.isr, &|broker| image.brokers.is_active(*broker)), "not there: {}", context());
     match partition.leader {

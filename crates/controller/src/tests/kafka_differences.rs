@@ -1,4 +1,4 @@
-//! Finds where this controller decides otherwise than Kafka's, and knows which differences are on purpose.
+//! Finds the differences between this controller's results and Kafka's, and lists those that are intended.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -9,61 +9,60 @@ use record::BrokerId;
 
 use crate::controller_state::ELIGIBLE_LEADER_REPLICAS;
 
-/// A partition before a decision, after ours, and after Kafka's.
+/// A partition before an operation, after our controller ran it, and after Kafka's ran it.
 struct Outcomes {
     before: Partition,
     ours: Partition,
     theirs: Partition,
     is_elr_enabled: bool,
-    /// How many replicas the first partition of the topic has, before and after.
+    /// The replica count of the topic's first partition, before and after the operation.
     of_first: [usize; 2],
 }
 
-/// The name of a request or a task, or `*` for all, and a test for outcomes that may differ there.
+/// An intended difference: the name of a request or task (`*` for all), and a predicate that recognizes it.
 type Difference = (&'static str, fn(&Outcomes) -> bool);
 
-/// The differences that are on purpose.
+/// The known, intended differences from Kafka.
 const INTENDED: &[Difference] = &[
-    // With the feature switched off, Kafka forgets who may lead a partition that has no leader just then.
+    // With ELR disabled, Kafka drops the ELR of a leaderless partition, whereas we keep it.
     ("*", |Outcomes { ours, theirs, is_elr_enabled, .. }| {
         let epoch = ours.partition_epoch;
         !is_elr_enabled && *ours == Partition { elr: ours.elr.clone(), partition_epoch: epoch, ..theirs.clone() }
     }),
-    // Kafka derives the minimum of every in-sync set from the topic's first partition, also where another one has more
-    // replicas. The leader of that one does not.
+    // Kafka caps min ISR by the replica count of the topic's first partition, even for a partition with more replicas.
+    // That partition's leader does not.
     ("*", |Outcomes { ours, theirs, of_first, .. }| {
         let has_more = of_first.iter().any(|replicas| *replicas < ours.replicas.len());
         let (elr, partition_epoch) = (ours.elr.clone(), ours.partition_epoch);
         has_more && *ours == Partition { elr, partition_epoch, ..theirs.clone() }
     }),
-    // If two things happen to a partition at once, Kafka writes two records, and the second one ignores the first.
+    // If two changes hit a partition at once, Kafka writes two records, and the second ignores the first.
     ("*", |Outcomes { ours, theirs, .. }| {
         let (leader_epoch, partition_epoch) = (ours.leader_epoch, ours.partition_epoch);
         *ours == Partition { leader_epoch, partition_epoch, ..theirs.clone() }
             && partition_epoch < theirs.partition_epoch
     }),
-    // Kafka also looks at partitions that the decision does not concern, and may complete their reassignments.
+    // Kafka also visits partitions that the operation does not affect, and may complete their reassignments.
     ("*", |Outcomes { before, ours, theirs, .. }| {
         ours == before && before.is_reassigning() && !theirs.is_reassigning()
     }),
-    // When a partition without a leader loses a replica, Kafka notes "no broker" as its last leader.
+    // When a leaderless partition loses a replica, Kafka records -1 as its last known leader.
     ("*", |Outcomes { ours, theirs, .. }| {
         theirs.last_known_elr[..] == [BrokerId::NONE]
             && *ours == Partition { last_known_elr: ours.last_known_elr.clone(), ..theirs.clone() }
     }),
-    // When the replica of a partition without a leader is in a serving directory again, Kafka elects no leader until
-    // some broker comes back.
+    // When an offline partition's replica moves to an online directory, Kafka elects only once a broker is unfenced.
     ("AssignReplicasToDirsRequest", |Outcomes { ours, theirs, .. }| {
         ours.leader.is_some() && theirs.leader.is_none() && ours.directories == theirs.directories
     }),
-    // Kafka writes two records here. The first may elect the replica that is lost, or complete a reassignment with it,
-    // and the second one ignores that.
+    // Kafka writes two records here. The first may elect the lost replica or complete a reassignment with it, and the
+    // second ignores that.
     ("AssignReplicasToDirsRequest", |Outcomes { before, theirs, .. }| {
         let leads_from = theirs.leader.and_then(|leader| theirs.directory_of(leader));
         before.is_reassigning() || leads_from == Some(directory_id::LOST)
     }),
-    // If a second reassignment no longer wants a replica that the first one adds, Kafka still waits for it, and the
-    // reassignment never ends. Kafka also overlooks that a replica to be removed is wanted again.
+    // If a second reassignment drops a replica that the first was adding, Kafka still waits for it, and never
+    // completes. Kafka also misses that a removing replica is in the target again.
     ("AlterPartitionReassignmentsRequest", |Outcomes { before, ours, theirs, .. }| {
         let is_wanted_again = |broker: &BrokerId| !ours.removing.contains(broker) && ours.replicas.contains(broker);
         theirs.adding.iter().any(|broker| !ours.adding.contains(broker)) || before.removing.iter().any(is_wanted_again)
@@ -73,11 +72,11 @@ const INTENDED: &[Difference] = &[
 #[derive(Default)]
 pub struct Differences {
     pub found: Vec<String>,
-    /// Whether there were differences on purpose. The answers differ then, too.
+    /// Whether an intended difference was found. The responses may then differ too.
     pub has_intended: bool,
 }
 
-/// Compares the partitions and brokers that Kafka's records would lead to with those that this controller has.
+/// Compares the partitions and brokers that Kafka's records would produce with those in our image.
 pub fn of_records(name: &str, theirs: &[MetadataRecord], before: &Image, ours: &Image) -> Differences {
     let mut differences = Differences::default();
     let is_elr_enabled = before.features.level(ELIGIBLE_LEADER_REPLICAS).is_some();
@@ -114,8 +113,8 @@ pub fn of_records(name: &str, theirs: &[MetadataRecord], before: &Image, ours: &
     differences
 }
 
-/// Sorts the eligible replicas, which Kafka keeps in the order of a hash set. Drops brokers that have no replica any
-/// more, which Kafka leaves there. Kafka has no lossy epoch.
+/// Normalizes a partition: sorts the ELR, which Kafka keeps in hash set order, drops former replicas that Kafka leaves
+/// in it, and clears `lossy_epoch`, which Kafka lacks.
 fn sorted(partition: &Partition) -> Partition {
     let mut partition = partition.clone();
     partition.elr.retain(|broker| partition.replicas.contains(broker));
@@ -145,8 +144,7 @@ fn brief(partition: &Partition) -> String {
     text
 }
 
-/// Returns the lines that only one of the texts has. Their order does not count, since Kafka lists much in the order of
-/// hash maps.
+/// Returns the lines that only one of the texts has, ignoring their order, which in Kafka comes from hash maps.
 pub fn of_text(ours: &str, theirs: &str) -> Option<String> {
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();

@@ -1,8 +1,8 @@
-//! Kafka's own controller classes judge the controller: they read every record that it writes, and say what they would
-//! decide on each request. `tests/kafka/Judge.java` runs them.
+//! Runs Kafka's controller classes as a test oracle, through `tests/kafka/Judge.java`. They replay every record that we
+//! write, and report how they would handle each request.
 //!
-//! Needs a JDK, and Maven where Kafka's jars are not in `target/cache` yet. Without them the test prints `not run: reason`, and
-//! fails if `OTTLA_TEST_COMPLETE` is 1.
+//! This needs a JDK, and Maven if Kafka's jars are not in `target/cache` yet. Without them the test prints `not run:
+//! reason`, and fails if `OTTLA_TEST_COMPLETE` is 1.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufReader, BufWriter, Read, Write};
@@ -22,18 +22,18 @@ pub struct Kafka {
     java: Child,
     requests: BufWriter<ChildStdin>,
     responses: BufReader<ChildStdout>,
-    /// The offset of the next record.
+    /// The offset of the next record to replay in Kafka.
     next_offset: Offset,
     decided: Option<KafkaDecision>,
-    /// How often each kind of request was answered alike, by the name of the code.
+    /// How many results were compared, by request and error code.
     alike: BTreeMap<String, usize>,
     differences: Vec<String>,
     failures: usize,
-    /// Whether Kafka has stumbled in the present cluster.
+    /// Whether Kafka has thrown an unexpected exception in the current scenario.
     has_failed: bool,
 }
 
-/// What Kafka would answer and write.
+/// The response and the records that Kafka's controller produced.
 #[derive(Debug)]
 struct KafkaDecision {
     code: i16,
@@ -74,7 +74,7 @@ pub fn start() -> Option<Kafka> {
     })
 }
 
-/// Compiles the judge, whose class must be in Kafka's own package, and returns its folder.
+/// Compiles `Judge.java`, which must be in Kafka's own package, and returns the directory of its classes.
 fn compile(jars: &Path) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let classes = root.join("../../target/tmp/controller-judge");
@@ -89,7 +89,7 @@ fn compile(jars: &Path) -> PathBuf {
 }
 
 impl Kafka {
-    /// Begins a new cluster with its first records.
+    /// Starts a new cluster in Kafka with these bootstrap records.
     pub fn begin(&mut self, state: &ControllerState, records: &[Bytes]) {
         self.next_offset = Offset(state.next_offset.value() - records.len() as i64);
         self.has_failed = false;
@@ -112,7 +112,7 @@ impl Kafka {
         self.send(&state.next_offset.value().to_be_bytes());
     }
 
-    /// Has Kafka read these records. Its process ends if one of them does not fit.
+    /// Replays records in Kafka's controller, and asserts that it accepts them.
     pub fn replay(&mut self, records: &[Bytes]) {
         self.send(b"R");
         self.send(&self.next_offset.value().to_be_bytes());
@@ -137,7 +137,7 @@ impl Kafka {
         self.read_decision();
     }
 
-    /// Asks Kafka for a periodic task. `id` is the broker that the task is about, if any.
+    /// Runs a periodic task in Kafka's controller. `id` is the broker that the task concerns, if any.
     pub fn request_task(&mut self, state: &ControllerState, name: &str, id: Option<BrokerId>) {
         self.send(b"F");
         self.send_place(state);
@@ -156,26 +156,26 @@ impl Kafka {
         self.decided = Some(KafkaDecision { code, response, records });
     }
 
-    /// Compares this controller's decision with the one that Kafka was asked for.
+    /// Compares our result with Kafka's result for the same request.
     pub fn compare<Q: Request>(&mut self, ours: OurDecision<'_, Q>) {
         let OurDecision { request, response, code, before, after } = ours;
         let decided = self.decided.take().expect("it was asked");
         let named = |code: i16| ErrorCode::from_code(code).map_or("?", ErrorCode::name);
         if decided.code == ErrorCode::UnknownServerError.code() {
-            // Kafka 4.4 does not take a topic out of its index of directories if nobody was in sync with it when it was deleted,
-            // and stumbles over that once the directory fails.
+            // Kafka 4.4 leaves a deleted topic in its directory index if no replica was in the ISR, and throws when
+            // that directory fails.
             self.failures += 1;
             self.has_failed = true;
         }
         if self.has_failed {
-            return; // Kafka's state beside its records is wrong from now on.
+            return; // Kafka's in-memory state is inconsistent from now on.
         }
         let Differences { mut found, has_intended } =
             kafka_differences::of_records(Q::NAME, &decided.records, before, &after.image);
         if code != decided.code {
             found.push(format!("{} and not {}", named(code), named(decided.code)));
         } else if Q::NAME == "ElectLeadersRequest" && before.features.level(ELIGIBLE_LEADER_REPLICAS).is_none() {
-            // Kafka answers that it has elected a leader where it has only forgotten the eligible replicas.
+            // Kafka reports a successful election where it has only cleared the ELR.
         } else if code == 0 && !has_intended {
             let theirs = Q::Response::decode(*Q::Response::VERSIONS.end(), &decided.response).expect("Kafka wrote it");
             found.extend(kafka_differences::of_text(&format!("{response:#?}"), &format!("{theirs:#?}")));
@@ -209,7 +209,7 @@ impl Kafka {
         assert_eq!((only(&ours, &theirs), only(&theirs, &ours)), (Vec::new(), Vec::new()));
     }
 
-    /// Asserts that there were no differences. Returns how often both decided alike, by request and error code.
+    /// Asserts that there were no differences. Returns the number of comparisons, by request and error code.
     pub fn finish(mut self) -> BTreeMap<String, usize> {
         drop(self.requests);
         assert!(self.java.wait().expect("java ends").success());
@@ -221,8 +221,8 @@ impl Kafka {
     }
 }
 
-/// Kafka keeps features, endpoints and eligible replicas in the order of hash maps. While the feature is off, its
-/// snapshots have no eligible replicas. They never have Ottla's own tagged fields.
+/// Formats a record for comparison. Kafka keeps features, endpoints and the ELR in hash map order, omits the ELR from
+/// snapshots while it is disabled, and drops Ottla's tagged fields.
 fn shown(mut record: MetadataRecord, is_elr_enabled: bool) -> String {
     match &mut record {
         MetadataRecord::FeatureLevel(record) => record.unknown_tagged_fields.clear(),

@@ -1,5 +1,5 @@
-//! Random sequences of decisions, without a log and without time. They are held against invariants, and against Apache
-//! Kafka's own classes.
+//! Unit tests that run controller operations without a log or a real clock, and check them against invariants and
+//! against Apache Kafka's classes.
 
 mod controlled_shutdown;
 mod invariants;

@@ -1,4 +1,4 @@
-//! Random lives of a cluster: brokers come, go and lie, leaders report, operators move things.
+//! Randomized cluster scenarios: brokers register and fail, leaders change ISRs, and operators reassign partitions.
 
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ impl Scenario<'_> {
         Some((name, (topic.id, index), (**partition).clone()))
     }
 
-    /// Carries out a decision that Kafka is not asked for. It only reads the records.
+    /// Runs an operation on our controller only. Kafka just replays its records.
     fn execute<A>(&mut self, decide: impl Fn(&ControllerState) -> Decision<A>) -> A {
         let before = self.world.state.image.clone();
         let response = self.world.execute(decide(&self.world.state));
@@ -101,7 +101,7 @@ impl Scenario<'_> {
         response
     }
 
-    /// Carries out a periodic task in this controller and in Kafka's.
+    /// Runs a periodic task in this controller and in Kafka's.
     fn task<A>(
         &mut self,
         name: &'static str,
@@ -146,7 +146,7 @@ impl Scenario<'_> {
             self.incarnations += 1;
         }
         let mut request = registration(broker, self.incarnations, previous);
-        // Only a new process can have fewer directories: one that registers again repeats its request.
+        // Only a new incarnation can have fewer log directories; the same process repeats its earlier request.
         if self.one_in(4) && known.is_none_or(|known| known.incarnation != request.incarnation_id) {
             request.log_dirs.truncate(1);
         }
@@ -163,7 +163,7 @@ impl Scenario<'_> {
         request.want_fence = self.one_in(12);
         request.want_shut_down = self.one_in(6);
         if self.world.state.image.brokers.find(broker).is_some_and(|known| known.in_controlled_shutdown) {
-            // A broker that shuts down cannot change its mind. It has to start anew.
+            // A broker cannot cancel its controlled shutdown, only restart.
             (request.want_fence, request.want_shut_down) = (false, true);
         }
         if self.one_in(8) {
@@ -182,7 +182,7 @@ impl Scenario<'_> {
         let (epoch, now) = (request.broker_epoch, self.world.state.now);
         self.world.state.sessions.on_heartbeat(broker, epoch, &self.world.state.image, now);
         if self.send(&request, brokers::heartbeat, |response| response.error_code).should_shut_down {
-            // On purpose the session of a broker that may stop ends at once. Kafka's would last, so it is ended there too.
+            // Unlike Kafka, we end the session as soon as a broker may shut down, so end it in Kafka too.
             assert!(!self.world.state.sessions.is_live(broker, epoch, now));
             self.task("fence", Some(broker), |state| brokers::suspect(state, broker, epoch));
         }

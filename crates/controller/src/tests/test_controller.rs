@@ -1,4 +1,4 @@
-//! A controller whose log commits at once. Every record is read back from its bytes, strictly.
+//! A test controller whose records are committed at once, after a check that they can be encoded and replayed.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ use crate::decision::Decision;
 pub struct TestController {
     pub state: ControllerState,
     pub loader: Loader,
-    /// The values of the records of the last decision.
+    /// The encoded records of the last operation.
     pub written: Vec<Bytes>,
 }
 
 impl TestController {
-    /// A fresh cluster with its first records.
+    /// Creates a cluster that has only its bootstrap records.
     pub fn new() -> Self {
         let mut world = Self { state: state(Image::default()), loader: Loader::default(), written: Vec::new() };
         let draft = activation_records(&world.state, false);
@@ -59,7 +59,7 @@ impl TestController {
         self.state.now = self.state.now + time;
     }
 
-    /// Asserts that the image that was read back equals the one that decisions are made on.
+    /// Asserts that the image replayed from the encoded records equals the controller's own image.
     pub fn check_read_back(&self) {
         let records = |image: &Image| metadata::batches(image.clone()).flatten().collect::<Vec<Bytes>>();
         assert_eq!(records(&self.state.image), records(self.loader.image()));
@@ -108,7 +108,7 @@ pub fn registration(broker: BrokerId, incarnation: u64, previous_broker_epoch: i
     }
 }
 
-/// The heartbeat of a broker that has read the whole log and wants to serve.
+/// The heartbeat of a broker that has caught up with the metadata log and wants to be unfenced.
 pub fn heartbeat(world: &TestController, broker: BrokerId) -> BrokerHeartbeatRequest {
     BrokerHeartbeatRequest {
         broker_id: broker.value(),

@@ -1,4 +1,4 @@
-//! CreatePartitions adds partitions to a topic. A topic never shrinks.
+//! Handles CreatePartitions, which adds partitions to a topic.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! CreateTopics. Brokers also send it when a client uses a topic that does not exist.
+//! Handles CreateTopics, which brokers also send to auto-create topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,7 +86,7 @@ pub fn create(
     Decision { draft, response: CreateTopicsResponse { topics, ..Default::default() }, note: None }
 }
 
-/// Bounds the work before it is begun (`validateTotalNumberOfPartitions`).
+/// The number of partitions that a topic would get, for the limit per request (`validateTotalNumberOfPartitions`).
 fn wanted_partitions(state: &ControllerState, topic: &CreatableTopic) -> usize {
     match (topic.assignments.len(), topic.num_partitions) {
         (0, -1) => state.options.defaults.partitions.max(0) as usize,
@@ -155,7 +155,7 @@ fn create_one(
     Ok((records, result))
 }
 
-/// Replicas as the request names them.
+/// Validates and returns the request's manual replica assignment.
 fn manual(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
     let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
     if topic.replication_factor != -1 {
@@ -186,7 +186,7 @@ fn manual(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
     Ok(sorted.into_iter().map(|assignment| assigned(&assignment.broker_ids)).collect())
 }
 
-/// Replicas as the controller places them.
+/// Computes the replica assignment for a topic without a manual one.
 fn placed(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replicas>, ApiError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(ApiError::new(
@@ -210,7 +210,7 @@ fn placed(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
     })
 }
 
-/// The error for a partition of which no replica can lead.
+/// The error for a new partition that has no replica on an active broker.
 fn unavailable(topic: &CreatableTopic, index: usize, factor: usize) -> ApiError {
     match topic.assignments.is_empty() {
         true => ApiError::new(

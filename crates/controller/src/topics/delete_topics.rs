@@ -1,4 +1,4 @@
-//! DeleteTopics. Names and ids may be mixed in one request. Repeated ones are refused.
+//! Handles DeleteTopics. A request may mix names and ids, and duplicates are rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::controller_state::ControllerState;
 use crate::decision::{Decision, ImageDraft, too_many_records};
 use crate::mutation_quota::MutationQuota;
 
-/// Turns the names of a request before version 6 into the form that version 6 has for names and ids.
+/// Converts the topic names of a request before version 6 to the layout of version 6.
 pub fn delete_by_name(names: impl IntoIterator<Item = String>) -> Vec<DeleteTopicState> {
     names.into_iter().map(|name| DeleteTopicState { name: Some(name), ..Default::default() }).collect()
 }
@@ -109,7 +109,7 @@ fn remove(state: &ControllerState, draft: &mut ImageDraft, id: TopicId, name: &s
     Ok(())
 }
 
-/// Values that a request has once, and values that it repeats.
+/// Separates the values that appear once in a request from those that are repeated.
 struct Duplicates<T> {
     single: BTreeSet<T>,
     repeated: BTreeSet<T>,

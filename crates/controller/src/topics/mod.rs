@@ -1,5 +1,4 @@
-//! Creating, growing and deleting topics, by the rules and with the words of Kafka's `ControllerApis` and
-//! `ReplicationControlManager`.
+//! Creates, deletes and extends topics, like Kafka's `ControllerApis` and `ReplicationControlManager`.
 
 mod create_partitions;
 mod create_topics;
@@ -17,7 +16,7 @@ use crate::api_error::ApiError;
 use crate::controller_state::ControllerState;
 use crate::partitions::default_directory;
 
-/// The first record of a partition. The first of its replicas that can lead does. `None` if no replica can.
+/// Builds the record of a new partition, led by its first active replica. Returns `None` if no replica is active.
 fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas: Replicas) -> Option<PartitionRecord> {
     let image = &state.image;
     let isr: Replicas = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
@@ -31,7 +30,7 @@ fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas
     Some(partition.to_record(topic, index as i32, image.metadata_version()))
 }
 
-/// `validateManualPartitionAssignment`
+/// Validates a manual replica assignment, like Kafka's `validateManualPartitionAssignment`.
 pub fn check_assignment(
     state: &ControllerState,
     brokers: &[i32],

@@ -1,5 +1,5 @@
-//! Starts controllers for tests, and speaks to them as brokers do.
-#![allow(dead_code)] // Each test uses a part.
+//! Test helpers that start controllers and send them brokers' requests.
+#![allow(dead_code)] // Not every test uses every helper.
 
 mod quorum;
 
@@ -43,7 +43,7 @@ pub fn options(partitions: i32) -> ControllerOptions {
             ("transaction.version", 0..=2),
         ],
         bootstrap_records: Vec::new(),
-        // Nobody sends heartbeats, unless a test does.
+        // Make sessions practically endless, since tests send no regular heartbeats.
         times: ControllerTimeouts { session_max: Duration::from_secs(1 << 20), ..ControllerTimeouts::default() },
         tokens: TokenOptions::default(),
         snapshots: SnapshotPolicy { after_bytes: 64 * 1024, after: None },
@@ -53,7 +53,7 @@ pub fn options(partitions: i32) -> ControllerOptions {
 
 pub type Updates = Arc<Mutex<Vec<Update>>>;
 
-/// Starts a controller. It leads only if the quorum says so.
+/// Starts a controller, which stays inactive until the test elects it.
 pub fn follow(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (ControllerHandle, Updates) {
     let (log, events) = quorum.join(env, options.node_id);
     let updates = Updates::default();
@@ -62,13 +62,13 @@ pub fn follow(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (Contro
     (controller::start(env, log, events, options, on_update), updates)
 }
 
-/// Starts the controller of a node that is alone, and its broker.
+/// Starts the controller of a single-node cluster, and registers and unfences its broker.
 pub async fn start(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (ControllerHandle, Updates) {
     let (handle, updates) = follow(env, quorum, options);
     quorum.elect(NODE, Uncommitted::Lost);
     let mut incarnation = [0; 16];
     env.rng.fill(&mut incarnation);
-    // The machine is the same, so the old process is surely gone.
+    // The broker restarts on the same host, so its old process has certainly ended.
     let response = handle.register_broker(registration(NODE, incarnation, -1), OldProcess::Dead).await;
     let epoch = response.broker_epoch;
     assert!(!heartbeat(&handle, NODE, epoch).await.is_fenced);
@@ -120,7 +120,7 @@ pub async fn register(handle: &ControllerHandle, broker: BrokerId, incarnation: 
     response.broker_epoch
 }
 
-/// Sends the heartbeat of a broker that has read the whole log and wants to serve.
+/// Sends the heartbeat of a broker that has caught up with the metadata log and wants to be unfenced.
 pub async fn heartbeat(handle: &ControllerHandle, broker: BrokerId, broker_epoch: i64) -> BrokerHeartbeatResponse {
     let request = BrokerHeartbeatRequest {
         broker_id: broker.value(),

@@ -1,4 +1,4 @@
-//! A quorum in memory. Its committed records outlive every node. The test says who leads, and whether anything is committed.
+//! An in-memory KRaft quorum whose committed records survive restarts. Tests pick the leader, and can pause commits.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub struct Quorum(Arc<Mutex<QuorumState>>);
 
 #[derive(Default)]
 struct QuorumState {
-    /// The records of each batch, and where it ends.
+    /// The end offset and the records of each batch.
     log: Vec<(OffsetAndEpoch, Vec<Bytes>)>,
     /// The number of committed batches.
     committed: usize,
@@ -31,7 +31,7 @@ struct QuorumState {
     is_paused: bool,
 }
 
-/// What becomes of proposals that were not committed when their leader went.
+/// What happens to uncommitted proposals when the leader changes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Uncommitted {
     Kept,
@@ -43,7 +43,7 @@ impl Quorum {
         self.0.lock().unwrap()
     }
 
-    /// A node joins, or comes back. It gets all committed batches.
+    /// Connects a new or restarted node, which receives the snapshot and all committed batches.
     pub fn join(&self, env: &Env, node: BrokerId) -> (Arc<dyn MetadataLog>, Box<dyn Events>) {
         let (events, receiver) = mpsc::unbounded_channel();
         let mut state = self.state();
@@ -61,7 +61,7 @@ impl Quorum {
         (Arc::new(Node { quorum: self.clone(), env: env.clone(), id: node }), Box::new(Receiver(receiver)))
     }
 
-    /// Makes a node lead in a new epoch.
+    /// Makes a node the leader in a new epoch.
     pub fn elect(&self, node: BrokerId, uncommitted: Uncommitted) {
         let mut state = self.state();
         let epoch = LeaderEpoch(state.epoch);
@@ -74,26 +74,26 @@ impl Quorum {
         }
         state.epoch += 1;
         state.leader = Some(node);
-        // The first batch of a leader is the quorum's own.
+        // A new leader first appends a control batch.
         state.append(Vec::new());
         state.commit_all();
         let epoch = LeaderEpoch(state.epoch);
         state.notify(node, Event::Leading { epoch });
     }
 
-    /// Holds up all commits, or lets them go on.
+    /// Pauses or resumes all commits.
     pub fn pause_commits(&self, is_paused: bool) {
         let mut state = self.state();
         state.is_paused = is_paused;
         state.commit_all();
     }
 
-    /// The quorum writes a record of its own, which takes an offset.
+    /// Appends a Raft control record, which takes an offset.
     pub fn write_own_record(&self) {
         self.state().append(Vec::new());
     }
 
-    /// Ends the log of this node, as if it had failed for good.
+    /// Simulates a fatal failure of this node's metadata log.
     pub fn fail(&self, node: BrokerId) {
         let mut state = self.state();
         state.listeners.remove(&node);
@@ -125,7 +125,7 @@ impl QuorumState {
         self.log.last().map_or(Offset::ZERO, |(end, _)| end.offset)
     }
 
-    /// Appends a batch. A batch without records is the quorum's own, and takes one offset.
+    /// Appends a batch. One without records stands for a control batch, and takes one offset.
     fn append(&mut self, records: Vec<Bytes>) {
         let offset = self.end() + records.len().max(1) as i64;
         self.log.push((OffsetAndEpoch { offset, epoch: LeaderEpoch(self.epoch) }, records));
@@ -154,7 +154,7 @@ impl Events for Receiver {
     }
 }
 
-/// The quorum as one of its nodes sees it.
+/// One node's view of the quorum.
 struct Node {
     quorum: Quorum,
     env: Env,
@@ -194,7 +194,7 @@ impl MetadataLog for Node {
         }
         state.append(records);
         let (env, quorum) = (self.env.clone(), self.quorum.clone());
-        // Each batch makes one call to the disk, so that the power can fail in it.
+        // Each batch makes one disk operation, so that the simulated power loss can hit it.
         let path = format!("/{}-{}", epoch.value(), expected.value());
         let commit = async move {
             env.clock.sleep_until(env.clock.now() + COMMIT).await;

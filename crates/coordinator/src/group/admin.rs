@@ -1,5 +1,5 @@
-//! Answers DescribeGroups, ListGroups and DeleteGroups, which operators send. Groups of all kinds are listed and
-//! deleted; consumer groups, share groups and streams groups are described by requests of their own.
+//! Handles DescribeGroups, ListGroups and DeleteGroups. Groups of all types are listed and deleted here; consumer,
+//! share and streams groups have describe requests of their own.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ use protocol::list_groups_response::{ListGroupsResponse, ListedGroup};
 use super::classic::ClassicState;
 use super::{Caller, GroupRecord, GroupResponse, Groups, StreamsGroup};
 
-/// From this version on DescribeGroups answers an unknown group with an error and a message.
+/// From this version on, DescribeGroups returns an error and a message for an unknown group.
 const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
 const CLASSIC: &str = "classic";
-/// The type of consumer groups, and the protocol type of all groups whose members consume topics.
+/// The group type of consumer groups, and the protocol type of all groups whose members consume topics.
 const CONSUMER: &str = "consumer";
 const STREAMS: &str = "streams";
 
@@ -55,7 +55,7 @@ impl<T> Groups<T> {
                 ..Default::default()
             };
         };
-        // Only a stable group has settled on a protocol.
+        // The protocol is reported only while the group is in the Stable state.
         let protocol = group.protocol_name.as_deref().filter(|_| group.state == ClassicState::Stable);
         let members = group.members.values().map(|member| DescribedGroupMember {
             member_id: member.id.to_string(),
@@ -76,7 +76,7 @@ impl<T> Groups<T> {
         }
     }
 
-    /// States and types match in upper and lower case. An unknown type matches no group.
+    /// Handles ListGroups. The state and type filters ignore case, and an unknown type matches no group.
     pub(super) fn list(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
         let states: BTreeSet<String> = request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect();
         let is_type_asked = |group: &ListedGroup| {
@@ -101,7 +101,7 @@ impl<T> Groups<T> {
             group_type: CONSUMER.to_owned(),
             ..Default::default()
         });
-        // Kafka compares streams groups by other names, such as `not_ready`.
+        // Kafka matches the states of streams groups by different names, such as `not_ready`.
         let is_in_states = |group: &StreamsGroup| states.is_empty() || states.contains(group.state().name_in_filters());
         let streams =
             self.streams.iter().filter(|(_, group)| is_in_states(group)).map(|(group_id, group)| ListedGroup {
@@ -132,7 +132,7 @@ impl<T> Groups<T> {
         step.respond(handle, GroupResponse::DeleteGroups(results));
     }
 
-    /// Deletes the records of a group that has no members.
+    /// Writes the tombstones of a group that has no members.
     pub(super) fn delete_group(&self, group_id: &str, step: &mut Step<Self>) {
         let records = match (self.consumers.get(group_id), self.shares.get(group_id), self.streams.get(group_id)) {
             (Some(group), _, _) => group.delete(group_id),

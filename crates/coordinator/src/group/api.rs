@@ -1,4 +1,4 @@
-//! The requests and answers of a partition of groups: the bodies of Kafka's own messages, owned.
+//! The requests and responses of a group coordinator shard. They wrap the owned bodies of Kafka's messages.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use record::{ProducerEpoch, ProducerId};
 
 use super::{ShareGroupRequest, ShareGroupResponse, StreamsHeartbeat};
 
-/// The topics that a client may see; its patterns match no others. By default a client may see all.
+/// The topics that a client is authorized to see, which limits its regex subscriptions. The default allows all.
 #[derive(Clone, Default)]
 pub struct VisibleTopics(Option<Arc<TopicFilter>>);
 
@@ -58,12 +58,12 @@ impl fmt::Debug for VisibleTopics {
     }
 }
 
-/// The sender of a request, as the header and the connection name it.
+/// The sender of a request, as known from the request header and the connection.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
     pub version: i16,
     pub client_id: String,
-    /// The address, as Java writes one without a host name: `/127.0.0.1`.
+    /// The client's address in Java's format without a host name: `/127.0.0.1`.
     pub host: String,
     pub visible_topics: VisibleTopics,
 }
@@ -74,7 +74,7 @@ pub enum GroupRequest {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     DeleteGroups(Vec<String>),
     DescribeGroups(Vec<String>),
-    /// Writes an end marker into this partition, whether or not offsets are pending or their groups still exist.
+    /// Writes a transaction marker to this partition, whether or not offsets are pending or their groups still exist.
     EndTransaction {
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
@@ -86,10 +86,10 @@ pub enum GroupRequest {
     JoinGroup(JoinGroupRequest),
     LeaveGroup(LeaveGroupRequest),
     ListGroups(ListGroupsRequest),
-    /// All topics exist. Each has its name and, where it is known, its id, whatever the version.
+    /// The caller has checked that all topics exist. In every version, each topic has its name and, if known, its id.
     OffsetCommit(OffsetCommitRequest),
     OffsetDelete(OffsetDeleteRequest),
-    /// The request has the shape of version 8 and later; no topics means all.
+    /// The request has the layout of version 8 and later. A null topic list means all topics.
     OffsetFetch {
         group: OffsetFetchRequestGroup,
         require_stable: bool,
@@ -100,14 +100,14 @@ pub enum GroupRequest {
     StreamsGroupDescribe(Vec<String>),
     StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
     SyncGroup(SyncGroupRequest),
-    /// Topics are as in OffsetCommit. The producer is known to be allowed to write; `guard` proves that to the log.
+    /// Topics are resolved as for OffsetCommit. `guard` is the log's verification guard for the transaction.
     TxnOffsetCommit {
         request: TxnOffsetCommitRequest,
         guard: u64,
     },
 }
 
-/// The answer to a [`Request`]. The server fills in the throttle time.
+/// The response to a [`GroupRequest`]. The server fills in the throttle time.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupResponse {
     ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
@@ -174,7 +174,7 @@ impl GroupResponse {
         }
     }
 
-    /// Before version 7 the protocol's name cannot be null; from then on it is never empty.
+    /// Adapts a JoinGroup response: the protocol name cannot be null before version 7, and is never empty from then on.
     pub fn into_join_group(self, version: i16) -> JoinGroupResponse {
         match self {
             GroupResponse::JoinGroup(mut join) => {
@@ -186,7 +186,7 @@ impl GroupResponse {
         }
     }
 
-    /// Before version 3 one member leaves, and its error is the answer's.
+    /// Adapts a LeaveGroup response: before version 3 only one member leaves, and its error is the top-level error.
     pub fn into_leave_group(self, version: i16) -> LeaveGroupResponse {
         match self {
             GroupResponse::LeaveGroup(mut leave) => {
@@ -222,7 +222,7 @@ impl GroupResponse {
         }
     }
 
-    /// From version 2 on an error of the group stands alone; before, it stands at every partition.
+    /// Adapts an OffsetFetch response: a group error is top-level from version 2 on, and per partition before.
     pub fn into_offset_fetch(self, version: i16) -> OffsetFetchResponseGroup {
         match self {
             GroupResponse::OffsetFetch(mut fetch) => {

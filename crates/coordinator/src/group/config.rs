@@ -1,5 +1,5 @@
-//! The keys of `group.*` and `offsets.*` that the coordinator heeds, with Kafka 4.4's defaults
-//! (`GroupCoordinatorConfig`). The keys of the offsets topic itself belong to the server.
+//! The `group.*` and `offsets.*` configs that the group coordinator uses, with Kafka 4.4's defaults
+//! (`GroupCoordinatorConfig`). The configs of the offsets topic itself are handled by the server.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use super::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupConfig {
     pub consumer: ConsumerGroupConfig,
-    /// `group.coordinator.rebalance.protocols` names `consumer`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `consumer`.
     pub serves_consumer_protocol: bool,
-    /// `group.coordinator.rebalance.protocols` names `streams`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `streams`.
     pub serves_streams_protocol: bool,
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members after its first.
     pub initial_rebalance_delay: Duration,
     /// `group.max.size`
     pub members_max: usize,
-    /// The broker whose dynamic configs apply.
+    /// The id of this broker, used to look up its dynamic configs.
     pub node_id: BrokerId,
     /// `offset.metadata.max.bytes`, which Kafka counts in UTF-16 code units.
     pub offset_metadata_max: usize,
-    /// `offsets.commit.timeout.ms`: how long an answer waits for its records to be committed.
+    /// `offsets.commit.timeout.ms`: how long a response waits for its records to be committed.
     pub commit_timeout: Duration,
     /// `offsets.retention.check.interval.ms`
     pub retention_check_interval: Duration,
@@ -34,7 +34,7 @@ pub struct GroupConfig {
     pub session_timeout_min: Duration,
     pub share: ShareGroupConfig,
     pub streams: StreamsGroupConfig,
-    /// The most requests that may wait in one partition. Kafka has no such key.
+    /// The maximum number of pending requests per partition. Kafka has no such config.
     pub pending_requests_max: usize,
 }
 
@@ -61,7 +61,7 @@ impl Default for GroupConfig {
 }
 
 impl GroupConfig {
-    /// A lone developer does not wait three seconds for members that never come.
+    /// The config for development mode, which has no initial rebalance delay.
     pub fn dev() -> GroupConfig {
         GroupConfig { initial_rebalance_delay: Duration::ZERO, ..GroupConfig::default() }
     }

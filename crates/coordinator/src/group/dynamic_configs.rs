@@ -1,5 +1,4 @@
-//! The configs that were set at runtime and override the broker's configuration for one group. The controller has
-//! validated them.
+//! Applies dynamic broker and group configs, which the controller has validated, on top of the static ones.
 
 use std::time::Duration;
 

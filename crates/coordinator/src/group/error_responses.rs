@@ -1,4 +1,4 @@
-//! Answers that refuse a whole request with one error. Their shape differs from API to API.
+//! Builds the responses that fail a whole group request with one error code. Their layout differs between APIs.
 
 use machine::WriteFailure;
 use protocol::ErrorCode;
@@ -32,7 +32,7 @@ use protocol::txn_offset_commit_response::{
 use super::{GroupRequest, GroupResponse, ShareGroupResponse, StreamsHeartbeat};
 
 impl GroupRequest {
-    /// The answer of a broker that cannot serve the request: no coordinator, loading, ...
+    /// Builds the error response for a request that cannot be served, for example with NOT_COORDINATOR.
     pub fn refused(&self, error: ErrorCode) -> GroupResponse {
         let error_code = error.code();
         match self {
@@ -56,7 +56,7 @@ impl GroupRequest {
             }
             GroupRequest::EndTransaction { .. } => GroupResponse::EndTransaction(error),
             GroupRequest::Heartbeat(_) => {
-                // A member must not leave for a coordinator that is merely loading its state.
+                // Heartbeats succeed while the coordinator loads, so that members do not look for another coordinator.
                 let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
                 GroupResponse::Heartbeat(HeartbeatResponse { error_code: error.code(), ..Default::default() })
             }
@@ -97,10 +97,10 @@ impl GroupRequest {
         }
     }
 
-    /// The answer when no more requests may wait.
+    /// Builds the error response for a request that exceeds the limit of pending requests.
     pub(crate) fn overloaded(&self) -> GroupResponse {
         self.refused(match self {
-            // After this error the transaction's coordinator writes the marker again, which it must.
+            // This error makes the transaction coordinator retry the marker, which it must do.
             GroupRequest::EndTransaction { .. } => ErrorCode::RequestTimedOut,
             _ => ErrorCode::CoordinatorNotAvailable,
         })
@@ -167,13 +167,14 @@ impl machine::Response for GroupResponse {
 }
 
 impl GroupResponse {
-    /// As Kafka's `CoordinatorOperationExceptionHelper` and `GroupCoordinatorService.handleOffsetFetchException`.
+    /// Maps a write failure to an error code, like Kafka's `CoordinatorOperationExceptionHelper` and
+    /// `GroupCoordinatorService.handleOffsetFetchException`.
     fn error(&self, failure: WriteFailure) -> ErrorCode {
         let fetches = matches!(self, GroupResponse::OffsetFetch(_));
         let ends_transaction = matches!(self, GroupResponse::EndTransaction(_));
         match failure {
             WriteFailure::Unloaded => ErrorCode::NotCoordinator,
-            // The transaction's coordinator knows these errors, and writes the marker again.
+            // The transaction coordinator retries the marker after these errors.
             WriteFailure::NotEnoughReplicas if ends_transaction => ErrorCode::NotEnoughReplicas,
             WriteFailure::TimedOut if ends_transaction => ErrorCode::RequestTimedOut,
             WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut if fetches => ErrorCode::NotCoordinator,
@@ -260,7 +261,7 @@ pub(crate) fn fetch_refused(group: &OffsetFetchRequestGroup, error: ErrorCode) -
     }
 }
 
-/// The answer for a partition whose offset is missing, or may not be told.
+/// The OffsetFetch entry for a partition that has no committed offset, or has an error.
 pub(crate) fn no_offset(partition_index: i32, error: ErrorCode) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index,

@@ -1,7 +1,6 @@
-//! Groups of consumers, as Kafka 4.4's group coordinator serves them: who is a member, who consumes what, and which
-//! offsets are committed. In a classic group the members decide among themselves who consumes what, in a consumer group
-//! (KIP-848), a share group (KIP-932) or a streams group (KIP-1071) the coordinator decides. One [`GroupShard`] is one
-//! partition of `__consumer_offsets`.
+//! The group coordinator of Kafka 4.4: membership, assignments and committed offsets. In a classic group the members
+//! compute the assignment; in a consumer group (KIP-848), share group (KIP-932) or streams group (KIP-1071) the
+//! coordinator does. One [`GroupShard`] serves one partition of `__consumer_offsets`.
 
 mod admin;
 mod api;

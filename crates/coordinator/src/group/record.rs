@@ -1,6 +1,5 @@
-//! Encodes and decodes the records of `__consumer_offsets` that classic groups and offsets are made of. They are
-//! written exactly as Kafka 4.4 writes them (`GroupCoordinatorRecordHelpers`), and read at every version that Kafka
-//! reads.
+//! Encodes and decodes the `__consumer_offsets` records of classic groups and offsets. They are written exactly as
+//! Kafka 4.4 writes them (`GroupCoordinatorRecordHelpers`), and read at every version that Kafka reads.
 
 use protocol::group_metadata_key::{GroupMetadataKey, GroupMetadataKeyView};
 use protocol::group_metadata_value::{GroupMetadataValue, GroupMetadataValueView};
@@ -13,19 +12,19 @@ use record::{ProducerEpoch, ProducerId};
 
 use super::{ConsumerChange, ShareChange, StreamsChange};
 
-// The two bytes before a key tell the kind of the record.
+// The record types, which are stored in the first two bytes of a key.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
 const OFFSET_COMMIT: i16 = 1;
 const GROUP_METADATA: i16 = 2;
 
-/// Kafka does not write version 4 yet, so that a broker of the version before can read these records.
+/// Kafka does not write version 4 yet, so that older brokers can still read these records.
 const GROUP_METADATA_VERSION: i16 = 3;
 const OFFSET_COMMIT_VERSION: i16 = 4;
-/// Only this version has an expiry of its own, for the retention time that OffsetCommit up to v4 asks for.
+/// The only version with an expiry timestamp, which stores the retention time of OffsetCommit up to version 4.
 const OFFSET_COMMIT_EXPIRING_VERSION: i16 = 1;
 
-/// One record; without a value it is a tombstone. One step of the machine writes plain records only, or records in the
-/// transaction of one producer only, or one end of a transaction.
+/// A record of `__consumer_offsets`; one without a value is a tombstone. One operation writes either plain records, or
+/// transactional records of one producer, or one transaction marker.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRecord {
     Consumer {
@@ -50,16 +49,16 @@ pub enum GroupRecord {
         group_id: String,
         change: Box<StreamsChange>,
     },
-    /// The end marker of a transaction, which is a control record: the log writes it in its own shape.
+    /// A transaction marker. It is a control record, which the log encodes itself.
     TransactionEnd {
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
         coordinator_epoch: i32,
         committed: bool,
-        /// The transaction version whose rules the log judges the marker by.
+        /// The transaction version, which determines how the log validates the marker.
         version: i16,
     },
-    /// An offset that counts only once the transaction is committed. Its bytes are those of a plain offset commit.
+    /// An offset that takes effect only when its transaction commits. It is encoded like a plain offset commit.
     TransactionalOffsetCommit {
         producer: TransactionalProducer,
         group_id: String,
@@ -69,26 +68,26 @@ pub enum GroupRecord {
     },
 }
 
-/// The producer in whose transaction a record is written.
+/// The producer of a transactional record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct TransactionalProducer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
-    /// The log gave out this number before the transaction's coordinator was asked. It means nothing to groups.
+    /// The log's verification guard for the transaction. It is opaque to the group coordinator.
     pub guard: u64,
 }
 
-/// What a record of the log turned out to be.
+/// The result of decoding a record of the log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Replayed {
     Record(GroupRecord),
-    /// The kind belongs to another protocol or to a later Kafka. Kafka ignores such records, too.
+    /// The record type is unknown, for example from a newer Kafka. Kafka skips such records too.
     Skipped {
         kind: i16,
     },
 }
 
-/// Why a record cannot be replayed. Kafka then fails the load of the partition, since going on would lose state.
+/// Why a record cannot be replayed. As in Kafka, the partition then fails to load, since continuing would lose state.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ReplayError {
     BadKey(DecodeError),
@@ -98,7 +97,7 @@ pub enum ReplayError {
 }
 
 impl GroupRecord {
-    /// Panics for the end of a transaction, which the log encodes.
+    /// Encodes the record's key. Panics for a transaction marker, which the log encodes.
     pub fn key(&self) -> Vec<u8> {
         match self {
             GroupRecord::Consumer { group_id, change } => change.key(group_id),
@@ -116,7 +115,7 @@ impl GroupRecord {
         }
     }
 
-    /// Panics for the end of a transaction, which the log encodes.
+    /// Encodes the record's value. Panics for a transaction marker, which the log encodes.
     pub fn value(&self) -> Option<Vec<u8>> {
         let encoded = match self {
             GroupRecord::Consumer { change, .. } => change.value()?,
@@ -130,7 +129,7 @@ impl GroupRecord {
         Some(encoded.expect("every field came in a frame, so it fits in a record"))
     }
 
-    /// Decodes what `key` and `value`, or Kafka, have encoded.
+    /// Decodes a record that this broker or Kafka has written.
     pub fn replay(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Replayed, ReplayError> {
         let key = key.ok_or(ReplayError::NoKey)?;
         let Some((kind, key)) = key.split_first_chunk() else {
@@ -195,7 +194,7 @@ pub(crate) fn key<M: Message>(kind: i16, key: &M) -> Vec<u8> {
     out
 }
 
-/// Refuses a version above the newest, as Kafka does for its own records but not for the consumer protocol.
+/// Decodes a record value. As in Kafka, an unknown version is an error.
 pub(crate) fn read<'a, V: View<'a>>(kind: i16, value: Option<&'a [u8]>) -> Result<Option<V>, ReplayError> {
     let Some(value) = value else { return Ok(None) };
     let Some((version, body)) = value.split_first_chunk() else {

@@ -1,5 +1,5 @@
-//! One partition of `__consumer_offsets` and the groups in it, from loading to the loss of leadership. The server calls
-//! groups through this type.
+//! The group coordinator for one partition of `__consumer_offsets`, from loading until the leadership is lost. It is
+//! the server's entry point to groups.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,30 +18,30 @@ use super::{
 use crate::shard_state::ShardState;
 
 const SYNC_NAMES_PROTOCOL_VERSION: i16 = 5;
-/// Producers that speak only earlier versions can crash when they hear that a coordinator loads (KAFKA-7296).
+/// Producers that use earlier versions can crash on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const TXN_OFFSET_COMMIT_KNOWS_LOADING_VERSION: i16 = 2;
 
-/// Answers that are to be sent now, in this order.
+/// Responses that the caller must send now, in this order.
 pub type Responses<T> = Vec<(T, GroupResponse)>;
 
-/// The groups of one partition. A ticket `T` stands for whoever waits, and comes back exactly once.
+/// The groups of one partition. `T` is the caller's handle for a request, and comes back with the response.
 pub struct GroupShard<T> {
     config: Arc<GroupConfig>,
     state: ShardState<LoadingGroups<T>, Groups<T>>,
-    /// Each has the end of the log behind the records that announce it, and may begin once these are committed.
+    /// Share partition initializations, each with the log end offset that must be committed before it may start.
     initializations: VecDeque<(Offset, ShareInitialization)>,
 }
 
 struct LoadingGroups<T> {
     groups: Groups<T>,
-    /// The number of records of each kind that is not served.
+    /// The number of skipped records, by unknown record type.
     skipped: BTreeMap<i16, u64>,
     /// Topics that were deleted while the partition loaded.
     deleted: Vec<DeletedTopic>,
 }
 
 impl<T> LoadingGroups<T> {
-    /// Decodes a record. None if its kind is not served.
+    /// Decodes a record. Returns `None` if its type is unknown.
     fn read(
         &mut self,
         offset: Offset,
@@ -60,15 +60,15 @@ impl<T> LoadingGroups<T> {
 }
 
 impl<T> GroupShard<T> {
-    /// The partition must still be loaded, and refuses every request until then.
+    /// Creates a shard in the loading state, in which it rejects every request.
     pub fn new(config: Arc<GroupConfig>, rng: Arc<dyn Rng>, image: Arc<Image>) -> GroupShard<T> {
         let groups = Groups::new(config.clone(), rng, image);
         let loading = LoadingGroups { groups, skipped: BTreeMap::new(), deleted: Vec::new() };
         GroupShard { config, state: ShardState::Loading(loading), initializations: VecDeque::new() }
     }
 
-    /// Takes one record of the partition, in the order of the log. Records of transactional batches and end markers
-    /// have functions of their own; other control records are left out.
+    /// Replays one record, in log order. Transactional records and markers have their own functions, and the caller
+    /// skips other control records.
     pub fn replay(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), ReplayError> {
         let loading = self.state.loading();
         if let Some(record) = loading.read(offset, key, value)? {
@@ -77,7 +77,7 @@ impl<T> GroupShard<T> {
         Ok(())
     }
 
-    /// Takes one record of a transactional batch.
+    /// Replays one record of a transactional batch.
     pub fn replay_in_transaction(
         &mut self,
         offset: Offset,
@@ -90,19 +90,19 @@ impl<T> GroupShard<T> {
             Some(GroupRecord::OffsetCommit { group_id, topic, partition, value: Some(value) }) => {
                 loading.groups.apply_in_transaction(producer_id, &group_id, &topic, partition, &value);
             }
-            // Nobody writes other records in a transaction. Kafka applies them as if they stood outside.
+            // Only offset commits are written in transactions. Like Kafka, apply any other record at once.
             Some(record) => loading.groups.apply(&record),
             None => {}
         }
         Ok(())
     }
 
-    /// Takes the end marker of a transaction.
+    /// Replays a transaction marker.
     pub fn replay_end(&mut self, producer_id: ProducerId, committed: bool) {
         self.state.loading().groups.offsets.end_transaction(producer_id, committed);
     }
 
-    /// The whole log has been replayed.
+    /// Activates the shard after the whole log has been replayed.
     pub fn loaded(
         &mut self,
         log: &mut dyn PartitionWriter<GroupRecord>,
@@ -162,11 +162,11 @@ impl<T> GroupShard<T> {
         }
         self.state.check_unloaded();
         self.take_uninitialized(log, now);
-        answers.extend(self.tick(log, now)); // A timer without delay is due at once.
+        answers.extend(self.tick(log, now)); // The request may have set a timer with no delay.
         answers
     }
 
-    /// Topics, partitions or configs of groups have changed.
+    /// Takes a new metadata image after topics, partitions or group configs have changed.
     pub fn cluster_changed(&mut self, image: &Arc<Image>) {
         let groups = match &mut self.state {
             ShardState::Loading(loading) => &mut loading.groups,
@@ -176,7 +176,7 @@ impl<T> GroupShard<T> {
         groups.cluster_changed(image.clone());
     }
 
-    /// Hands out the patterns that are to be matched with all topics, each once.
+    /// Returns the subscription regexes that the caller must resolve. Each is returned only once.
     pub fn take_unresolved_patterns(&mut self) -> Vec<UnresolvedPatterns> {
         self.state.machine_mut().map(Groups::take_unresolved_patterns).unwrap_or_default()
     }
@@ -191,8 +191,8 @@ impl<T> GroupShard<T> {
         self.state.step(log, now, |groups, step| groups.patterns_resolved(group_id, matched, now, step))
     }
 
-    /// Hands out what share coordinators are to be told now. [`GroupShard::partitions_initialized`] takes the outcome
-    /// of each.
+    /// Returns the share partitions that the caller must now initialize at their share coordinators. It reports each
+    /// result to [`GroupShard::partitions_initialized`].
     pub fn take_initializations(&mut self) -> Vec<ShareInitialization> {
         let Some(committed) = self.state.active().map(|runtime| runtime.high_watermark()) else { return Vec::new() };
         let mut begun = Vec::new();
@@ -202,7 +202,7 @@ impl<T> GroupShard<T> {
         begun
     }
 
-    /// Takes the outcome of an initialization: whether all share coordinators know where the group begins.
+    /// Records the result of an initialization. `is_done` is true if all share coordinators have succeeded.
     pub fn partitions_initialized(
         &mut self,
         log: &mut dyn PartitionWriter<GroupRecord>,
@@ -224,7 +224,7 @@ impl<T> GroupShard<T> {
         self.initializations.extend(begun.into_iter().map(|initialization| (end, initialization)));
     }
 
-    /// Deletes the offsets that were committed for topics that are gone.
+    /// Deletes the committed offsets of deleted topics.
     pub fn topics_deleted(
         &mut self,
         log: &mut dyn PartitionWriter<GroupRecord>,
@@ -237,33 +237,33 @@ impl<T> GroupShard<T> {
         self.state.step(log, now, |groups, step| groups.delete_topics(topics, step))
     }
 
-    /// The high watermark of the partition has moved.
+    /// Advances the high watermark, and returns the responses that were waiting for it.
     pub fn committed(&mut self, high_watermark: Offset) -> Responses<T> {
         self.state.committed(high_watermark)
     }
 
-    /// When [`GroupShard::tick`] is due. Every other call may change it.
+    /// When [`GroupShard::tick`] must be called next. Any other call may change this time.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.state.next_deadline(|groups| groups.timers.next_deadline())
     }
 
-    /// Fires the timers that are due, and fails answers that have waited too long.
+    /// Fires the timers that are due, and fails deferred responses that have timed out.
     pub fn tick(&mut self, log: &mut dyn PartitionWriter<GroupRecord>, now: Now) -> Responses<T> {
         let pop_due = |groups: &mut Groups<T>| groups.timers.pop_due(now.at);
         self.state.tick(log, now, pop_due, |groups, timer, step| groups.timer(&timer, now, step))
     }
 
-    /// All tickets have been answered, and the partition must be loaded anew.
+    /// Whether the shard was unloaded: all requests have their responses, and the partition must be loaded again.
     pub fn is_unloaded(&self) -> bool {
         self.state.is_unloaded()
     }
 
-    /// The present state of each group, made anew by each call. None while the partition loads.
+    /// Builds a summary of each group. The list is empty while the partition loads.
     pub fn summaries(&self) -> Vec<GroupSummary> {
         self.state.machine().map(|groups| groups.summaries().collect()).unwrap_or_default()
     }
 
-    /// The number of requests that have not been answered.
+    /// The number of requests that still wait for their response.
     pub fn pending_requests(&self) -> usize {
         match &self.state {
             ShardState::Active(runtime) => runtime.pending_requests(),
@@ -271,13 +271,12 @@ impl<T> GroupShard<T> {
         }
     }
 
-    /// This broker leads the partition no longer.
+    /// Unloads the shard because this broker no longer leads the partition.
     pub fn resign(mut self) -> Responses<T> {
         self.state.resign()
     }
 
-    /// Answers requests that can be refused without a look at their group. Errors of the request itself come first, as
-    /// in Kafka.
+    /// Rejects a request for reasons independent of its group's state. As in Kafka, validation errors come first.
     fn refused(&self, caller: &Caller, request: &GroupRequest) -> Option<GroupResponse> {
         let invalid = match request {
             GroupRequest::Heartbeat(request) if request.group_id.is_empty() => Some(ErrorCode::InvalidGroupId),
@@ -286,7 +285,7 @@ impl<T> GroupShard<T> {
             GroupRequest::TxnOffsetCommit { request, .. } if request.group_id.is_empty() => {
                 Some(ErrorCode::InvalidGroupId)
             }
-            // From this version on the protocol's type and name must both be given (KIP-559).
+            // From this version on, both the protocol type and the protocol name are required (KIP-559).
             GroupRequest::SyncGroup(request)
                 if caller.version >= SYNC_NAMES_PROTOCOL_VERSION
                     && (request.protocol_type.is_none() || request.protocol_name.is_none()) =>

@@ -1,5 +1,5 @@
-//! All groups of one partition as one machine: finds the group of a request or a timer, and applies records. What a
-//! request does to its group stands in `classic/`, `consumer/`, `share/` and `streams/`, what it does to offsets in `offsets/`.
+//! The state machine for all groups of one `__consumer_offsets` partition: routes requests and timers to their group,
+//! and applies records. The handlers are in `classic/`, `consumer/`, `share/`, `streams/` and `offsets/`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,41 +26,41 @@ use super::{
     StreamsChange, StreamsGroups, VisibleTopics,
 };
 
-/// Before this version LeaveGroup names one member, outside of the list.
+/// Before this version, LeaveGroup has a single member id instead of a list of members.
 const LEAVE_SEVERAL_VERSION: i16 = 3;
 
 pub(crate) struct Groups<T> {
     pub(super) config: Arc<GroupConfig>,
     pub(super) rng: Arc<dyn Rng>,
-    /// Classic groups. No name is in two of `groups`, `consumers`, `shares` and `streams`.
+    /// The classic groups. A group id is in at most one of `groups`, `consumers`, `shares` and `streams`.
     pub(super) groups: BTreeMap<Arc<str>, ClassicGroup<T>>,
     pub(super) consumers: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(super) shares: ShareGroups,
-    /// A consumer group that becomes a classic one with the records of this step.
+    /// The classic group that replaces a consumer group once the current operation's records are applied.
     pub(super) downgraded: Option<ClassicGroup<T>>,
     pub(super) streams: StreamsGroups,
-    /// Consumer groups and streams groups whose topics may have changed since they last looked.
+    /// The consumer and streams groups whose metadata hash must be recomputed, because topics may have changed.
     pub(super) stale: BTreeSet<Arc<str>>,
-    /// Consumer groups whose patterns have not been matched since topics changed.
+    /// The consumer groups whose regexes have not been resolved since topics last changed.
     pub(super) outdated: BTreeSet<Arc<str>>,
-    /// Consumer groups that wait for their patterns to be matched.
+    /// The consumer groups that wait for their regexes to be resolved.
     pub(super) unresolved: BTreeMap<Arc<str>, VisibleTopics>,
-    /// When each consumer group last asked for a match of its patterns.
+    /// When each consumer group last started a resolution of its regexes.
     pub(super) resolved_at: BTreeMap<Arc<str>, Instant>,
-    /// The cluster as it last was when topics, partitions or the configs of groups changed.
+    /// The metadata image as of the last change of topics, partitions or group configs.
     pub(super) image: Arc<Image>,
     pub(super) offsets: Offsets,
     pub(super) timers: Timers<Timer>,
-    /// The sweep for expired offsets goes on behind this group.
+    /// The group id after which an interrupted scan for expired offsets continues.
     pub(super) expired_up_to: Option<Arc<str>>,
-    /// Groups that no record tells of. As in Kafka nobody is told of them before any further record is written.
+    /// Groups that exist without any record. As in Kafka, they are not listed or described until the next write.
     pub(super) unrecorded: BTreeSet<Arc<str>>,
-    // While the partition loads, a record of a classic group replaces the group. Afterwards it confirms the group's
-    // state.
+    // Whether the partition is still loading. During the load, a classic group's record replaces the group; afterwards
+    // it only sets the assignment.
     loading: bool,
 }
 
-/// Each timer names its group, and its member if it has one.
+/// The key of a timer: its group id, and its member id if it has one.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Timer {
     ConsumerJoin(Arc<str>, Arc<str>),
@@ -71,7 +71,7 @@ pub(crate) enum Timer {
     Join(Arc<str>),
     Session(Arc<str>, Arc<str>),
     ShareSession(Arc<str>, Arc<str>),
-    /// The first target of a streams group that was empty waits for this timer.
+    /// The initial rebalance delay of a streams group that was empty.
     StreamsDelay(Arc<str>),
     StreamsRevocation(Arc<str>, Arc<str>),
     StreamsSession(Arc<str>, Arc<str>),
@@ -158,7 +158,7 @@ impl<T> StateMachine for Groups<T> {
 }
 
 impl<T> Groups<T> {
-    /// The machine must still be loaded.
+    /// Creates an empty state machine, into which the log must then be replayed.
     pub fn new(config: Arc<GroupConfig>, rng: Arc<dyn Rng>, image: Arc<Image>) -> Groups<T> {
         Groups {
             config,
@@ -181,7 +181,7 @@ impl<T> Groups<T> {
         }
     }
 
-    /// The log has been read: members have a session from now on.
+    /// Finishes the load, and starts the session timers of all members.
     pub fn loaded(&mut self, now: Now, step: &mut Step<Self>) {
         self.loading = false;
         self.timers.set(Timer::Expiry, now.at + self.config.retention_check_interval);
@@ -202,7 +202,7 @@ impl<T> Groups<T> {
         self.shares_loaded(now);
     }
 
-    /// Topics or their partitions have changed. Each group finds out for itself, at the next heartbeat of any member.
+    /// Takes a metadata image with changed topics or partitions. Each group checks for changes at its next heartbeat.
     pub fn cluster_changed(&mut self, image: Arc<Image>) {
         self.image = image;
         self.note_changed_topics();
@@ -226,7 +226,7 @@ impl<T> Groups<T> {
         self.groups.get_mut(group_id).expect("it was there, or has been made")
     }
 
-    /// Makes a classic group for offsets that have no group: its consumers assign themselves.
+    /// Creates a simple classic group for offsets that have no group, as committed by consumers with manual assignment.
     pub fn find_or_create_simple(&mut self, group_id: &str, now_ms: i64) {
         let is_of_members =
             self.consumers.contains_key(group_id) || self.shares.contains(group_id) || self.streams.contains(group_id);
@@ -235,7 +235,7 @@ impl<T> Groups<T> {
         }
     }
 
-    /// Keeps the offsets of a removed group in a classic one: a group that changes its kind keeps them.
+    /// Moves the offsets of a deleted group to a simple classic group, so that they survive a change of the group type.
     fn keep_for_offsets(&mut self, group_id: &str) {
         if self.offsets.of_group(group_id).is_some() {
             self.find_or_create_simple(group_id, 0);
@@ -252,19 +252,21 @@ impl<T> Groups<T> {
         }
         match self.consumers.get_mut(group_id) {
             Some(group) => group.apply(change),
-            None if change.is_tombstone() => {} // The record that it deletes has been compacted away.
+            None if change.is_tombstone() => {} // The record that this tombstone deletes was compacted away.
             None => {
                 let mut group = ConsumerGroup::default();
                 group.apply(change);
                 self.consumers.insert(Arc::from(group_id), group);
-                self.groups.remove(group_id); // The classic group had no members, or a tombstone would have come first.
+                // Any classic group with this id was empty, or its tombstone would have come first.
+                self.groups.remove(group_id);
             }
         }
     }
 
     fn apply_to_streams(&mut self, group_id: &str, change: &StreamsChange) {
         if self.streams.apply(group_id, change) {
-            self.groups.remove(group_id); // The classic group had no members, or a tombstone would have come first.
+            // Any classic group with this id was empty, or its tombstone would have come first.
+            self.groups.remove(group_id);
         }
         if let StreamsChange::Group(None) = change {
             self.stale.remove(group_id);
@@ -377,7 +379,7 @@ impl<T> Groups<T> {
         step: &mut Step<Self>,
     ) {
         if caller.version == 0 {
-            request.rebalance_timeout_ms = request.session_timeout_ms; // Version 0 has no rebalance timeout.
+            request.rebalance_timeout_ms = request.session_timeout_ms; // JoinGroup version 0 has no rebalance timeout.
         }
         let group_id = request.group_id.clone();
         if let Some(group) = self.consumers.get(group_id.as_str()) {
@@ -385,7 +387,7 @@ impl<T> Groups<T> {
                 return self.join_consumer_group(caller, &request, handle, now, step);
             }
             let error = match request.member_id.is_empty() {
-                true => ErrorCode::CoordinatorNotAvailable, // The log has just refused to delete the group.
+                true => ErrorCode::CoordinatorNotAvailable, // The write that deletes the empty group has just failed.
                 false => ErrorCode::UnknownMemberId,
             };
             let (error_code, member_id) = (error.code(), request.member_id);
@@ -399,7 +401,7 @@ impl<T> Groups<T> {
         }
         if let Some(group) = self.streams.get(&group_id) {
             let error = match group.members.is_empty() {
-                true => ErrorCode::CoordinatorNotAvailable, // The log has just refused to delete the group.
+                true => ErrorCode::CoordinatorNotAvailable, // The write that deletes the empty group has just failed.
                 false => ErrorCode::InconsistentGroupProtocol,
             };
             let answer = JoinGroupResponse { error_code: error.code(), ..Default::default() };
@@ -413,7 +415,7 @@ impl<T> Groups<T> {
         }
         let group = self.find_or_create(&group_id, now.wall_ms);
         if !known {
-            // As in Kafka the group is written before it has a member.
+            // As in Kafka, the new group is written before it has a member.
             step.record(group.to_record(&Default::default()));
         }
         let mut context = self.context(&group_id, now, step).expect("it was there, or has been made");

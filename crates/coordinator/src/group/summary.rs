@@ -1,4 +1,4 @@
-//! Summaries of groups, for those who watch a broker.
+//! Summaries of groups and their committed offsets, for monitoring.
 use std::sync::Arc;
 
 use super::Groups;
@@ -14,8 +14,7 @@ pub struct GroupSummary {
     pub committed: Vec<CommittedOffset>,
 }
 
-/// Kafka's `ClassicGroupState`, `ConsumerGroupState` and `StreamsGroupState`, without the state of a group that is
-/// gone.
+/// The union of Kafka's `ClassicGroupState`, `ConsumerGroupState` and `StreamsGroupState`, without Dead.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum GroupState {
     Assigning,

@@ -1,5 +1,5 @@
-//! Takes acknowledgements from members, and ends locks that have run out. An acknowledgement counts once it is written;
-//! a lock that has run out ends at once.
+//! Applies members' acknowledgements, and expires acquisition locks. An acknowledgement takes effect once it is
+//! persisted; an expired lock is released at once.
 use std::ops::Range;
 
 use env::Instant;
@@ -9,17 +9,17 @@ use super::in_flight_batch::{PendingChange, RecordRun, RecordState};
 use super::{DeadLetterCause, SharePartition, SharePartitionConfig, StateWrite};
 use crate::planted_bugs::{Mutant, has};
 
-/// What a member says of a record (`AcknowledgeType`), with the numbers of the wire.
+/// Kafka's `AcknowledgeType`, with the values used on the wire.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AcknowledgeType {
     /// There is no record at this offset.
     Gap = 0,
     Accept = 1,
-    /// Another member is to try the record.
+    /// The record becomes available for another delivery.
     Release = 2,
-    /// The record is of no use to anybody.
+    /// The record cannot be processed, and is not delivered again.
     Reject = 3,
-    /// The member needs more time.
+    /// The member extends its acquisition lock.
     Renew = 4,
 }
 
@@ -39,25 +39,25 @@ impl AcknowledgeType {
 
 pub struct Acknowledgement {
     pub offsets: Range<Offset>,
-    /// One kind for all offsets, or one for each.
+    /// One acknowledge type for all offsets, or one for each offset.
     pub kinds: Vec<AcknowledgeType>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AcknowledgeError {
-    /// The offsets end behind the last record that was given out.
+    /// The range ends after the last in-flight record.
     BeyondAcquired,
-    /// The record is not acquired, or an acknowledgement is being written already.
+    /// The record is not acquired, or its acknowledgement is already being persisted.
     NotAcquired,
     /// Another member has acquired the record.
     NotOwner,
-    /// The group does not let locks be renewed.
+    /// The group's config disables the renewal of locks.
     RenewalDisabled,
 }
 
 impl SharePartition {
-    /// Applies all acknowledgements or, after an error, only renewed locks. The caller writes the result, and tells
-    /// [`SharePartition::written`] the outcome.
+    /// Applies all acknowledgements; on an error, only lock renewals remain. The caller persists the returned write,
+    /// and reports the result to [`SharePartition::written`].
     pub fn acknowledge(
         &mut self,
         member: &str,
@@ -89,7 +89,7 @@ impl SharePartition {
     ) -> Result<(), AcknowledgeError> {
         let Acknowledgement { offsets, kinds } = acknowledgement;
         if offsets.end <= self.start {
-            return Ok(()); // The records have gone from the log, or were done: that is no error.
+            return Ok(()); // The records are below the start offset, which is not an error.
         }
         if self.batches.range(..=offsets.start.max(self.start)).next_back().is_none() {
             return Err(AcknowledgeError::NotAcquired);
@@ -140,7 +140,7 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Releases the records of a member whose session has ended. The result is as in [`SharePartition::acknowledge`].
+    /// Releases the records of a member whose share session has ended. The caller persists the returned write.
     pub fn release(&mut self, member: &str, config: &SharePartitionConfig) -> Option<StateWrite> {
         let mut write = self.begin_write();
         for offsets in self.acquired(|run| run.is_owned_by(member)) {
@@ -149,7 +149,7 @@ impl SharePartition {
         self.finish_write(write)
     }
 
-    /// Releases records that were locked for too long. Their new state holds whether it can be written or not.
+    /// Releases records whose acquisition lock has expired. Their new state applies even if it cannot be persisted.
     pub fn expire(&mut self, config: &SharePartitionConfig, now: Instant) -> Option<StateWrite> {
         if now < self.next_expiry {
             return None;
@@ -162,7 +162,7 @@ impl SharePartition {
                 write.add(run, cause);
             });
         }
-        // Locks of records that are being written count as well: the write may fail.
+        // Include the locks of records whose acknowledgement is being persisted, since that write may fail.
         let locks = self.runs().filter_map(|run| run.locked_until).filter(|until| *until > now);
         self.next_expiry = locks.min().unwrap_or(Instant::NEVER);
         self.finish_write(write)
@@ -174,16 +174,16 @@ impl SharePartition {
     }
 }
 
-/// Neighbouring records that were acknowledged alike.
+/// Adjacent records that were acknowledged with the same type.
 struct AcknowledgedRange {
     offsets: Range<Offset>,
     kind: AcknowledgeType,
-    /// The member has named a kind for each record.
+    /// Whether the request has one acknowledge type per offset.
     is_one_by_one: bool,
 }
 
 impl SharePartitionConfig {
-    /// The state of a record that is given up.
+    /// The state of a record that is not delivered again: Archiving with a dead-letter queue, else Archived.
     fn archive_state(&self) -> RecordState {
         if self.has_dead_letters { RecordState::Archiving } else { RecordState::Archived }
     }
@@ -212,8 +212,8 @@ impl RecordRun {
         self.begin(state, cause, write);
     }
 
-    /// Begins a change that counts once it is written. If that fails, the lock says whether the member may have the
-    /// record back.
+    /// Starts a state change that takes effect once it is persisted. If the write fails, the member gets the records
+    /// back unless its lock has expired.
     fn begin(&mut self, state: RecordState, cause: Option<DeadLetterCause>, write: &mut StateWrite) {
         let owner = self.owner.take().expect("only what is acquired changes by a write");
         self.change = Some(PendingChange { write: write.number, owner });

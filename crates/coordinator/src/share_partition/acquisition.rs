@@ -1,4 +1,4 @@
-//! Gives records to a member, as far as the limits go: first those that were released, then new ones.
+//! Acquires records for a member within the fetch and in-flight limits: first released records, then new ones.
 use std::ops::Range;
 
 use env::Instant;
@@ -10,22 +10,22 @@ use super::{MemberId, SharePartition, SharePartitionConfig};
 /// Kafka's `ShareAcquireMode`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AcquireMode {
-    /// Whole batches of the log, which may be more than was asked for.
+    /// Acquires whole record batches, which may exceed the requested number of records.
     BatchOptimized,
-    /// Never more than was asked for.
+    /// Never acquires more than the requested number of records.
     RecordLimit,
 }
 
-/// The records that a member asks for.
+/// The parameters of a member's ShareFetch for one partition.
 pub struct AcquireRequest<'a> {
     pub member: &'a MemberId,
     pub mode: AcquireMode,
-    /// New records are given out in ranges of about this many.
+    /// New records are acquired in ranges of about this many records.
     pub batch_records: i32,
     pub records_max: i64,
 }
 
-/// Batches of the log, from the offset that [`SharePartition::next_fetch_offset`] returned.
+/// Record batches read from the log, starting at the offset that [`SharePartition::next_fetch_offset`] returned.
 pub struct FetchedBatches<'a> {
     pub from: Offset,
     pub batches: &'a [LogBatch],
@@ -34,18 +34,18 @@ pub struct FetchedBatches<'a> {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LogBatch {
     pub offsets: Range<Offset>,
-    /// The batch is of an aborted transaction, and the group reads only what was committed.
+    /// Whether the batch belongs to an aborted transaction and the group uses `read_committed`.
     pub is_aborted: bool,
 }
 
-/// A range that a member has now. Each of its records was delivered this many times, including this one.
+/// A range of records that a member has acquired. The delivery count includes this delivery.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct AcquiredRecords {
     pub offsets: Range<Offset>,
     pub deliveries: i16,
 }
 
-/// The member that acquires records, and until when.
+/// The parameters of one acquisition: the request, the config, and when the locks expire.
 pub(super) struct Acquisition<'a> {
     pub wanted: &'a AcquireRequest<'a>,
     pub config: &'a SharePartitionConfig,
@@ -84,7 +84,7 @@ impl SharePartition {
             let throttled = batch.is_throttled(&(log_from..end), config);
             if throttled && !acquired.is_empty() {
                 self.batches.insert(key, batch);
-                left = 0; // This batch comes alone next time.
+                left = 0; // This batch is delivered alone by the next fetch.
                 break;
             }
             let before = acquired.len();
@@ -107,12 +107,12 @@ impl SharePartition {
             acquired = without(acquired, &aborted.offsets);
         }
         if has_archived {
-            self.advance_start(); // A window full of archived records would stand still for ever.
+            self.advance_start(); // Otherwise a window full of archived records would block forever.
         }
         acquired
     }
 
-    /// Up to where records may be given out, and how many.
+    /// Returns the end offset and the maximum number of records that may be acquired.
     fn acquire_limits(
         &self,
         wanted: &AcquireRequest<'_>,
@@ -124,13 +124,13 @@ impl SharePartition {
         let (end, records_max) = if free > 0 {
             (log_end, free)
         } else {
-            (log_end.min(self.end), self.end.0 - from.0) // Only released records within the full window.
+            (log_end.min(self.end), self.end.0 - from.0) // The in-flight window is full: only released records.
         };
         let records_max = records_max.min(wanted.records_max);
         (records_max > 0).then_some((end, records_max))
     }
 
-    /// Gives up offsets whose records compaction has removed.
+    /// Archives offsets whose records were removed by compaction. Returns whether there were any.
     fn archive_compacted(&mut self, offsets: &Range<Offset>) -> bool {
         let mut has_passed = false;
         for key in self.within(offsets) {
@@ -149,8 +149,7 @@ impl SharePartition {
         }
     }
 
-    /// Archives all records of this state in these offsets. That is not written: whoever reads the log again finds the
-    /// same.
+    /// Archives the records in `offsets` that are in `state`. A new leader would do the same, so it is not persisted.
     fn archive(&mut self, offsets: &Range<Offset>, state: RecordState) -> bool {
         let mut has_archived = false;
         let is_in_state = |run: &RecordRun| run.state == state && !common(&run.offsets, offsets).is_empty();
@@ -165,7 +164,7 @@ impl SharePartition {
         has_archived
     }
 
-    /// Acquires records in a hole that the previous leader has left, as if they were new. The rest stays a hole.
+    /// Acquires records in a gap of the persisted state as if they were new. The rest of the gap remains.
     fn acquire_in_gap(
         &mut self,
         hole: &Range<Offset>,
@@ -181,7 +180,7 @@ impl SharePartition {
         self.insert_gaps([hole.start..taken.start, taken_end..hole.end]);
     }
 
-    /// Acquires new records. Returns the end of the offsets in flight.
+    /// Acquires records that were never delivered. Returns the end of the range that is now in flight.
     fn acquire_new(
         &mut self,
         mut offsets: Range<Offset>,
@@ -192,7 +191,7 @@ impl SharePartition {
     ) -> Offset {
         let Range { start, end } = offsets.clone();
         if records_max < len(&offsets) {
-            // The range goes on to the end of the log's batch that has the last record.
+            // Extend the range to the end of the record batch that contains the last record.
             let last = Offset(start.0 + records_max - 1);
             let whole = batches.iter().find(|batch| batch.offsets.contains(&last));
             offsets.end = whole.map_or(Offset(last.0 + 1), |batch| batch.offsets.end).min(end);
@@ -228,7 +227,7 @@ impl SharePartition {
     }
 }
 
-/// Cuts offsets into ranges of at least `batch_records`, where batches of the log begin.
+/// Splits `offsets` at record batch boundaries into ranges of at least `batch_records` records.
 fn in_ranges(offsets: &Range<Offset>, batches: &[LogBatch], batch_records: i32) -> Vec<Range<Offset>> {
     let records = i64::from(batch_records.max(1));
     let (mut ranges, mut start) = (Vec::new(), offsets.start);

@@ -1,5 +1,5 @@
-//! Records on their way to members: runs of offsets that share one state, in batches as they were first given out. Cuts
-//! a run where a part of it changes, and joins runs that are alike again. Knows no rule of who may change what.
+//! In-flight batches of a share partition. A batch consists of runs: ranges of offsets with the same delivery state. A
+//! run is split when a part of it changes, and equal neighbours are merged.
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use record::Offset;
 
 use crate::planted_bugs::{Mutant, has};
 
-/// The state of a record (`RecordState`), with the numbers of the wire.
+/// Kafka's `RecordState`, with the values used on the wire.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordState {
     Available = 0,
-    /// Locked for the member that has it.
+    /// The record is locked for the member that has acquired it.
     Acquired = 1,
     Acknowledged = 2,
-    /// Given up, and on its way to the group's dead letters.
+    /// The record will not be delivered again, and is being written to the dead-letter queue.
     Archiving = 3,
     Archived = 4,
 }
@@ -36,24 +36,24 @@ impl RecordState {
     }
 }
 
-/// Neighbouring records with the same state and history.
+/// A range of adjacent records with the same state, delivery count and owner.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct RecordRun {
     pub offsets: Range<Offset>,
     pub state: RecordState,
     pub deliveries: i16,
-    /// The member that has acquired the run. None as soon as an acknowledgement has come, even before that is written.
+    /// The member that has acquired the records. It is cleared as soon as an acknowledgement arrives.
     pub owner: Option<Arc<str>>,
-    /// The lock stays while an acknowledgement is written: it decides what becomes of the run if that fails.
+    /// When the acquisition lock expires. It is kept while an acknowledgement is persisted, in case that write fails.
     pub locked_until: Option<Instant>,
     pub change: Option<PendingChange>,
 }
 
-/// A change of state that counts only once it is written. Only acquired records change like this.
+/// A state change of acquired records that takes effect only once it is persisted.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct PendingChange {
     pub write: u64,
-    /// The member that gets the run back if the write fails.
+    /// The member that gets the records back if the write fails.
     pub owner: Arc<str>,
 }
 
@@ -82,7 +82,7 @@ impl RecordRun {
         self.state.is_final() && self.change.is_none()
     }
 
-    /// Sets a state that takes effect at once, and ends whatever was under way.
+    /// Sets a state that takes effect at once, and clears the owner, the lock and any pending change.
     pub fn settle(&mut self, state: RecordState) {
         self.state = state;
         (self.owner, self.locked_until, self.change) = (None, None, None);
@@ -95,15 +95,14 @@ impl RecordRun {
     }
 }
 
-/// Records that were given out, or read back, together.
+/// Records that were first acquired together, or loaded together from the persisted state.
 #[derive(Clone, Debug)]
 pub(super) struct InFlightBatch {
-    /// The runs follow one another without holes. Never empty.
+    /// The batch's ranges of equal state. They are contiguous, and there is at least one.
     runs: Vec<RecordRun>,
-    /// The batch's records have states of their own. Kafka then keeps a state for each offset, and never joins them
-    /// again: such a batch is given out by records, and no longer as a whole.
+    /// Whether the batch has per-offset state, as Kafka calls it. It is then never again acquired as a whole.
     is_split: bool,
-    /// The number of records when the batch was made.
+    /// The number of records that the batch had when it was created.
     records: i64,
 }
 
@@ -113,7 +112,7 @@ impl InFlightBatch {
         InFlightBatch { runs: vec![run], is_split: false, records }
     }
 
-    /// A batch of which only the first records are given out, and the others wait.
+    /// Creates a batch of which only the first records are acquired, while the others stay available.
     pub fn split_from_the_start(acquired: RecordRun, waiting: RecordRun) -> InFlightBatch {
         let records = len(&acquired.offsets) + len(&waiting.offsets);
         InFlightBatch { runs: vec![acquired, waiting], is_split: true, records }
@@ -131,12 +130,12 @@ impl InFlightBatch {
         &self.runs
     }
 
-    /// The run of the whole batch, unless the batch is split.
+    /// The single state of the whole batch, or `None` if the batch has per-offset state.
     pub fn whole(&mut self) -> Option<&mut RecordRun> {
         if self.is_split { None } else { self.runs.first_mut() }
     }
 
-    /// Whether nobody has had any of it: the batch is a hole that a previous leader has left.
+    /// Whether the batch is a gap in the persisted state, so that none of its records counts as delivered.
     pub fn is_gap(&self) -> bool {
         !self.is_split && self.runs[0].is_available() && self.runs[0].deliveries == 0
     }
@@ -145,7 +144,7 @@ impl InFlightBatch {
         self.is_split = true;
     }
 
-    /// Lets `change` see each run within `offsets`, cut so that none reaches beyond them.
+    /// Calls `change` on each run of records within `offsets`, after splitting runs at both ends of the range.
     pub fn change(&mut self, offsets: &Range<Offset>, change: impl FnMut(&mut RecordRun)) {
         self.split_at(offsets.start);
         self.split_at(offsets.end);
@@ -160,7 +159,7 @@ impl InFlightBatch {
         });
     }
 
-    /// Forgets what lies below `start`; `None` if that is all.
+    /// Drops the records below `start`. Returns `None` if none remain.
     pub fn starting_at(mut self, start: Offset) -> Option<InFlightBatch> {
         if self.offsets().start >= start {
             return Some(self);

@@ -1,6 +1,6 @@
-//! A share partition (KIP-932): how far a share group is in one partition, as the partition's leader keeps it. It knows
-//! which records are given to whom, how often, and which are done. Rules of Kafka's `SharePartition`. Knows no log, no
-//! clock, no session and no coordinator: the caller brings batches and the time, and writes what is returned.
+//! A share partition (KIP-932): the delivery state of one partition for one share group, kept by the partition's
+//! leader. The rules are those of Kafka's `SharePartition`. The caller provides record batches and the time, and
+//! persists the returned writes.
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,35 +23,34 @@ pub use in_flight_batch::RecordState;
 use in_flight_batch::{InFlightBatch, RecordRun, common};
 pub use persistence::{DeadLetterCause, DeadLetters, LoadError, StateBatch, StateWrite};
 
-/// `start <= end`; equal while nothing is in flight. Every batch in flight lies between them.
+/// The in-flight records lie between `start` and `end`. The two are equal while nothing is in flight.
 #[derive(Debug)]
 pub struct SharePartition {
-    /// The epoch of the group's state, which is made anew when its offsets are set.
+    /// The state epoch, which is bumped when the group's offsets are reset.
     state_epoch: i32,
-    /// All records below this offset are done.
+    /// The share-partition start offset: all records below it are acknowledged or archived.
     start: Offset,
-    /// No record from this offset on has been given out.
+    /// The share-partition end offset: no record from this offset on has been acquired.
     end: Offset,
-    /// Batches in flight, by their first offset. Offsets between them have no record.
+    /// The in-flight batches by their first offset. Offsets between batches have no records.
     batches: BTreeMap<Offset, InFlightBatch>,
     writes: u64,
-    /// No lock ends before this.
+    /// No acquisition lock expires before this time.
     next_expiry: Instant,
 }
 
-/// The configuration of the group, or the broker's where the group has none.
+/// The share group's configs, with the broker's defaults where the group sets none.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SharePartitionConfig {
     /// `share.renew.acknowledge.enable`
     pub allows_renewal: bool,
     /// `share.delivery.count.limit`
     pub deliveries_max: i16,
-    /// The group has a topic for records that are given up.
+    /// Whether the group has a dead-letter queue topic.
     pub has_dead_letters: bool,
     /// `share.record.lock.duration.ms`
     pub lock_duration: Duration,
-    /// `share.partition.max.record.locks`: the most offsets between the first record that is not done and the last one
-    /// that was given out.
+    /// `share.partition.max.record.locks`: the maximum distance between the start offset and the last acquired record.
     pub locks_max: i64,
 }
 
@@ -64,7 +63,7 @@ impl SharePartition {
         self.state_epoch
     }
 
-    /// The offsets in flight, with holes and records that are done.
+    /// The size of the in-flight window, including gaps and completed records.
     pub fn in_flight(&self) -> i64 {
         if self.batches.is_empty() { 0 } else { self.end.0 - self.start.0 }
     }
@@ -73,18 +72,18 @@ impl SharePartition {
         self.batches.len()
     }
 
-    /// Where to read next: the first record that somebody may have, or behind all records in flight.
+    /// The offset to fetch next: the first available in-flight record, or else the end of the in-flight window.
     pub fn next_fetch_offset(&self) -> Offset {
         let first = self.runs().find(|run| run.is_available());
         first.map_or(self.end, |run| run.offsets.start)
     }
 
-    /// Whether a member could acquire anything. One record that is never done stops the partition in the end.
+    /// Whether a member could acquire any record. One unfinished record eventually fills the in-flight window.
     pub fn can_acquire(&self, config: &SharePartitionConfig) -> bool {
         self.next_fetch_offset() != self.end || self.in_flight() < config.locks_max
     }
 
-    /// The log begins at `log_start` now: records below are gone, whoever had them.
+    /// Drops the records below the new log start offset, even if they are acquired.
     pub fn log_start_moved(&mut self, log_start: Offset) {
         if log_start > self.start {
             self.forget_below(log_start);
@@ -95,7 +94,7 @@ impl SharePartition {
         self.batches.values().flat_map(InFlightBatch::runs)
     }
 
-    /// The keys of the batches that have any of these offsets.
+    /// The keys of the in-flight batches that overlap `offsets`.
     fn within(&self, offsets: &Range<Offset>) -> Vec<Offset> {
         let Range { start, end } = *offsets;
         if start >= end {
@@ -105,7 +104,7 @@ impl SharePartition {
         before.into_iter().chain(self.batches.range(start..end)).map(|(first, _)| *first).collect()
     }
 
-    /// Lets `change` see every run of these offsets.
+    /// Calls `change` on every run of in-flight records within `offsets`.
     fn change(&mut self, offsets: &Range<Offset>, mut change: impl FnMut(&mut RecordRun)) {
         for key in self.within(offsets) {
             let batch = self.batches.get_mut(&key).expect("found right before");
@@ -116,7 +115,7 @@ impl SharePartition {
         }
     }
 
-    /// Moves the start over records that are done.
+    /// Advances the start offset past acknowledged and archived records.
     fn advance_start(&mut self) {
         let is_passed = |run: &&RecordRun| run.is_done() || run.deliveries == 0 && has(Mutant::HolesArePassed);
         let first = self.runs().find(|run| !is_passed(run)).map(|run| run.offsets.start);
@@ -136,7 +135,7 @@ impl SharePartition {
         }
     }
 
-    /// The time when a lock ends that begins now.
+    /// Returns when an acquisition lock taken now expires, and schedules the expiry check.
     fn lock(&mut self, config: &SharePartitionConfig, now: Instant) -> Instant {
         let until = now + config.lock_duration;
         self.next_expiry = self.next_expiry.min(until);
@@ -149,5 +148,5 @@ impl SharePartition {
     }
 }
 
-/// The id of a member. All records that the member has share its text.
+/// A member id, shared by all records that the member has acquired.
 pub type MemberId = Arc<str>;

@@ -1,6 +1,6 @@
-//! The state of a share partition that its share coordinator keeps: what is written, the outcome of writes, and what
-//! the next leader reads back. Owners of acquired records are not written: these records are free after a change of
-//! leaders.
+//! Persists the state of a share partition at its share coordinator: builds writes, applies their results, and loads
+//! the state on a new leader. Acquisitions are not persisted, so acquired records are available again after a leader
+//! change.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -18,29 +18,28 @@ pub struct StateBatch {
     pub deliveries: i16,
 }
 
-/// A change of state that is to be written (WriteShareGroupState).
+/// A state change that must be persisted with WriteShareGroupState.
 #[derive(Debug, Eq, PartialEq)]
 pub struct StateWrite {
     pub(super) number: u64,
     pub state_epoch: i32,
     pub start: Offset,
-    /// The number of records from `start` on that are done.
+    /// The number of acknowledged or archived records from `start` on.
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
     dead_letters: Vec<DeadLetters>,
-    /// The state holds even if this write fails.
+    /// Whether the change applies even if this write fails.
     is_unconditional: bool,
 }
 
-/// Why a record was given up.
+/// Why a record goes to the dead-letter queue.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum DeadLetterCause {
     DeliveriesExceeded,
     Rejected,
 }
 
-/// Records that were given up, for the topic of the group's dead letters. Call [`SharePartition::dead_letters_written`] once they are
-/// written there, or cannot be.
+/// Records for the dead-letter queue. Call [`SharePartition::dead_letters_written`] afterwards, even on failure.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DeadLetters {
     pub offsets: Range<Offset>,
@@ -48,12 +47,12 @@ pub struct DeadLetters {
     pub cause: DeadLetterCause,
 }
 
-/// The batches that were read back are not in order, or overlap.
+/// The persisted state batches are out of order, or overlap.
 #[derive(Debug, Eq, PartialEq)]
 pub struct LoadError;
 
 impl SharePartition {
-    /// The partition as the previous leader has left it. Offsets without a written state count as never given out.
+    /// Restores a share partition from its persisted state. Offsets without a state batch count as never delivered.
     pub fn load(state_epoch: i32, start: Offset, read: &[StateBatch]) -> Result<SharePartition, LoadError> {
         let (mut batches, mut end) = (BTreeMap::new(), start);
         for StateBatch { offsets, state, deliveries } in read {
@@ -65,7 +64,7 @@ impl SharePartition {
             }
             let mut run = RecordRun::available(offsets.clone(), *deliveries);
             if *state != RecordState::Acquired {
-                run.state = *state; // An acquired record is free again: its owner is not known.
+                run.state = *state; // Acquired records become available, since their owner is unknown.
             }
             batches.insert(offsets.start, InFlightBatch::of(run));
             end = offsets.end;
@@ -75,7 +74,7 @@ impl SharePartition {
         Ok(partition)
     }
 
-    /// The dead letters that the previous leader had not written when it stopped.
+    /// The dead-letter records that the previous leader had not finished writing.
     pub fn pending_dead_letters(&self, config: &SharePartitionConfig) -> Vec<DeadLetters> {
         let pending_dead_letters =
             self.runs().filter(|run| run.state == RecordState::Archiving && run.change.is_none());
@@ -87,7 +86,7 @@ impl SharePartition {
         letters.collect()
     }
 
-    /// The dead letters are written, or cannot be.
+    /// Archives records after their write to the dead-letter queue has ended, successfully or not.
     pub fn dead_letters_written(&mut self, letters: &DeadLetters) -> Option<StateWrite> {
         let mut write = self.begin_write().unconditional();
         self.change(&letters.offsets, |run| {
@@ -99,7 +98,7 @@ impl SharePartition {
         self.finish_write(write)
     }
 
-    /// Takes the outcome of a write. Returns the dead letters to write now.
+    /// Commits or rolls back a state write. Returns the records to write to the dead-letter queue now.
     pub fn written(
         &mut self,
         write: &StateWrite,
@@ -148,7 +147,7 @@ impl StateWrite {
         StateWrite { is_unconditional: true, ..self }
     }
 
-    /// `cause` is given if the run is given up.
+    /// Adds a run of records to the write. `cause` is set if they will not be delivered again.
     pub(super) fn add(&mut self, run: &RecordRun, cause: Option<DeadLetterCause>) {
         let RecordRun { offsets, state, deliveries, .. } = run;
         if let (RecordState::Archiving, Some(cause)) = (state, cause) {
@@ -176,8 +175,7 @@ impl RecordRun {
         if is_written {
             self.locked_until = None;
         } else if self.locked_until.is_some_and(|until| until <= now) {
-            // The lock has run out meanwhile. As in Kafka that is not written, and the record does not become a dead
-            // letter.
+            // The lock has expired meanwhile. As in Kafka, this is not persisted, and bypasses the dead-letter queue.
             let is_given_up = self.deliveries >= config.deliveries_max;
             self.settle(if is_given_up { RecordState::Archived } else { RecordState::Available });
         } else {

@@ -1,5 +1,5 @@
-//! Gives out released records again. Records that were often delivered in vain come in ever smaller portions, and the
-//! last time alone, so that one bad record does not take its neighbours with it.
+//! Redelivers released records. After several failed deliveries, records are delivered in ever smaller groups, and
+//! finally alone, so that one poison record does not get its neighbours archived.
 use std::ops::Range;
 
 use record::Offset;
@@ -8,18 +8,18 @@ use super::SharePartitionConfig;
 use super::acquisition::{AcquireMode, AcquiredRecords, Acquisition};
 use super::in_flight_batch::{InFlightBatch, RecordRun, RecordState, common, len};
 
-/// Records come in portions after this many deliveries at the earliest.
+/// The lowest delivery count at which redelivery is throttled.
 const THROTTLE_AFTER_MIN: i16 = 2;
 
 impl SharePartitionConfig {
-    /// The number of deliveries after which records come in portions.
+    /// The delivery count from which records are redelivered in smaller groups.
     fn throttle_after(&self) -> i16 {
         THROTTLE_AFTER_MIN.max(self.deliveries_max.saturating_add(1) / 2)
     }
 }
 
 impl InFlightBatch {
-    /// Whether a record here was delivered so often that the batch comes in portions.
+    /// Whether a record in `offsets` was delivered so often that the batch must be redelivered in smaller groups.
     pub(super) fn is_throttled(&self, offsets: &Range<Offset>, config: &SharePartitionConfig) -> bool {
         let is_meant = |run: &&RecordRun| run.is_available() && !common(&run.offsets, offsets).is_empty();
         self.runs().iter().filter(is_meant).any(|run| run.deliveries >= config.throttle_after())
@@ -59,7 +59,7 @@ impl InFlightBatch {
         }
     }
 
-    /// The ranges of a split batch that a member may have at once.
+    /// The ranges of a split batch that one fetch may acquire.
     fn portion(&self, offsets: &Range<Offset>, records_max: i64, config: &SharePartitionConfig) -> Vec<Range<Offset>> {
         let (mut portion, mut taken, mut portion_max) = (Vec::new(), 0, None);
         for run in self.runs().iter().filter(|run| run.is_available()) {
@@ -75,7 +75,7 @@ impl InFlightBatch {
                 let halvings = u32::from((run.deliveries - config.throttle_after() + 1).unsigned_abs());
                 portion_max = Some(self.records().checked_shr(halvings).unwrap_or(0).max(1));
             }
-            // As in Kafka the limit does not hold back a member that already has more when the first such record comes.
+            // As in Kafka, the limit is ignored if the fetch already exceeds it at the first throttled record.
             let portion_left = portion_max.map(|max| max - taken).filter(|left| *left > 0).unwrap_or(i64::MAX);
             let left = if is_last_try { 1 } else { portion_left.min(records_max - taken) };
             let records = len(&range).min(left);

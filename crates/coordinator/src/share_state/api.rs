@@ -1,5 +1,4 @@
-//! The requests and answers of a partition of share states. Kafka's requests name many partitions; each of these names
-//! one.
+//! The requests and responses of a share coordinator shard. Unlike Kafka's, each covers only one share partition.
 use machine::WriteFailure;
 use protocol::ErrorCode;
 use record::Offset;
@@ -9,7 +8,7 @@ use super::{ShareKey, StateBatch};
 #[derive(Clone, Debug)]
 pub struct ShareStateRequest {
     pub share: ShareKey,
-    /// The cluster has this partition.
+    /// Whether the topic partition exists in the cluster metadata.
     pub is_known: bool,
     pub operation: StateOperation,
 }
@@ -17,42 +16,39 @@ pub struct ShareStateRequest {
 #[derive(Clone, Debug)]
 pub enum StateOperation {
     Delete,
-    /// The group begins anew with the partition, at `start_offset`. `None`: the first leader that is asked for records
-    /// finds the offset.
+    /// Initializes or resets the state at `start_offset`. With `None`, the first fetch determines the offset.
     Initialize {
         state_epoch: i32,
         start_offset: Option<Offset>,
     },
-    /// Reads the state for a new leader. From then on earlier leaders cannot write.
+    /// Reads the state for a new partition leader, and fences writes from earlier leader epochs.
     Read {
         leader_epoch: i32,
     },
-    /// Reads the state, and fences nobody.
+    /// Reads a summary of the state without fencing any leader.
     ReadSummary,
     Write(WriteState),
 }
 
-/// The state of one partition for one group, as a leader reads it.
+/// The state of a share partition, as returned by ReadShareGroupState.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ReadState {
-    /// Grows each time that the group begins anew, as after its offsets were altered. Every write must name it.
+    /// The state epoch, which every write must carry. It is bumped when the state is initialized again.
     pub state_epoch: i32,
-    /// All records below are done. `None`: nobody has consumed yet, and `share.auto.offset.reset` of the group says
-    /// where it begins.
+    /// The share-partition start offset. It is `None` until the first fetch applies `share.auto.offset.reset`.
     pub start_offset: Option<Offset>,
-    /// The batches are in order, do not overlap, and are not below the start. Records between them were never
-    /// delivered.
+    /// The state batches: sorted, disjoint, and not below the start offset. Gaps were never delivered.
     pub batches: Vec<StateBatch>,
 }
 
-/// The state of one partition for one group, as a leader writes it.
+/// The state of a share partition, as sent in WriteShareGroupState.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct WriteState {
     pub state_epoch: i32,
     pub leader_epoch: i32,
-    /// The start never goes back: a lower one than the known one changes nothing.
+    /// The share-partition start offset. A value below the stored one is ignored.
     pub start_offset: Offset,
-    /// How many records from the start on are acknowledged or archived. `-1` if that is not known.
+    /// The number of acknowledged or archived records from the start offset on, or -1 if unknown.
     pub delivery_complete_count: i32,
     /// The batches that have changed since the last write.
     pub batches: Vec<StateBatch>,
@@ -62,15 +58,15 @@ pub struct WriteState {
 pub struct StateSummary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
-    /// `None`: nobody has consumed yet, or there is no state at all.
+    /// The share-partition start offset, or `None` if it is not set yet or there is no state.
     pub start_offset: Option<Offset>,
-    /// As in [`WriteState`].
+    /// The number of acknowledged or archived records from the start offset on, or -1 if unknown.
     pub delivery_complete_count: i32,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ShareStateResponse {
-    /// The answer to Delete, Initialize and Write.
+    /// The response to Delete, Initialize and Write.
     Done(Result<(), ShareStateError>),
     Read(Result<ReadState, ShareStateError>),
     Summary(Result<StateSummary, ShareStateError>),
@@ -78,14 +74,14 @@ pub enum ShareStateResponse {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ShareStateError {
-    /// Another broker leads the partition by now.
+    /// A newer leader of the partition has read the state.
     FencedLeaderEpoch,
-    /// The group has begun anew.
+    /// The state has been initialized again with a newer state epoch.
     FencedStateEpoch,
     NegativeLeaderEpoch,
     NegativePartition,
     NegativeStateEpoch,
-    /// Nobody has initialized the group's state of this partition.
+    /// The state of this share partition has not been initialized.
     NotInitialized,
     UnknownPartition,
     /// The coordinator could not serve the request.
@@ -133,7 +129,7 @@ impl ShareStateRequest {
 }
 
 impl machine::Response for ShareStateResponse {
-    /// As Kafka's `CoordinatorOperationExceptionHelper`.
+    /// Maps a write failure to an error code, like Kafka's `CoordinatorOperationExceptionHelper`.
     fn fail(&mut self, failure: WriteFailure) {
         let error = ShareStateError::Coordinator(match failure {
             WriteFailure::Unloaded => ErrorCode::NotCoordinator,

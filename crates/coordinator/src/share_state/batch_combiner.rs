@@ -1,27 +1,27 @@
-//! Merges the known batches of a state with new ones. Kafka's `PersisterStateBatchCombiner`.
+//! Merges stored state batches with new ones, like Kafka's `PersisterStateBatchCombiner`.
 use std::collections::BinaryHeap;
 
 use record::Offset;
 
-/// Records next to each other that are in the same state.
+/// A range of adjacent records with the same delivery state and count.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct StateBatch {
     pub first_offset: Offset,
-    /// Inclusive.
+    /// The last offset of the range, inclusive.
     pub last_offset: Offset,
     /// Kafka's `RecordState`: 0 available, 2 acknowledged, 3 archiving, 4 archived.
     pub delivery_state: i8,
     pub delivery_count: i16,
 }
 
-/// Merges batches into an ordered list without overlaps. Where two differ, the one that was delivered more often is
-/// newer; among equals, the one in the later state. Records below `start` are done, and forgotten.
+/// Merges batches into a sorted list without overlaps. Where they overlap, the higher delivery count wins, then the
+/// higher state. Records below `start` are dropped.
 pub(super) fn merge(known: &[StateBatch], news: &[StateBatch], start: Offset) -> Vec<StateBatch> {
     let mut left: Vec<StateBatch> = known.iter().chain(news).filter_map(|batch| trim(batch, start)).collect();
     left.sort_by_key(|batch| batch.first_offset);
     let mut left = left.into_iter().peekable();
     let mut merged: Vec<StateBatch> = Vec::new();
-    // Batches that cover `at`, and some that have ended. The one that counts is on top.
+    // A max-heap of the batches that cover `at`, with the winner on top. Batches that have ended are removed lazily.
     let mut open: BinaryHeap<(i16, i8, Offset)> = BinaryHeap::new();
     let mut at = Offset::ZERO;
     loop {
@@ -42,10 +42,10 @@ pub(super) fn merge(known: &[StateBatch], news: &[StateBatch], start: Offset) ->
     }
 }
 
-/// The part of a batch that is not below the start.
+/// Returns the part of a batch that is not below the start offset.
 fn trim(batch: &StateBatch, start: Offset) -> Option<StateBatch> {
     let first_offset = if start.is_none() { batch.first_offset } else { batch.first_offset.max(start) };
-    let last_offset = batch.last_offset.min(Offset(i64::MAX - 1)); // There must be an offset behind the last one.
+    let last_offset = batch.last_offset.min(Offset(i64::MAX - 1)); // Avoids overflow in `next()`.
     (first_offset <= last_offset).then_some(StateBatch { first_offset, last_offset, ..*batch })
 }
 
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(endless, [(0, 2, 0, 1), (3, i64::MAX - 1, 2, 1)]);
     }
 
-    /// Compares the merged list with the rule itself, offset by offset.
+    /// Compares the merged batches with a naive evaluation of the rule for each offset.
     #[test]
     fn each_offset_has_the_state_that_counts_most() {
         let mut seed = 1u64;

@@ -1,5 +1,5 @@
-//! The keys of `share.coordinator.*` that the coordinator heeds, with Kafka 4.4's defaults (`ShareCoordinatorConfig`).
-//! The keys of the topic itself belong to the server.
+//! The `share.coordinator.*` configs that the share coordinator uses, with Kafka 4.4's defaults
+//! (`ShareCoordinatorConfig`). The configs of the state topic itself are handled by the server.
 use std::time::Duration;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -10,9 +10,9 @@ pub struct ShareStateConfig {
     pub prune_interval: Duration,
     /// `share.coordinator.snapshot.update.records.per.snapshot`
     pub updates_per_snapshot: u32,
-    /// `share.coordinator.write.timeout.ms`: how long an answer waits for its records to be committed.
+    /// `share.coordinator.write.timeout.ms`: how long a response waits for its records to be committed.
     pub commit_timeout: Duration,
-    /// The most requests that may wait in one partition. Kafka has no such key.
+    /// The maximum number of pending requests per partition. Kafka has no such config.
     pub pending_requests_max: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The key of a state: one partition, for one group. Kafka's `SharePartitionKey`.
+//! The key of a share partition: group id, topic id and partition. This is Kafka's `SharePartitionKey`.
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ pub struct ShareKey {
     pub partition: i32,
 }
 
-/// The name by which FindCoordinator asks for a state. Its hash says which partition of the state topic keeps it.
+/// Formats the coordinator key for FindCoordinator. Its hash selects the partition of `__share_group_state`.
 impl fmt::Display for ShareKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}:{}", self.group_id, self.topic_id, self.partition)
@@ -19,9 +19,9 @@ impl fmt::Display for ShareKey {
 }
 
 impl ShareKey {
-    /// The id of a group may have colons itself, so the name is read from its end.
+    /// Parses a coordinator key from right to left, because the group id may contain colons.
     pub fn parse(name: &str) -> Option<ShareKey> {
-        let name = name.trim_end_matches(':'); // Java's `String.split` forgets what is empty at the end.
+        let name = name.trim_end_matches(':'); // Java's `String.split` drops trailing empty parts.
         let (rest, partition) = name.rsplit_once(':')?;
         let (group_id, topic_id) = rest.rsplit_once(':')?;
         if group_id.trim().is_empty() {

@@ -1,6 +1,6 @@
-//! How far share groups are with the records of each partition (KIP-932), as Kafka 4.4's share coordinator keeps it for the
-//! leaders of these partitions. One [`ShareStateShard`] is one partition of `__share_group_state`. Knows no group and no member:
-//! only who may write.
+//! The share coordinator of Kafka 4.4 (KIP-932), which persists the delivery state of share partitions for their
+//! leaders. One [`ShareStateShard`] serves one partition of `__share_group_state`. It fences writers by epoch, and does
+//! not track group members.
 mod api;
 mod batch_combiner;
 mod config;

@@ -1,5 +1,5 @@
-//! Timers: states that nobody writes are written whole, and then the part of the log is found that is not needed any
-//! more. Kafka's topic is not compacted, so one old snapshot holds back everything behind it.
+//! The periodic tasks of the share coordinator: snapshots of cold partitions, and pruning of redundant records.
+//! `__share_group_state` is not compacted, so one old snapshot prevents the pruning of all later records.
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub(crate) enum Timer {
     Snapshots,
 }
 
-/// A sweep pauses after this many records, so that requests are served in between.
+/// The snapshot scan yields after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
 const CONTINUE_DELAY: Duration = Duration::from_millis(1);
 
@@ -33,7 +33,7 @@ impl<T> ShareStates<T> {
     fn snapshot_cold_partitions(&mut self, now: Now, step: &mut Step<Self>) {
         step.set_non_atomic();
         let from = self.snapshotted_up_to.take();
-        // If all states rest, new snapshots would free nothing that is worth a write.
+        // If every partition already has a cold snapshot, new ones would not free enough to be worth writing.
         let is_cold = |state: &Snapshot| state.created_ms != state.written_ms;
         let is_quiet = from.is_none() && self.entries.values().all(|entry| is_cold(&entry.state));
         let interval_ms = self.config.cold_snapshot_interval.as_millis() as i64;

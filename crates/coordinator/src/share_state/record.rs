@@ -1,5 +1,5 @@
 //! Encodes and decodes the records of `__share_group_state`, exactly as Kafka 4.4 writes them
-//! (`ShareCoordinatorRecordHelpers`). Each has one version.
+//! (`ShareCoordinatorRecordHelpers`). Each has only version 0.
 use protocol::share_snapshot_key::{ShareSnapshotKey, ShareSnapshotKeyView};
 use protocol::share_snapshot_value::{self, ShareSnapshotValue, ShareSnapshotValueView};
 use protocol::share_update_key::{ShareUpdateKey, ShareUpdateKeyView};
@@ -11,7 +11,7 @@ use super::{ShareKey, StateBatch};
 use crate::group::ReplayError;
 use crate::group::{key, read};
 
-// The two bytes before a key tell the kind of the record.
+// The record types, which are stored in the first two bytes of a key.
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 const VERSION: i16 = 0;
@@ -29,7 +29,7 @@ pub enum StateChange {
     Update(Update),
 }
 
-/// The whole state. It replaces all earlier records of the state.
+/// A ShareSnapshot: the whole state of a share partition, which replaces all its earlier records.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Snapshot {
     pub snapshot_epoch: i32,
@@ -44,7 +44,7 @@ pub struct Snapshot {
     pub batches: Vec<StateBatch>,
 }
 
-/// The changes since the snapshot of the same epoch.
+/// A ShareUpdate: changes on top of the snapshot with the same snapshot epoch.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Update {
     pub snapshot_epoch: i32,
@@ -77,7 +77,7 @@ impl ShareStateRecord {
         Some(encoded.expect("every field came in a frame, so it fits in a record"))
     }
 
-    /// Decodes a record. `None` for a kind of a later Kafka: it is skipped, as Kafka does.
+    /// Decodes a record. Returns `None` for an unknown record type, which is skipped as in Kafka.
     pub fn replay(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Option<ShareStateRecord>, ReplayError> {
         let Some((kind, key)) = key.ok_or(ReplayError::NoKey)?.split_first_chunk() else {
             return Err(ReplayError::BadKey(DecodeError { kind: DecodeErrorKind::Truncated, at: 0 }));
@@ -91,7 +91,7 @@ impl ShareStateRecord {
             }
             UPDATE => {
                 let key = ShareUpdateKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                // Nobody writes an update without a value.
+                // ShareUpdate tombstones are never written, so skip one.
                 let Some(value) = read::<ShareUpdateValueView<'_>>(UPDATE, value)? else { return Ok(None) };
                 (key.group_id, key.topic_id, key.partition, Update::of(value.to_message()))
             }
@@ -102,7 +102,7 @@ impl ShareStateRecord {
     }
 }
 
-/// The two kinds of records have the same fields, in types of their own.
+/// Defines the conversions for the state batch types of ShareSnapshot and ShareUpdate, which have identical fields.
 macro_rules! batches {
     ($message:ident) => {
         impl From<&StateBatch> for $message::StateBatch {

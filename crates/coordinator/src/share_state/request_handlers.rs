@@ -1,5 +1,5 @@
-//! Decides who may read and write a state, and what is written then. The checks and their order are those of Kafka's
-//! `ShareCoordinatorShard`.
+//! Handles the requests that initialize, read, write and delete share state. The checks and their order are those of
+//! Kafka's `ShareCoordinatorShard`.
 use machine::{Now, Step};
 use record::Offset;
 
@@ -10,7 +10,7 @@ use super::{
     StateChange, StateOperation, StateSummary, Update, WriteState,
 };
 
-/// The number of records that are done, while the start of the state is unknown.
+/// The delivery complete count while the start offset is unknown.
 const COUNT_UNKNOWN: i32 = -1;
 
 impl<T> ShareStates<T> {
@@ -102,7 +102,7 @@ impl<T> ShareStates<T> {
         })
     }
 
-    /// The summary of a state. It is no error if there is no state.
+    /// Returns the summary of a share partition's state. A missing state is not an error.
     fn summary(&self, share: &ShareKey) -> StateSummary {
         let Some(entry) = self.entries.get(share) else {
             return StateSummary { delivery_complete_count: COUNT_UNKNOWN, ..StateSummary::default() };
@@ -140,7 +140,7 @@ impl<T> ShareStates<T> {
         Ok(())
     }
 
-    /// The state, for a leader that no later one has replaced.
+    /// Finds the state of a share partition, unless `leader_epoch` is fenced.
     fn entry_for(&self, share: &ShareKey, leader_epoch: i32) -> Result<&StateEntry, ShareStateError> {
         let entry = self.entries.get(share).ok_or(ShareStateError::NotInitialized)?;
         match entry.leader_epoch_max > leader_epoch {
@@ -149,11 +149,11 @@ impl<T> ShareStates<T> {
         }
     }
 
-    /// The record for a write: an update, or after many updates the whole state.
+    /// Builds the record for a write: a ShareUpdate, or a ShareSnapshot after enough updates.
     fn written(&self, entry: &StateEntry, write: &WriteState, leader_epoch: i32, now: Now) -> StateChange {
         let state = &entry.state;
         let start_offset = write.start_offset.max(state.start_offset);
-        // The count begins at the start offset: a count from an earlier start says nothing of this one.
+        // The count is relative to the start offset, so a count for an older start offset is ignored.
         let delivery_complete_count = match write.start_offset.cmp(&state.start_offset) {
             std::cmp::Ordering::Equal => write.delivery_complete_count.max(state.delivery_complete_count),
             std::cmp::Ordering::Greater => write.delivery_complete_count,

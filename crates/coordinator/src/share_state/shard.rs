@@ -1,4 +1,5 @@
-//! One partition of `__share_group_state`, from loading to the loss of leadership. This is all that the server calls.
+//! The share coordinator for one partition of `__share_group_state`, from loading until the leadership is lost. It is
+//! the server's only entry point.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -12,14 +13,14 @@ use super::{ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateReque
 use crate::group::ReplayError;
 use crate::shard_state::ShardState;
 
-/// Answers that are to be sent now, in this order.
+/// Responses that the caller must send now, in this order.
 pub type Responses<T> = Vec<(T, ShareStateResponse)>;
 
-/// The states of one partition. A ticket `T` stands for whoever waits, and comes back exactly once.
+/// The share states of one partition. `T` is the caller's handle for a request, and comes back with the response.
 pub struct ShareStateShard<T> {
     config: Arc<ShareStateConfig>,
     state: ShardState<LoadingStates<T>, ShareStates<T>>,
-    /// Ends of the log, each with the offset where the log may begin once that end is committed.
+    /// Pairs of a log end offset and the offset up to which the log may be pruned once that end is committed.
     prunable: VecDeque<(Offset, Offset)>,
 }
 
@@ -30,13 +31,13 @@ struct LoadingStates<T> {
 }
 
 impl<T> ShareStateShard<T> {
-    /// The partition must still be loaded, and refuses every request until then.
+    /// Creates a shard in the loading state, in which it rejects every request.
     pub fn new(config: Arc<ShareStateConfig>) -> ShareStateShard<T> {
         let loading = LoadingStates { states: ShareStates::new(config.clone()), deleted: Vec::new() };
         ShareStateShard { config, state: ShardState::Loading(loading), prunable: VecDeque::new() }
     }
 
-    /// Takes one record of the partition, in the order of the log, control records left out.
+    /// Replays one record, in log order. The caller skips control records.
     pub fn replay(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), ReplayError> {
         let states = &mut self.state.loading().states;
         let replayed = ShareStateRecord::replay(key, value);
@@ -50,7 +51,7 @@ impl<T> ShareStateShard<T> {
         Ok(())
     }
 
-    /// The whole log has been replayed.
+    /// Activates the shard after the whole log has been replayed.
     pub fn loaded(
         &mut self,
         log: &mut dyn PartitionWriter<ShareStateRecord>,
@@ -96,7 +97,7 @@ impl<T> ShareStateShard<T> {
         }
     }
 
-    /// Deletes the states of topics that are gone.
+    /// Deletes the share state of deleted topics.
     pub fn topics_deleted(
         &mut self,
         log: &mut dyn PartitionWriter<ShareStateRecord>,
@@ -114,12 +115,12 @@ impl<T> ShareStateShard<T> {
         }
     }
 
-    /// The high watermark of the partition has moved.
+    /// Advances the high watermark, and returns the responses that were waiting for it.
     pub fn committed(&mut self, high_watermark: Offset) -> Responses<T> {
         self.state.committed(high_watermark)
     }
 
-    /// The offset where the log may begin from now on, each time that more of the log is not needed.
+    /// Returns a new log start offset, once, when more of the log has become redundant.
     pub fn take_prunable(&mut self) -> Option<Offset> {
         let committed = self.state.active()?.high_watermark();
         let mut prunable = None;
@@ -129,12 +130,12 @@ impl<T> ShareStateShard<T> {
         prunable
     }
 
-    /// When [`ShareStateShard::tick`] is due. Every other call may change it.
+    /// When [`ShareStateShard::tick`] must be called next. Any other call may change this time.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.state.next_deadline(|states| states.timers.next_deadline())
     }
 
-    /// Fires the timers that are due, and fails answers that have waited too long.
+    /// Fires the timers that are due, and fails deferred responses that have timed out.
     pub fn tick(&mut self, log: &mut dyn PartitionWriter<ShareStateRecord>, now: Now) -> Responses<T> {
         let mut answers = Vec::new();
         let mut fired = true;
@@ -155,12 +156,12 @@ impl<T> ShareStateShard<T> {
         answers
     }
 
-    /// All tickets have been answered, and the partition must be loaded anew.
+    /// Whether the shard was unloaded: all requests have their responses, and the partition must be loaded again.
     pub fn is_unloaded(&self) -> bool {
         self.state.is_unloaded()
     }
 
-    /// The number of states; none while they are loaded.
+    /// The number of share partitions with state, or 0 while loading.
     pub fn len(&self) -> usize {
         self.state.machine().map_or(0, ShareStates::len)
     }
@@ -169,12 +170,12 @@ impl<T> ShareStateShard<T> {
         self.len() == 0
     }
 
-    /// This broker leads the partition no longer.
+    /// Unloads the shard because this broker no longer leads the partition.
     pub fn resign(mut self) -> Responses<T> {
         self.state.resign()
     }
 
-    /// Runs a step that no request asked for.
+    /// Runs an operation that belongs to no request.
     fn step(
         &mut self,
         log: &mut dyn PartitionWriter<ShareStateRecord>,

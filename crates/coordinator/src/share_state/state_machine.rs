@@ -1,4 +1,4 @@
-//! All states of one partition as one machine. What a request does stands in `decide`, what time does in `sweeps`.
+//! The state machine of a share coordinator shard, which applies snapshot and update records.
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -15,25 +15,25 @@ pub(crate) struct ShareStates<T> {
     pub(super) config: Arc<ShareStateConfig>,
     pub(super) entries: BTreeMap<ShareKey, StateEntry>,
     pub(super) timers: Timers<Timer>,
-    /// The sweep for states that rest goes on behind this one.
+    /// The key after which an interrupted scan for cold partitions continues.
     pub(super) snapshotted_up_to: Option<ShareKey>,
-    /// The offset of the next record. Only this machine writes to the partition, so offsets have no gaps.
+    /// The offset of the next record. Only this state machine writes to the partition, so offsets have no gaps.
     pub next_offset: Offset,
-    /// Records below this offset are not needed, as soon as everything is committed that is written by now.
+    /// The offset below which records are redundant, once everything written so far is committed.
     pub(super) needed_from: Option<Offset>,
     handles: PhantomData<T>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct StateEntry {
-    /// The last snapshot with all updates since.
+    /// The latest snapshot, with all later updates applied.
     pub state: Snapshot,
     /// The highest leader epoch so far. A leader with a lower one is fenced.
     pub leader_epoch_max: i32,
     /// The highest state epoch so far. A write with a lower one is fenced.
     pub state_epoch_max: i32,
     pub updates: u32,
-    /// The offset of the last snapshot. No record before it is needed.
+    /// The offset of the latest snapshot. Earlier records of this share partition are redundant.
     pub snapshot_at: Offset,
 }
 
@@ -52,7 +52,7 @@ impl<T> StateMachine for ShareStates<T> {
                 entry.state.clone_from(snapshot);
                 entry.snapshot_at = at;
                 if entry.updates >= self.config.updates_per_snapshot {
-                    entry.updates = 0; // As in Kafka, snapshots for other reasons do not reset the count.
+                    entry.updates = 0; // As in Kafka, snapshots written for other reasons do not reset the count.
                 }
                 entry.note_epochs(snapshot.leader_epoch, snapshot.state_epoch);
             }
@@ -61,7 +61,7 @@ impl<T> StateMachine for ShareStates<T> {
             }
             (StateChange::Update(update), Some(entry)) => entry.update(update),
             (StateChange::Update(update), None) => {
-                // The snapshot of this update is missing: better a part of the state than none.
+                // The snapshot for this update is missing. Keep the partial state rather than none.
                 let mut entry = StateEntry::of(Snapshot::before(update), at);
                 entry.update(update);
                 self.entries.insert(record.share.clone(), entry);
@@ -69,7 +69,7 @@ impl<T> StateMachine for ShareStates<T> {
         }
     }
 
-    /// Only records change a state, and clients ask again. A sweep that writes nothing goes on later.
+    /// Reschedules the snapshot scan. Nothing needs undoing, since only records change the state.
     fn append_failed(
         &mut self,
         _records: &[ShareStateRecord],
@@ -86,7 +86,7 @@ impl<T> StateMachine for ShareStates<T> {
 }
 
 impl<T> ShareStates<T> {
-    /// The machine must still be loaded.
+    /// Creates an empty state machine, into which the log must then be replayed.
     pub fn new(config: Arc<ShareStateConfig>) -> ShareStates<T> {
         ShareStates {
             config,
@@ -117,7 +117,7 @@ impl<T> ShareStates<T> {
 }
 
 impl Snapshot {
-    /// An empty snapshot, for an update to build on.
+    /// An empty snapshot to apply an update to.
     fn before(update: &Update) -> Snapshot {
         Snapshot {
             snapshot_epoch: update.snapshot_epoch,

@@ -1,5 +1,4 @@
-//! The requests and answers of a partition of transactions. The server translates all versions of Kafka's requests into
-//! these.
+//! The requests and responses of a transaction coordinator shard, independent of API versions.
 use machine::WriteFailure;
 use protocol::ErrorCode;
 
@@ -11,7 +10,7 @@ pub enum TransactionRequest {
         transactional_id: String,
         producer: Producer,
         partitions: Partitions,
-        /// `transaction.version`, as the version of the request implies it.
+        /// The `transaction.version` that the request's API version implies.
         version: i16,
     },
     EndTransaction {
@@ -23,10 +22,10 @@ pub enum TransactionRequest {
     InitProducerId {
         transactional_id: String,
         timeout_ms: i32,
-        /// The producer that the client was until now (KIP-360).
+        /// The producer id and epoch that the client had before (KIP-360).
         known: Option<Producer>,
     },
-    /// Asks whether these partitions belong to the transaction.
+    /// Checks whether these partitions are in the transaction, without adding them.
     VerifyPartitions {
         transactional_id: String,
         producer: Producer,
@@ -36,11 +35,11 @@ pub enum TransactionRequest {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum TransactionResponse {
-    /// The answer to AddPartitions.
+    /// The response to AddPartitions.
     Added(Result<(), ErrorCode>),
-    /// A new producer id is needed first: give one to the shard, and ask again.
+    /// The shard needs a new producer id: the caller must provide one and retry the request.
     NeedsProducerId,
-    /// The producer of the transactional id from now on. Answers EndTransaction and InitProducerId.
+    /// The response to EndTransaction and InitProducerId: the producer id and epoch to use from now on.
     Producer(Result<Producer, ErrorCode>),
     /// The partitions that do not belong to the transaction.
     Verified(Result<Partitions, ErrorCode>),
@@ -68,7 +67,7 @@ impl TransactionRequest {
 }
 
 impl machine::Response for TransactionResponse {
-    /// As Kafka's `TransactionStateManager.appendTransactionToLog`.
+    /// Maps a write failure to an error code, like Kafka's `TransactionStateManager.appendTransactionToLog`.
     fn fail(&mut self, failure: WriteFailure) {
         let error = match failure {
             WriteFailure::Unloaded => ErrorCode::NotCoordinator,

@@ -1,5 +1,5 @@
-//! The keys of `transaction.*` and `transactional.*` that the coordinator heeds, with Kafka 4.4's defaults
-//! (`TransactionStateManagerConfig`). The keys of the topic itself belong to the server.
+//! The `transaction.*` and `transactional.*` configs that the coordinator uses, with Kafka 4.4's defaults
+//! (`TransactionStateManagerConfig`). The configs of the state topic itself are handled by the server.
 use std::time::Duration;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -12,9 +12,9 @@ pub struct TransactionConfig {
     pub expiration: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`
     pub expiration_check_interval: Duration,
-    /// How long an answer waits for its records to be committed.
+    /// How long a response waits for its records to be committed.
     pub commit_timeout: Duration,
-    /// The most requests that may wait in one partition. Kafka has no such key.
+    /// The maximum number of pending requests per partition. Kafka has no such config.
     pub pending_requests_max: usize,
 }
 

@@ -1,5 +1,4 @@
-//! How a transaction ends: by its producer, by another producer that takes its place, or by the broker when it took too
-//! long.
+//! Ends transactions: on EndTxn, when a new producer fences the old one, and on a timeout.
 use machine::{Now, Step};
 use protocol::ErrorCode;
 
@@ -42,8 +41,7 @@ impl<T> Transactions<T> {
         }
     }
 
-    /// Aborts the open transaction, so that its producer can write nothing more. False if a producer id is needed for
-    /// that.
+    /// Aborts the ongoing transaction and fences its producer. Returns false if that needs a new producer id first.
     pub(super) fn fence(
         &mut self,
         transactional_id: &str,
@@ -60,7 +58,7 @@ impl<T> Transactions<T> {
         true
     }
 
-    /// Completes a transaction whose partitions all have the marker, unless another one is being ended by now.
+    /// Completes a transaction whose markers are all written, if it is still prepared for this producer.
     pub fn complete(&self, transactional_id: &str, producer: Producer, now: Now, step: &mut Step<Self>) {
         let is_meant = |entry: &&Transaction| entry.state.is_prepared() && entry.producer == producer;
         if let Some(entry) = self.find(transactional_id).filter(is_meant) {
@@ -71,11 +69,11 @@ impl<T> Transactions<T> {
 
 enum EndTxnAction {
     Prepare,
-    /// The transaction has ended like this before, and the producer did not get the answer.
+    /// The transaction has already ended with this result, and the producer missed the response.
     Retry,
 }
 
-/// Up to version 1 the epoch stays, and a repeated request cannot be told from a request for the next transaction.
+/// Validates EndTxn for transaction versions 0 and 1, where a retry looks like a request for the next transaction.
 fn check_without_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<EndTxnAction, ErrorCode> {
     if entry.producer.id != producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
@@ -92,8 +90,8 @@ fn check_without_epochs(entry: &Transaction, producer: Producer, commits: bool) 
     }
 }
 
-/// From version 2 on the epoch tells which transaction is meant: the last one, which raised the epoch, or the present
-/// one.
+/// Validates EndTxn for transaction version 2, where the epoch shows whether the request is for the current transaction
+/// or a retry for the previous one.
 fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> Result<EndTxnAction, ErrorCode> {
     if entry.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
@@ -110,13 +108,13 @@ fn check_with_epochs(entry: &Transaction, producer: Producer, commits: bool) -> 
         TransactionState::CompleteCommit | TransactionState::CompleteAbort if is_before => {
             match entry.state.is_commit() == commits {
                 true if entry.client_version >= EPOCH_PER_TRANSACTION => Ok(EndTxnAction::Retry),
-                // The last transaction has not raised the epoch, so it was another producer's, which took the place of
-                // this one. Kafka gives the sender the present epoch here, and lets it write again.
+                // The last transaction did not bump the epoch, so it belonged to a newer producer that fenced the
+                // sender. Kafka returns the current epoch here, which lets the fenced producer write again.
                 true => Err(ErrorCode::ProducerFenced),
                 false => Err(ErrorCode::InvalidTxnState),
             }
         }
-        // Nothing was written: there is nothing to commit, and an abort only raises the epoch.
+        // No transaction is ongoing: a commit is invalid, and an abort only bumps the epoch.
         TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort if is_present => {
             if commits {
                 Err(ErrorCode::InvalidTxnState)

@@ -1,4 +1,4 @@
-//! Timers: transactions that took too long are aborted, and ids that nobody uses are forgotten.
+//! The periodic tasks that abort timed-out transactions and expire unused transactional ids.
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ pub(crate) enum Timer {
     Timeouts,
 }
 
-/// A sweep pauses after this many records, so that requests are served in between.
+/// A scan yields after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
 const CONTINUE_DELAY: Duration = Duration::from_millis(1);
-/// The timeout of a transaction that another system commits (KIP-939).
+/// The timeout value that marks a two-phase commit transaction (KIP-939), which never times out.
 const WITHOUT_TIMEOUT: i32 = i32::MAX;
 
 impl<T> Transactions<T> {
@@ -54,7 +54,7 @@ impl<T> Transactions<T> {
                     "a transaction takes too long: it is being aborted"
                 );
             } else {
-                self.lacks_producer_id = true; // The next sweep aborts the transaction.
+                self.lacks_producer_id = true; // The next scan aborts the transaction.
             }
         }
         let pause =

@@ -1,6 +1,5 @@
-//! Transactions, as Kafka 4.4's transaction coordinator serves them: which producer speaks for a transactional id,
-//! which partitions its transaction has written to, and whether it was committed. One [`TransactionShard`] is one
-//! partition of `__transaction_state`. The server gets the outcome as [`TxnMarkers`], and writes them to the partitions.
+//! The transaction coordinator of Kafka 4.4. One [`TransactionShard`] serves one partition of `__transaction_state`. It
+//! returns the result of each transaction as [`TxnMarkers`], which the server writes to the transaction's partitions.
 mod api;
 mod config;
 mod end_txn;

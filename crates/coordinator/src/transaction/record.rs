@@ -9,17 +9,17 @@ use record::{ProducerEpoch, ProducerId};
 
 use super::{Producer, Transaction, TransactionState};
 
-/// Keys have only this version.
+/// The only version of the record key.
 const KEY_VERSION: i16 = 0;
-/// From this `transaction.version` on values have tagged fields.
+/// From this `transaction.version` on, record values have tagged fields.
 const TAGGED_SINCE: i16 = 1;
 
-/// The whole entry of a transactional id; without a value the id is forgotten.
+/// The whole metadata of a transactional id. A record without a value is a tombstone.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct TransactionRecord {
     pub transactional_id: Arc<str>,
     pub value: Option<Transaction>,
-    /// `transaction.version` as the cluster has finalized it: what the value may say depends on it. Not in the log.
+    /// The finalized `transaction.version`, which selects the version of the record value. It is not persisted.
     pub cluster_version: i16,
 }
 
@@ -65,7 +65,7 @@ impl TransactionRecord {
         Some(encode_with_version(&value, version).expect("every field came in a frame, so it fits in a record"))
     }
 
-    /// Decodes a record. `None` for a version of a later Kafka: it is skipped, as Kafka does.
+    /// Decodes a record. Returns `None` for an unknown version, which is skipped as in Kafka.
     pub fn replay(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Option<TransactionRecord>, ReplayError> {
         let Some((version, key)) = key.ok_or(ReplayError::NoKey)?.split_first_chunk() else {
             return Err(ReplayError::NoKey);

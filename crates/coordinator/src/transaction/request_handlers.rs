@@ -1,5 +1,5 @@
-//! Decides which producer speaks for a transactional id, and which partitions its transaction has. The checks and their
-//! order are those of Kafka's `TransactionCoordinator`.
+//! Handles InitProducerId and AddPartitionsToTxn, and dispatches EndTxn. The checks and their order are those of
+//! Kafka's `TransactionCoordinator`.
 use machine::{Now, Step};
 use protocol::ErrorCode;
 use record::ProducerEpoch;
@@ -8,7 +8,7 @@ use super::state_machine::Transactions;
 use super::transaction_metadata::is_exhausted;
 use super::{Partitions, Producer, Transaction, TransactionRequest, TransactionResponse, TransactionState};
 
-/// The producer that speaks for a transactional id from now on, or why none can be named.
+/// The result of InitProducerId or EndTxn: the producer id and epoch to use from now on, or why there is none.
 pub(super) enum ProducerDecision {
     Error(ErrorCode),
     NeedsProducerId,
@@ -64,7 +64,7 @@ impl<T> Transactions<T> {
             let Some(id) = self.take_producer_id() else { return ProducerDecision::NeedsProducerId };
             return self.begin(transactional_id, Transaction::new(id, timeout_ms, now_ms), step);
         };
-        // The producer may change when the transaction is complete. Nobody may hear of that before.
+        // The producer id may change when the transaction completes, so none is returned before that.
         if entry.state.is_prepared() {
             return ProducerDecision::Error(ErrorCode::ConcurrentTransactions);
         }
@@ -73,21 +73,21 @@ impl<T> Transactions<T> {
         }
         let known_epoch = known.map(|known| known.epoch);
         match entry.state {
-            // The client asks again, and then gets the epoch behind the one that fences.
+            // The client retries, and then gets the epoch after the fencing epoch.
             TransactionState::Ongoing => match self.fence(transactional_id, &entry, now_ms, step) {
                 true => ProducerDecision::Error(ErrorCode::ConcurrentTransactions),
                 false => ProducerDecision::NeedsProducerId,
             },
             _ if entry.is_exhausted() => {
                 if known_epoch.is_some_and(|epoch| epoch != entry.producer.epoch) {
-                    return ProducerDecision::Error(ErrorCode::UnknownServerError); // Kafka throws here.
+                    return ProducerDecision::Error(ErrorCode::UnknownServerError); // Kafka throws an exception here.
                 }
                 let Some(id) = self.take_producer_id() else { return ProducerDecision::NeedsProducerId };
                 self.begin(transactional_id, entry.rotated(id, known_epoch, timeout_ms, now_ms), step)
             }
             _ => match known_epoch {
                 Some(epoch) if epoch != entry.producer.epoch && epoch == entry.last_epoch => {
-                    // The client did not get the answer, and asks again.
+                    // This is a retry: the client did not receive the previous response.
                     let again = Transaction { timeout_ms, updated_ms: now_ms, ..entry };
                     self.begin(transactional_id, again, step)
                 }
@@ -134,7 +134,7 @@ impl<T> Transactions<T> {
         Ok(missing(partitions, self.entry_of(transactional_id, producer)?))
     }
 
-    /// The entry of this id, if the producer speaks for it and no transaction is being ended.
+    /// Finds the metadata of a transactional id, if the producer matches and no transaction is being completed.
     fn entry_of(&self, transactional_id: &str, producer: Producer) -> Result<&Transaction, ErrorCode> {
         let entry = self.find(transactional_id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
         if entry.producer.id != producer.id {
@@ -149,15 +149,15 @@ impl<T> Transactions<T> {
     }
 }
 
-/// Whether this producer may go on. The one before may only if its epochs were used up: the client may not know its new
-/// id.
+/// Whether InitProducerId accepts this producer. The previous producer id is valid only if its epoch was exhausted,
+/// since the client may not know the new id.
 fn is_valid_producer(known: Producer, entry: &Transaction) -> bool {
     entry.producer.epoch == ProducerEpoch::NONE
         || known.id == entry.producer.id
         || known.id == entry.previous_producer_id && is_exhausted(known.epoch)
 }
 
-/// The part of `partitions` that the transaction does not have.
+/// Returns those of `partitions` that are not in the transaction.
 fn missing(mut partitions: Partitions, entry: &Transaction) -> Partitions {
     partitions.retain(|topic, indexes| {
         if let Some(known) = entry.partitions.get(topic) {

@@ -1,4 +1,5 @@
-//! One partition of `__transaction_state`, from loading to the loss of leadership. This is all that the server calls.
+//! The transaction coordinator for one partition of `__transaction_state`, from loading until the leadership is lost.
+//! It is the server's only entry point.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -14,39 +15,36 @@ use super::{
 };
 use crate::shard_state::ShardState;
 
-/// Answers that are to be sent now, in this order.
+/// Responses that the caller must send now, in this order.
 pub type Responses<T> = Vec<(T, TransactionResponse)>;
 
-/// The transactional ids of one partition. A ticket `T` stands for whoever waits, and comes back exactly once.
+/// The transactional ids of one partition. `T` is the caller's handle for a request, and comes back with the response.
 pub struct TransactionShard<T> {
     config: Arc<TransactionConfig>,
     state: ShardState<Transactions<T>, Transactions<T>>,
-    /// Transactions whose outcome is decided, each with the log's end behind its record. Nobody may hear of the outcome
-    /// before that is committed.
+    /// Prepared transactions, each with the log end offset that must be committed before its markers may be sent.
     decided: VecDeque<(Offset, Arc<str>)>,
 }
 
-/// The end of a transaction, to be written to each of its partitions. When all of them have it, call
-/// [`TransactionShard::complete`], again and again until that returns true.
+/// The markers to write for a transaction. Afterwards, call [`TransactionShard::complete`] until it returns true.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct TxnMarkers {
     pub transactional_id: Arc<str>,
     pub producer: Producer,
     pub commits: bool,
-    /// `transaction.version`, by whose rules the partitions judge the marker.
+    /// The `transaction.version`, which determines how the partitions validate the marker.
     pub version: i16,
     pub partitions: Partitions,
 }
 
 impl<T> TransactionShard<T> {
-    /// The partition must still be loaded, and refuses every request until then. `version` is the finalized
-    /// `transaction.version`.
+    /// Creates a shard that rejects every request until it is loaded. `version` is the finalized `transaction.version`.
     pub fn new(config: Arc<TransactionConfig>, version: i16) -> TransactionShard<T> {
         let transactions = Transactions::new(config.clone(), version);
         TransactionShard { config, state: ShardState::Loading(transactions), decided: VecDeque::new() }
     }
 
-    /// Takes one record of the partition, in the order of the log, control records left out.
+    /// Replays one record, in log order. The caller skips control records.
     pub fn replay(&mut self, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), ReplayError> {
         let transactions = self.state.loading();
         let replayed = TransactionRecord::replay(key, value);
@@ -57,7 +55,7 @@ impl<T> TransactionShard<T> {
         Ok(())
     }
 
-    /// The whole log has been replayed.
+    /// Activates the shard after the whole log has been replayed.
     pub fn loaded(&mut self, log_end: Offset, high_watermark: Offset, now: Now) {
         let limits = RuntimeLimits {
             pending_requests_max: self.config.pending_requests_max,
@@ -70,7 +68,7 @@ impl<T> TransactionShard<T> {
         self.state = ShardState::Active(CoordinatorRuntime::new(transactions, log_end, high_watermark, limits));
     }
 
-    /// The cluster has finalized this `transaction.version`.
+    /// Updates the finalized `transaction.version`.
     pub fn set_version(&mut self, version: i16) {
         let transactions = match &mut self.state {
             ShardState::Loading(transactions) => transactions,
@@ -106,7 +104,7 @@ impl<T> TransactionShard<T> {
         answers
     }
 
-    /// Refuses requests without a look at their transactional id. Errors of the request itself come first, as in Kafka.
+    /// Rejects a request for reasons independent of the transaction's state. As in Kafka, validation comes first.
     fn refused(&self, request: &TransactionRequest) -> Option<ErrorCode> {
         if request.transactional_id().is_empty() {
             return Some(ErrorCode::InvalidRequest);
@@ -123,25 +121,25 @@ impl<T> TransactionShard<T> {
         }
     }
 
-    /// Gives the partition a producer id, after [`TransactionResponse::NeedsProducerId`] or if
-    /// [`Self::take_lacks_producer_id`] says so.
+    /// Gives the shard a new producer id, after [`TransactionResponse::NeedsProducerId`] or when
+    /// [`Self::take_lacks_producer_id`] returns true.
     pub fn give_producer_id(&mut self, id: ProducerId) {
         if let Some(transactions) = self.state.machine_mut() {
             transactions.give_producer_id(id);
         }
     }
 
-    /// Whether a transaction can be aborted only with another producer id. Each sweep that meets one says so once.
+    /// Whether aborting a timed-out transaction needs a new producer id. Reading the flag clears it.
     pub fn take_lacks_producer_id(&mut self) -> bool {
         self.state.machine_mut().is_some_and(Transactions::take_lacks_producer_id)
     }
 
-    /// The ends of transactions that are to be written now.
+    /// Returns the transaction markers that the caller must write now.
     pub fn take_markers(&mut self) -> Vec<TxnMarkers> {
         let ShardState::Active(runtime) = &self.state else { return Vec::new() };
         let mut markers = Vec::new();
         while let Some((_, transactional_id)) = self.decided.pop_front_if(|(end, _)| *end <= runtime.high_watermark()) {
-            // After a load an id may be twice in the queue. Its entry tells what is left to do.
+            // After a load, an id may be queued twice, so check that its transaction is still prepared.
             let Some(entry) = runtime.machine().find(&transactional_id).filter(|entry| entry.state.is_prepared())
             else {
                 continue;
@@ -157,8 +155,7 @@ impl<T> TransactionShard<T> {
         markers
     }
 
-    /// Completes a transaction whose partitions all have the marker. False if the log did not take that: then call this
-    /// again.
+    /// Completes a transaction whose markers are all written. Returns false if the append failed and must be retried.
     pub fn complete(
         &mut self,
         log: &mut dyn PartitionWriter<TransactionRecord>,
@@ -173,17 +170,17 @@ impl<T> TransactionShard<T> {
         (!self.find(&markers.transactional_id).is_some_and(is_open), answers)
     }
 
-    /// The high watermark of the partition has moved.
+    /// Advances the high watermark, and returns the responses that were waiting for it.
     pub fn committed(&mut self, high_watermark: Offset) -> Responses<T> {
         self.state.committed(high_watermark)
     }
 
-    /// When [`TransactionShard::tick`] is due. Every other call may change it.
+    /// When [`TransactionShard::tick`] must be called next. Any other call may change this time.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.state.next_deadline(|transactions| transactions.timers.next_deadline())
     }
 
-    /// Fires the timers that are due, and fails answers that have waited too long.
+    /// Fires the timers that are due, and fails deferred responses that have timed out.
     pub fn tick(&mut self, log: &mut dyn PartitionWriter<TransactionRecord>, now: Now) -> Responses<T> {
         let pop_due = |transactions: &mut Transactions<T>| transactions.timers.pop_due(now.at);
         let answers =
@@ -196,7 +193,7 @@ impl<T> TransactionShard<T> {
         matches!(self.state, ShardState::Loading(_))
     }
 
-    /// All tickets have been answered, and the partition must be loaded anew.
+    /// Whether the shard was unloaded: all requests have their responses, and the partition must be loaded again.
     pub fn is_unloaded(&self) -> bool {
         self.state.is_unloaded()
     }
@@ -210,12 +207,12 @@ impl<T> TransactionShard<T> {
         self.state.machine().into_iter().flat_map(Transactions::all)
     }
 
-    /// This broker leads the partition no longer.
+    /// Unloads the shard because this broker no longer leads the partition.
     pub fn resign(mut self) -> Responses<T> {
         self.state.resign()
     }
 
-    /// Call this after each step that writes: its outcomes wait until the records are committed.
+    /// Queues newly prepared transactions until their records are committed. It must be called after every write.
     fn note_prepared(&mut self) {
         let Some(runtime) = self.state.active() else { return };
         let (prepared, end) = (runtime.machine_mut().take_prepared(), runtime.written());

@@ -1,5 +1,5 @@
-//! All transactional ids of one partition as one machine. What a request does stands in `decide` and `ending`, what time
-//! does in `expiring`.
+//! The state machine for all transactional ids of one shard. Requests are handled in `request_handlers` and `end_txn`,
+//! timers in `expiration`.
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use super::{Transaction, TransactionConfig, TransactionRecord, TransactionRespon
 
 pub(crate) struct Transactions<T> {
     pub(super) config: Arc<TransactionConfig>,
-    /// `transaction.version` as the cluster has finalized it.
+    /// The finalized `transaction.version` of the cluster.
     pub version: i16,
     pub(super) entries: BTreeMap<Arc<str>, Transaction>,
     pub(super) timers: Timers<Timer>,
-    /// The sweep for ids that nobody uses any more goes on behind this one.
+    /// The transactional id after which an interrupted expiration scan continues.
     pub(super) expired_up_to: Option<Arc<str>>,
-    /// When a sweep first saw each ongoing transaction, by its id and start time. By this a transaction also times out
-    /// while the cluster time is in doubt, or if a clock that was ahead has stamped its start.
+    /// The monotonic time at which a scan first saw each ongoing transaction, keyed by id and start time. With it, a
+    /// transaction also times out while the nodes' wall clocks disagree, or if its start time is in the future.
     pub(super) first_seen: BTreeMap<(Arc<str>, i64), Instant>,
-    /// Ids whose outcome the last records decide. Their partitions are told once these records are committed.
+    /// The transactional ids that were just prepared. Their markers are sent once the records are committed.
     prepared: Vec<Arc<str>>,
-    /// Producer ids that were given for requests that did not use them. The next requests take them.
+    /// Unused producer ids, which later requests take.
     spare_producer_ids: Vec<ProducerId>,
-    /// A transaction could not be fenced for want of a producer id.
+    /// Whether a producer could not be fenced because no new producer id was available.
     pub(super) lacks_producer_id: bool,
     handles: PhantomData<T>,
 }
@@ -48,7 +48,7 @@ impl<T> StateMachine for Transactions<T> {
         }
     }
 
-    /// Only records change an entry, and clients ask again. A sweep that writes nothing goes on later.
+    /// Reschedules the periodic scans. Nothing needs undoing, since only records change the state.
     fn append_failed(
         &mut self,
         _records: &[TransactionRecord],
@@ -66,7 +66,7 @@ impl<T> StateMachine for Transactions<T> {
 }
 
 impl<T> Transactions<T> {
-    /// The machine must still be loaded.
+    /// Creates an empty state machine, into which the log must then be replayed.
     pub fn new(config: Arc<TransactionConfig>, version: i16) -> Transactions<T> {
         Transactions {
             config,
@@ -82,7 +82,7 @@ impl<T> Transactions<T> {
         }
     }
 
-    /// The log has been read: outcomes that are not complete are told to the partitions once more.
+    /// Finishes the load: the markers of all prepared transactions are sent again.
     pub fn loaded(&mut self, now: Now) {
         let prepared = self.entries.iter().filter(|(_, transaction)| transaction.state.is_prepared());
         self.prepared = prepared.map(|(id, _)| id.clone()).collect();
@@ -107,7 +107,7 @@ impl<T> Transactions<T> {
         self.spare_producer_ids.push(id);
     }
 
-    /// Whether a transaction could not be aborted for want of a producer id. Each sweep that meets one says so once.
+    /// Whether aborting a timed-out transaction needs a new producer id. Reading the flag clears it.
     pub fn take_lacks_producer_id(&mut self) -> bool {
         std::mem::take(&mut self.lacks_producer_id)
     }

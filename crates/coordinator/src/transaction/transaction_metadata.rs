@@ -1,13 +1,13 @@
-//! The entry of one transactional id, and how it goes from one state to the next. Each move makes a whole new entry,
-//! which counts once it is in the log. Rules of Kafka's `TransactionMetadata`.
+//! The metadata of one transactional id and its state transitions, like Kafka's `TransactionMetadata`. Each transition
+//! returns a new value, which takes effect once it is in the log.
 use std::collections::{BTreeMap, BTreeSet};
 
 use record::{ProducerEpoch, ProducerId};
 
-/// Partitions by topic. No set is empty.
+/// Partition indexes by topic name. No set is empty.
 pub type Partitions = BTreeMap<String, BTreeSet<i32>>;
 
-/// The producer that speaks for a transactional id.
+/// The producer id and epoch of a transactional id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Producer {
     pub id: ProducerId,
@@ -28,9 +28,9 @@ pub enum TransactionState {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Transaction {
     pub producer: Producer,
-    /// The epoch that the producer had before it asked for its present one: it may ask again. Not in the log.
+    /// The epoch before the last bump, by which a retried request is recognized. It is not persisted.
     pub last_epoch: ProducerEpoch,
-    /// The producer id of the entry before. It differs only if its epochs were used up.
+    /// The producer id before the last transition. It differs from the current one only after the epoch was exhausted.
     pub previous_producer_id: ProducerId,
     /// The producer id that takes over when the transaction is complete.
     pub next_producer_id: ProducerId,
@@ -40,13 +40,13 @@ pub struct Transaction {
     /// When the first partition was added; -1 while there is no transaction.
     pub started_ms: i64,
     pub updated_ms: i64,
-    /// `transaction.version` as the last request had it.
+    /// The `transaction.version` of the client's last request.
     pub client_version: i16,
 }
 
-/// A producer never gets the last epoch, so that there is always one to fence it with.
+/// The highest epoch that a producer gets. `i16::MAX` is reserved for fencing it.
 const LAST_GIVEN_EPOCH: i16 = i16::MAX - 1;
-/// From this version on each transaction has an epoch of its own (KIP-890).
+/// From this transaction version on, every transaction bumps the producer epoch (KIP-890).
 pub(super) const EPOCH_PER_TRANSACTION: i16 = 2;
 
 impl TransactionState {
@@ -78,7 +78,7 @@ impl TransactionState {
         }
     }
 
-    /// The outcome is decided, and the partitions may not know it yet.
+    /// Whether the state is PrepareCommit or PrepareAbort, in which markers may still be missing.
     pub fn is_prepared(self) -> bool {
         matches!(self, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
@@ -90,7 +90,7 @@ impl TransactionState {
 }
 
 impl Transaction {
-    /// The entry of an id that nobody has used.
+    /// The metadata of a new transactional id.
     pub fn new(id: ProducerId, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
             producer: Producer { id, epoch: ProducerEpoch(0) },
@@ -110,7 +110,7 @@ impl Transaction {
         is_exhausted(self.producer.epoch)
     }
 
-    /// The producer begins anew, with the next epoch. `last_epoch` is the one that it named, if it named one.
+    /// Bumps the epoch for InitProducerId. `last_epoch` is the epoch in the request, if it has one.
     pub fn with_bumped_epoch(&self, last_epoch: Option<ProducerEpoch>, timeout_ms: i32, now_ms: i64) -> Transaction {
         let epoch = ProducerEpoch(self.producer.epoch.0 + 1);
         Transaction {
@@ -120,7 +120,7 @@ impl Transaction {
         }
     }
 
-    /// The producer begins anew with another producer id, as the epochs of the present one are used up.
+    /// Rotates to a new producer id, because the epoch of the current one is exhausted.
     pub fn rotated(
         &self,
         next: ProducerId,
@@ -163,7 +163,7 @@ impl Transaction {
         next
     }
 
-    /// The outcome is decided. `next_producer_id` is needed if that uses up the epochs.
+    /// Moves to PrepareCommit or PrepareAbort. `next_producer_id` is required if that exhausts the epoch.
     pub fn prepared(
         &self,
         commits: bool,
@@ -180,7 +180,7 @@ impl Transaction {
             previous_producer_id: self.producer.id,
             next_producer_id: next_producer_id.unwrap_or(ProducerId::NONE),
             state,
-            // The abort of an empty transaction has no start, and needs one.
+            // An empty transaction that is aborted has no start time yet, but the record needs one.
             started_ms: if self.partitions.is_empty() { now_ms } else { self.started_ms },
             updated_ms: now_ms,
             client_version: version,
@@ -188,8 +188,8 @@ impl Transaction {
         }
     }
 
-    /// The broker aborts the transaction, in an epoch that no producer has: whoever holds the present epoch is fenced.
-    /// A producer that asked for that itself gets the new epoch when it asks again.
+    /// Aborts the transaction with a bumped epoch, which fences the current producer. A producer that caused this with
+    /// its own InitProducerId gets the new epoch when it retries.
     pub fn fenced(&self, version: i16, next_producer_id: Option<ProducerId>, now_ms: i64) -> Transaction {
         let epoch = ProducerEpoch(self.producer.epoch.0.saturating_add(1));
         let aborted = self.prepared(false, 0, next_producer_id, now_ms);
@@ -198,7 +198,7 @@ impl Transaction {
         Transaction { producer, last_epoch, client_version: version, ..aborted }
     }
 
-    /// All partitions know the outcome.
+    /// Moves to CompleteCommit or CompleteAbort, after all markers are written.
     pub fn completed(&self, now_ms: i64) -> Transaction {
         let state = match self.state.is_commit() {
             true => TransactionState::CompleteCommit,
@@ -215,7 +215,7 @@ impl Transaction {
         }
     }
 
-    /// The producer that speaks for the transactional id once a prepared transaction is complete.
+    /// The producer id and epoch that apply once the prepared transaction is complete.
     pub fn producer_afterwards(&self) -> Producer {
         match self.next_producer_id {
             ProducerId::NONE => self.producer,

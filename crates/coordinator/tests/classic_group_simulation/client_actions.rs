@@ -1,4 +1,4 @@
-//! What clients and producers do in a random life.
+//! The random requests of consumers and transactional producers in the classic group simulation.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use super::{Client, Scenario, SentRequest};
 use crate::support::caller;
 
 impl Scenario {
-    /// A client does what is next for it, or something else.
+    /// Lets a client send its next request, or sometimes a random one.
     pub fn act(&mut self, index: usize, counts: &mut BTreeMap<&'static str, usize>) {
         let client = self.clients[index].clone();
         let (group_id, group_instance_id) = (client.group.to_owned(), client.instance_id.clone());
         let dies = client.handle.is_some() && self.below(6) == 0;
         if dies {
-            // The process is gone, and another starts in its place.
+            // The client's process crashes and restarts.
             self.clients[index] =
                 Client { group: client.group, instance_id: client.instance_id, generation: -1, ..Client::default() };
             return;
@@ -33,7 +33,7 @@ impl Scenario {
         }
         let member_id = client.member_id.clone();
         let joined = client.generation >= 0;
-        // Mostly a client joins, then syncs, and then works.
+        // A client usually sends JoinGroup, then SyncGroup, then heartbeats and commits.
         let usual = match (joined, client.synced) {
             (false, _) => 11,
             (true, false) => 0,
@@ -94,7 +94,7 @@ impl Scenario {
                 GroupRequest::LeaveGroup(LeaveGroupRequest { group_id, members: vec![member], ..Default::default() })
             }
             _ => {
-                // Sometimes an id is forgotten, as in a restart.
+                // Sometimes the client loses its member id, as in a restart.
                 let member_id = if self.below(5) == 0 { String::new() } else { member_id };
                 let metadata = vec![self.below(2) as u8].into();
                 let protocols =
@@ -116,7 +116,7 @@ impl Scenario {
         self.send(request, asked, counts);
     }
 
-    /// One of three producers commits an offset, in the name of a member or in nobody's, or its transaction ends.
+    /// Lets one of three producers send TxnOffsetCommit, with or without a member id, or end its transaction.
     pub fn act_in_transaction(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
         let producer_id = self.below(3) as i64;
         let request = if self.below(4) == 0 {

@@ -1,4 +1,4 @@
-//! A client of the classic protocol, of the eager kind: it gives up everything before it joins again.
+//! A simulated classic consumer with eager rebalancing: it revokes all partitions before it rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,12 +20,12 @@ use crate::support::error_code;
 
 #[derive(Clone, Debug, Default)]
 pub enum ClassicClientState {
-    /// The client has to join, for the first time or again.
+    /// The client must send JoinGroup next.
     #[default]
     Out,
-    /// The client waits for the answer with this ticket.
+    /// The client waits for the response to the request with this handle.
     Waits(String),
-    /// The client has joined. If it leads, it knows the topics that the members want.
+    /// The client has joined. If it is the leader, the map holds the members' subscriptions.
     Joined(BTreeMap<String, Vec<String>>),
     Synced,
 }
@@ -87,7 +87,7 @@ impl Scenario {
         }
     }
 
-    /// The subscribers of a topic take its partitions in turn.
+    /// Computes the leader's assignment: each topic's partitions go round-robin to its subscribers.
     fn assign(&self, members: &BTreeMap<String, Vec<String>>) -> Vec<SyncGroupRequestAssignment> {
         let mut assigned: BTreeMap<&str, Vec<TopicPartition>> = BTreeMap::new();
         for (topic, count) in &self.partitions {
@@ -109,7 +109,7 @@ impl Scenario {
         assignments.collect()
     }
 
-    /// Hands answers to the clients that have waited for them. A client that is gone hears nothing.
+    /// Delivers responses to the clients that wait for them. Responses to crashed clients are dropped.
     pub fn take(&mut self, answers: Responses<String>, counts: &mut Counts) {
         for (handle, answer) in answers {
             let waits = |progress: &ClassicClientState| matches!(progress, ClassicClientState::Waits(waited) if *waited == handle);
@@ -124,7 +124,7 @@ impl Scenario {
         let client = &mut self.clients[index];
         let code = error_code(&answer);
         if loses_answer {
-            // The client joins again, with its member id.
+            // The client rejoins with the same member id.
             client.classic = ClassicClientState::Out;
             *counts.entry("lost answers").or_default() += 1;
             return;
@@ -173,7 +173,7 @@ impl Scenario {
         (client.member_id, client.epoch) = (join.member_id, join.generation_id);
     }
 
-    /// A static member comes back before anybody notices.
+    /// Stops a classic client. A static member sends no LeaveGroup, since it is expected to return.
     pub fn leave_as_classic(&mut self, index: usize, counts: &mut Counts) {
         let client = &mut self.clients[index];
         let member_id = client.member_id.clone();

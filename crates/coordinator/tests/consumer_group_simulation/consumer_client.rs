@@ -1,4 +1,4 @@
-//! A client of the consumer protocol.
+//! A simulated consumer that uses the consumer protocol (KIP-848).
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ impl Scenario {
         let answer = answer.into_consumer_group_heartbeat();
         let client = &mut self.clients[index];
         if loses_answer {
-            // After any error a client says everything again.
+            // After any error, a client sends a full heartbeat.
             (client.says_owned, client.says_topics) = (true, true);
             *counts.entry("lost answers").or_default() += 1;
             return;

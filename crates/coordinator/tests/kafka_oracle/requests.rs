@@ -1,4 +1,4 @@
-//! What the clients of a random life ask: mostly what makes sense for them, sometimes not.
+//! Generates random requests to classic groups. Most are valid, and some are not.
 
 use coordinator::GroupRequest;
 use protocol::consumer_protocol_subscription::ConsumerProtocolSubscription;
@@ -108,19 +108,19 @@ impl Scenario {
         Some(built)
     }
 
-    /// None if the group might get more members than it may.
+    /// Builds a random JoinGroup that cannot push the group above `MEMBERS_MAX`.
     fn join(&mut self, group: &'static str) -> Option<(i16, JoinGroupRequest)> {
         let version = *self.rng.pick(&[0, 1, 2, 3, 3, 4, 5, 6, 7, 8, 9, 9, 9]);
         let members = self.members(group);
         let crowded = members.len() >= MEMBERS_MAX;
         let (member_id, group_instance_id) = if crowded && !self.rng.one_in(5) {
-            // One of the members, with or without its member id.
+            // An existing member rejoins, with or without its member id.
             let member_id = self.rng.pick(&members).clone();
             let known = self.ids.iter().find(|(id, _)| *id == member_id).cloned().unwrap_or((member_id, None));
             let forgotten = known.1.is_some() && version >= 5 && self.rng.one_in(2);
             if forgotten { (String::new(), known.1) } else { known }
         } else if crowded {
-            // A client that is no member, and cannot become one.
+            // An unknown member id, which cannot join.
             ("nobody".to_owned(), None)
         } else {
             match self.rng.below(5) {
@@ -214,7 +214,7 @@ impl Scenario {
             committed_leader_epoch: if version >= 6 { self.rng.below(4) as i32 - 2 } else { -1 },
             committed_metadata: match self.rng.below(8) {
                 0 => None,
-                1 => Some("ü".repeat(4096)), // Characters count, not bytes.
+                1 => Some("ü".repeat(4096)), // The limit counts characters, not bytes.
                 2 => Some("m".repeat(4097)),
                 _ => Some("metadata".to_owned()),
             },
@@ -273,7 +273,7 @@ impl Scenario {
         (version, request)
     }
 
-    /// An id that was given out to anybody, or that is nobody's.
+    /// Picks a member id that the coordinator once returned, or an unknown one.
     fn id(&mut self) -> (String, Option<String>) {
         let recent = self.ids.len().saturating_sub(4);
         match self.rng.below(8) {
@@ -311,7 +311,7 @@ impl Scenario {
         Uuid(u128::from(self.rng.below(3) as u32).to_be_bytes())
     }
 
-    /// Ids of the members, asked of our own coordinator.
+    /// Returns the group's member ids, as our coordinator describes them.
     pub fn members(&mut self, group: &str) -> Vec<String> {
         let answers = self.pair.ours.request(&caller(5), GroupRequest::DescribeGroups(vec![group.to_owned()]), "peek");
         let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
@@ -320,7 +320,7 @@ impl Scenario {
     }
 }
 
-/// A client that claims to be the static member `a`, which is somebody else by now.
+/// The identity of a fenced static member: instance id `a` with a wrong member id.
 fn fenced() -> (String, Option<String>) {
     ("nobody".to_owned(), Some("a".to_owned()))
 }

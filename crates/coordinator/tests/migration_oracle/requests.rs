@@ -1,4 +1,4 @@
-//! What members of both protocols ask: mostly what makes sense for them, sometimes not.
+//! Generates random requests from members of both protocols. Most are valid, and some are not.
 
 use coordinator::GroupRequest;
 use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequest;
@@ -20,10 +20,10 @@ use crate::coordinator_pair::{EncodedRequest, encode};
 use crate::support::consumer::topic_id;
 
 const MEMBERS_MAX: usize = 3;
-/// With more members, a hash map would decide who leads a classic group after its leader.
+/// With more members, Kafka's hash map order would decide who succeeds a classic group's leader.
 const CLASSIC_MEMBERS_MAX: usize = 2;
 
-/// The partitions of `t` in an assignment that a leader has made.
+/// Decodes the partitions of topic `t` from a classic assignment.
 pub fn partitions_of(assignment: &[u8]) -> Vec<i32> {
     let read = decode_with_version::<ConsumerProtocolAssignmentView<'_>>(assignment);
     let topics = read.iter().flat_map(|(_, read)| read.assigned_partitions.iter());
@@ -127,7 +127,7 @@ impl Scenario {
     fn join_as_consumer(&mut self, members: &[Member]) -> Option<EncodedRequest> {
         self.ids += 1;
         let instance_id = self.instance();
-        // A member that comes in the place of another makes the group larger for a while.
+        // Only sometimes reuse an instance id, since replacing a member briefly makes the group larger.
         let is_free = instance_id.is_none() || !members.iter().any(|member| member.instance_id == instance_id);
         let id = format!("consumer-{}", self.ids);
         let member = Member { id, instance_id, is_classic: false, epoch: 0, owned: vec![] };
@@ -197,7 +197,7 @@ impl Scenario {
         Some((ApiKey::JoinGroup, version, encode(&request, version), GroupRequest::JoinGroup(request)))
     }
 
-    /// Every member brings an assignment. Only the leader's counts.
+    /// Builds a SyncGroup. Every member sends an assignment, but only the leader's is used.
     fn sync(&mut self, members: &[Member], classic: &[Member]) -> Option<EncodedRequest> {
         let member = self.one_of(classic)?;
         let (count, partitions) = (members.len() as i32, self.partitions);

@@ -1,4 +1,4 @@
-//! Drives both coordinators: each event goes to Kafka's and to ours, and has to come to the same.
+//! Drives Kafka's group coordinator and ours with the same events, and asserts that the results are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::kafka_process::{Kafka, Outcome};
 use crate::normalization::{api, comparable, outcome, sorted};
 use crate::support::{self, TestShard, caller, formatting};
 
-/// A request as bytes for Kafka and as a struct for us.
+/// A request, both encoded for Kafka's coordinator and as a struct for ours.
 pub type EncodedRequest = (ApiKey, i16, Vec<u8>, GroupRequest);
 
 pub fn encode<M: Message>(request: &M, version: i16) -> Vec<u8> {
@@ -26,7 +26,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Prints what has been compared, and checks that all of `wanted` has come up.
+    /// Prints how often each outcome was compared, and asserts that all `wanted` outcomes occurred.
     pub fn check(&self, wanted: &[(&'static str, &'static str)]) {
         println!("{} answers, {} records", self.answers.values().sum::<usize>(), self.records);
         for ((api, error), count) in &self.answers {
@@ -40,23 +40,23 @@ impl Coverage {
 
 pub struct CoordinatorPair {
     pub ours: TestShard,
-    /// A consumer group that becomes a classic one has the leader that comes first in Kafka's hash map.
+    /// Whether to ignore the leader in records, since Kafka picks a downgraded group's leader by hash map order.
     pub any_leader: bool,
-    /// Kafka has answered with an exception that nobody expected: it fails on a classic group that rebalances while a
-    /// member does not know the protocol of the last generation. Ours goes on.
+    /// Whether Kafka has thrown an unexpected exception, which ends the scenario. It does so when a member of a
+    /// rebalancing classic group does not support the previous generation's protocol; our coordinator handles that.
     pub is_over: bool,
     seed: u64,
     request_count: usize,
-    /// API and version of each request that has not been answered by both.
+    /// The API key and version of each pending request.
     open: BTreeMap<String, (ApiKey, i16)>,
-    /// Tickets that only ours has answered so far, with the error.
+    /// The requests that only our coordinator has responded to so far, with the error code.
     ours_alone: BTreeMap<String, i16>,
-    /// The last events, told when something differs.
+    /// The event history, which is printed when the results differ.
     events: Vec<String>,
 }
 
 impl CoordinatorPair {
-    /// `properties` say to Kafka what `config` says to us.
+    /// Starts both coordinators. `properties` for Kafka must be equivalent to `config`.
     pub fn begin(seed: u64, config: GroupConfig, properties: &str, kafka: &mut Kafka) -> CoordinatorPair {
         kafka.begin(properties);
         let (open, ours_alone) = (BTreeMap::new(), BTreeMap::new());
@@ -89,7 +89,7 @@ impl CoordinatorPair {
         self.compare(answers, kafka.advance(milliseconds), coverage)
     }
 
-    /// Loads both coordinators anew. Waiting requests learn that this is the coordinator no longer.
+    /// Reloads both coordinators from their logs. Pending requests fail with NOT_COORDINATOR.
     pub fn restart(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) -> Vec<GroupResponse> {
         self.log_event("restart".to_owned());
         let unused = TestShard::new(GroupConfig::default()).shard;
@@ -98,7 +98,7 @@ impl CoordinatorPair {
         self.compare(answers, kafka.load(), coverage)
     }
 
-    /// Compares answers and records. Returns what both have answered.
+    /// Compares the responses and records of both coordinators. Returns the responses.
     pub fn compare(
         &mut self,
         answers: Responses<String>,
@@ -127,7 +127,7 @@ impl CoordinatorPair {
             let (ours, theirs) = comparable(key, version, answer, &bytes);
             assert!(ours == theirs, "{}\nto {handle} Kafka says {theirs}\nand we say {ours}", self.history());
         }
-        // Kafka drops a join or sync whose member asks again or is gone: the client waits until its request times out.
+        // Kafka drops a pending JoinGroup or SyncGroup if its member retries or is removed. We return an error.
         for (handle, answer) in ours {
             let code = support::error_code(&answer);
             let dropped = [ErrorCode::RebalanceInProgress.code(), ErrorCode::UnknownMemberId.code()].contains(&code)
@@ -158,8 +158,8 @@ impl CoordinatorPair {
     }
 }
 
-/// With a group Kafka also deletes the topics' metadata that brokers before 4.1 wrote, whether or not there is any.
-/// Ottla never writes these records.
+/// Whether this is a tombstone for the subscription metadata of brokers before 4.1. Kafka writes one whenever it
+/// deletes a group; Ottla never does.
 fn is_left_out(key: &[u8], value: Option<&[u8]>) -> bool {
     const SUBSCRIPTION_METADATA: [u8; 2] = [0, 4];
     key.starts_with(&SUBSCRIPTION_METADATA) && value.is_none()

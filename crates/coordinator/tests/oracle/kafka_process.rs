@@ -1,10 +1,10 @@
-//! Starts a coordinator of Kafka's, as a file beside this one wraps it, and speaks with it: one command, one answer.
+//! Runs one of Kafka's coordinators in a Java process, and exchanges commands and results with it over pipes.
 
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// What a command brought about: answers by ticket, and records as key and value.
+/// The result of a command: responses by request handle, and records as key and value.
 #[derive(Debug, Default)]
 pub struct Outcome {
     pub answers: Vec<(String, Vec<u8>)>,
@@ -18,7 +18,7 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    /// None if there is no Java or no Kafka here. Then a printed line says so.
+    /// Starts the Java process. Returns `None`, and prints the reason, if Java or Kafka's jars are missing.
     pub fn start(source: &str) -> Option<Kafka> {
         let jars = match find_jars() {
             Ok(jars) => jars,
@@ -42,7 +42,7 @@ impl Kafka {
         Some(Kafka { java, commands, outcomes })
     }
 
-    /// Begins a coordinator without groups, with these lines of `server.properties`.
+    /// Starts an empty coordinator with these lines of `server.properties`.
     pub fn begin(&mut self, properties: &str) -> Outcome {
         self.send(b'N', |command| put_text(command, properties))
     }
@@ -72,7 +72,7 @@ impl Kafka {
         })
     }
 
-    /// The cluster has these topics, with their ids and numbers of partitions.
+    /// Sets the cluster's topics, each with its id and partition count.
     pub fn set_topics(&mut self, topics: &[(&str, [u8; 16], i32)]) -> Outcome {
         self.send(b'M', |command| {
             command.extend((topics.len() as u32).to_be_bytes());
@@ -135,13 +135,13 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.as_bytes());
 }
 
-/// The folder of Kafka's jars that the tests of `protocol` use too, fetched by maven if they were not here before.
+/// Returns the directory of Kafka's jars, shared with the tests of `protocol`. Maven downloads missing ones.
 fn find_jars() -> Result<PathBuf, String> {
     run(Command::new("java").arg("-version"))?;
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let pom = crates.join("protocol/tests/oracle/pom.xml");
     let cache = crates.join("../target/cache/protocol-oracle");
-    // Two runs of Maven at a time may damage its repository. The client suites take the same lock.
+    // Concurrent Maven runs may corrupt its repository. The client test suites take the same lock.
     std::fs::create_dir_all(&cache).expect("target/cache can be written");
     let lock = std::fs::File::create(cache.join("../maven.lock")).expect("target/cache can be written");
     lock.lock().expect("a file in target/cache can be locked");
@@ -153,7 +153,7 @@ fn find_jars() -> Result<PathBuf, String> {
         let output = format!("-DoutputDirectory={}", fresh.display());
         run(Command::new("mvn").args(["-q", "-B", "-f"]).arg(&pom).arg("dependency:copy-dependencies").arg(output))?;
         std::fs::copy(&pom, fresh.join("pom.xml")).expect("target/cache can be written");
-        let _ = std::fs::remove_dir_all(&jars); // May not be there.
+        let _ = std::fs::remove_dir_all(&jars); // The directory may not exist.
         if std::fs::rename(&fresh, &jars).is_err() {
             assert!(are_there(), "neither we nor another test could put jars to {}", jars.display());
             std::fs::remove_dir_all(fresh).expect("target/cache can be written");

@@ -1,4 +1,4 @@
-//! Answers and records of both coordinators in a form in which they can be compared and counted.
+//! Normalizes the responses and records of both coordinators, so that they can be compared and counted.
 
 use bytes::Bytes;
 use coordinator::group::ConsumerChange;
@@ -12,7 +12,7 @@ use protocol::{ApiKey, ErrorCode, Message, decode_with_version, encode_with_vers
 
 use crate::support;
 
-/// Both answers as text, decoded from what would go to the client, members sorted.
+/// Formats both responses as text, after a round trip through the wire format and with their members sorted.
 pub fn comparable(key: ApiKey, version: i16, ours: GroupResponse, theirs: &[u8]) -> (String, String) {
     fn texts<M: Message>(version: i16, ours: &M, theirs: &[u8], sort: impl Fn(&mut M)) -> (String, String) {
         let mut bytes = Vec::new();
@@ -55,7 +55,7 @@ pub fn comparable(key: ApiKey, version: i16, ours: GroupResponse, theirs: &[u8])
             texts(version, &ours, theirs, |_| {})
         }
         ApiKey::TxnOffsetCommit => texts(version, &ours.into_txn_offset_commit(), theirs, |_| {}),
-        // The two have error messages of their own.
+        // The error messages of the two coordinators may differ.
         ApiKey::ConsumerGroupHeartbeat => texts(version, &ours.into_consumer_group_heartbeat(), theirs, |heartbeat| {
             heartbeat.error_message = None;
             for topics in heartbeat.assignment.iter_mut().map(|assignment| &mut assignment.topic_partitions) {
@@ -82,7 +82,7 @@ pub fn comparable(key: ApiKey, version: i16, ours: GroupResponse, theirs: &[u8])
     }
 }
 
-/// A record as bytes, its members and topics sorted; everything else must be the same to the byte.
+/// Re-encodes a record with its members and topics sorted. All other bytes must match exactly.
 pub fn sorted(key: Vec<u8>, value: Option<Vec<u8>>, any_leader: bool) -> (Vec<u8>, Option<Vec<u8>>, usize) {
     let mut length = value.as_ref().map_or(0, Vec::len);
     let replayed = GroupRecord::replay(Some(&key), value.as_deref()).expect("a record of this version");
@@ -109,7 +109,7 @@ fn sort_topics(assignment: &mut Bytes) {
     *assignment = encode_with_version(&read, version).expect("it has just been read").into();
 }
 
-/// The hash of the topics is each coordinator's own.
+/// Sorts the partitions in a consumer group record, and masks the metadata hash, which differs from Kafka's.
 fn sort_change(change: &mut ConsumerChange) {
     match change {
         ConsumerChange::Group(Some(group)) => group.metadata_hash = 7,

@@ -1,4 +1,4 @@
-//! Consumer groups for tests: topics whose ids can be read, requests out of words, answers and records as lines.
+//! Test helpers for consumer groups: readable topic ids, and the transcript syntax of requests, responses and records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use protocol::{MetadataRecord, Uuid, decode_with_version, encode_with_version};
 
 use super::formatting::{error, lengthen};
 
-/// A cluster with these topics.
+/// Builds a metadata image with these topics and partition counts.
 pub fn image(topics: &[(&str, i32)]) -> Arc<Image> {
     let (mut image, mut delta) = (Image::default(), Delta::default());
     for (name, partitions) in topics {
@@ -41,7 +41,7 @@ pub fn image(topics: &[(&str, i32)]) -> Arc<Image> {
     Arc::new(image)
 }
 
-/// The id of a topic is its name, filled up with zeros.
+/// Derives a topic id from the topic's name, padded with zeros.
 pub fn topic_id(name: &str) -> Uuid {
     let mut id = [0; 16];
     id[..name.len()].copy_from_slice(name.as_bytes());
@@ -52,7 +52,8 @@ pub fn topic_name(id: &Uuid) -> String {
     id.0.iter().take_while(|byte| **byte != 0).map(|byte| char::from(*byte)).collect()
 }
 
-/// `owns=t-0,t-1`; `owns=` is nothing, without the word nothing is said. The same with `topics=`.
+/// Builds a heartbeat from transcript fields. `owns=t-0,t-1` lists partitions, `owns=` is an empty list, and a missing
+/// field is null; likewise for `topics=`.
 pub fn request(fields: &BTreeMap<&str, &str>) -> ConsumerGroupHeartbeatRequest {
     let text = |name: &str| fields.get(name).map(|text| lengthen(text));
     let member_epoch = fields.get("epoch").map_or(0, |epoch| epoch.parse().expect("a number"));
@@ -92,7 +93,7 @@ pub fn request(fields: &BTreeMap<&str, &str>) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// `t-0,1,2 u-0`
+/// Formats partitions as `t-0,1,2 u-0`.
 pub fn partitions<'t>(topics: impl IntoIterator<Item = (&'t Uuid, &'t Vec<i32>)>) -> String {
     let topics = topics.into_iter().map(|(topic_id, partitions)| {
         let partitions: Vec<String> = partitions.iter().map(i32::to_string).collect();
@@ -101,7 +102,7 @@ pub fn partitions<'t>(topics: impl IntoIterator<Item = (&'t Uuid, &'t Vec<i32>)>
     topics.collect::<Vec<_>>().join(" ")
 }
 
-/// What a leader of the classic protocol assigns: `t-0`, `t-1`.
+/// Encodes a classic consumer assignment from partitions such as `t-0` and `t-1`.
 pub fn embedded_assignment<'w>(partitions: impl Iterator<Item = &'w str>) -> Vec<u8> {
     let assigned = partitions.filter(|word| !word.is_empty()).map(|word| {
         let (topic, index) = word.rsplit_once('-').expect("topic-partition");
@@ -112,7 +113,7 @@ pub fn embedded_assignment<'w>(partitions: impl Iterator<Item = &'w str>) -> Vec
     encode_with_version(&assignment, 0).expect("a small assignment")
 }
 
-/// Reads such an assignment back, if it is one: `[t-0,1]`.
+/// Formats a classic consumer assignment as `[t-0,1]`. Returns `None` if the bytes are not one.
 pub fn read_embedded_assignment(assignment: &[u8]) -> Option<String> {
     let (_, read) = decode_with_version::<ConsumerProtocolAssignmentView<'_>>(assignment).ok()?;
     let topics = read.assigned_partitions.iter().map(|topic| {

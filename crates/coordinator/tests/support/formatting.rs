@@ -1,4 +1,4 @@
-//! Answers and records as lines of a transcript. Random parts of ids are shortened: the n-th is `#n`.
+//! Formats responses and records as transcript lines. The n-th generated UUID is shortened to `#n`.
 
 use super::{consumer, share, streams};
 use coordinator::{GroupRecord, GroupResponse};
@@ -62,7 +62,7 @@ fn offset(value: &OffsetCommitValue) -> String {
     )
 }
 
-/// The n-th UUID of the counting generator as `#n`.
+/// Replaces the n-th UUID of `CountingRng` with `#n`.
 pub fn shorten(line: &str) -> String {
     let (mut out, mut rest) = (String::new(), line);
     while let Some(at) = rest.find("00000000-0000-4000-8000-") {
@@ -215,7 +215,7 @@ pub fn error(code: i16) -> &'static str {
 
 fn text(bytes: &[u8]) -> String {
     match bytes {
-        // A subscription: version, topics, no user data.
+        // These bytes start like an encoded consumer subscription of version 0 or 1.
         [0, 0, ..] | [0, 1, ..] => "subscription".to_owned(),
         _ => String::from_utf8_lossy(bytes).into_owned(),
     }

@@ -1,4 +1,4 @@
-//! A log as its readers find it, and what follows from it by the rules alone: kept as simple as can be, to judge the machine.
+//! A reference model that derives offsets and generations directly from the log, to check the coordinator against.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use coordinator::GroupRecord;
 use coordinator::group::Replayed;
 use record::ProducerId;
 
-/// What a reader of the log makes of one record.
+/// A record as a reader of the log sees it.
 #[derive(Clone, Debug)]
 pub enum LogEntry {
     Plain { key: Vec<u8>, value: Option<Vec<u8>> },
@@ -32,10 +32,10 @@ impl LogEntry {
     }
 }
 
-/// The producer in whose open transaction an offset is, if any, and the offset.
+/// An offset, with the producer id of its transaction if that is still open.
 pub type Found = (Option<ProducerId>, i64);
 
-/// By group and partition, whatever the topic: all offsets behind the last tombstone that are not aborted.
+/// Collects all offsets after the last tombstone that were not aborted, by group and partition index.
 pub fn offsets(log: &[LogEntry]) -> BTreeMap<(String, i32), Vec<Found>> {
     let mut offsets: BTreeMap<_, Vec<Found>> = BTreeMap::new();
     for written in log {

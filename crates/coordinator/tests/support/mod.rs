@@ -1,4 +1,4 @@
-//! A partition of `__consumer_offsets` in memory, a shard over it, and time in the hand of the test.
+//! A test fixture: a group coordinator shard on an in-memory `__consumer_offsets` partition, with a manual clock.
 
 pub mod consumer;
 pub mod formatting;
@@ -27,7 +27,7 @@ pub const START_MS: i64 = 1_000_000;
 pub struct MemoryLog {
     pub records: Vec<LogEntry>,
     pub refuse_next: Option<AppendError>,
-    /// What was appended since it was last looked at.
+    /// The records appended since the test last drained this list.
     pub appended: Vec<GroupRecord>,
     pub batches: usize,
 }
@@ -61,7 +61,7 @@ fn fit_in_one_batch(records: &[GroupRecord]) -> bool {
     records.iter().all(|record| producer(record) == producer(&records[0])) && (!has_end || records.len() == 1)
 }
 
-/// Counts, so that member ids can be told in advance: the n-th random UUID ends in n.
+/// A fake random generator that makes member ids predictable: the n-th UUID ends in n.
 #[derive(Default)]
 pub struct CountingRng(AtomicU64);
 
@@ -79,7 +79,7 @@ pub struct TestShard {
     pub log: MemoryLog,
     pub shard: GroupShard<String>,
     pub now: Now,
-    /// The high watermark stays where it is until released.
+    /// Whether the high watermark is frozen until `release` is called.
     pub held: bool,
     pub high_watermark: Offset,
     pub image: Arc<Image>,
@@ -97,7 +97,7 @@ impl TestShard {
         world
     }
 
-    /// A broker that starts: nothing is known but what the log holds.
+    /// Simulates a broker restart: a new shard loads the log.
     pub fn restart(&mut self) -> Responses<String> {
         self.shard = GroupShard::new(Arc::new(self.config.clone()), self.rng.clone(), self.image.clone());
         self.load()
@@ -129,13 +129,13 @@ impl TestShard {
         answers
     }
 
-    /// The cluster has these topics from now on, and no others.
+    /// Replaces the topics in the cluster metadata.
     pub fn set_topics(&mut self, topics: &[(&str, i32)]) {
         self.image = consumer::image(topics);
         self.shard.cluster_changed(&self.image);
     }
 
-    /// Matches the patterns that the groups want matched, as the server does.
+    /// Resolves the pending subscription regexes, as the server does.
     pub fn match_patterns(&mut self) -> Responses<String> {
         let mut answers = Vec::new();
         for group in self.shard.take_unresolved_patterns() {
@@ -154,7 +154,7 @@ impl TestShard {
         self.commit()
     }
 
-    /// The replicas have what the leader has, unless held back.
+    /// Advances the high watermark to the log end offset, unless it is frozen.
     pub fn commit(&mut self) -> Responses<String> {
         if self.held {
             return Vec::new();
@@ -163,7 +163,7 @@ impl TestShard {
         self.shard.committed(self.high_watermark)
     }
 
-    /// Time passes, with a stop at every deadline on the way.
+    /// Advances the clock, firing each timer at its deadline.
     pub fn advance(&mut self, span: Duration) -> Responses<String> {
         let until = self.now.at + span;
         let mut answers = Vec::new();
@@ -187,7 +187,7 @@ pub fn caller(version: i16) -> Caller {
     Caller { version, client_id: "c".to_owned(), host: "/127.0.0.1".to_owned(), ..Caller::default() }
 }
 
-/// The error that stands over the whole answer, and how the answer's partitions fared, as numbers of the wire.
+/// The top-level error code of a response, or else that of its first group or the highest of its partitions.
 pub fn error_code(answer: &GroupResponse) -> i16 {
     match answer {
         GroupResponse::ConsumerGroupDescribe(groups) => groups.first().map_or(0, |group| group.error_code),

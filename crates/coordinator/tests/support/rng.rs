@@ -1,4 +1,4 @@
-//! Chance that is the same every time (splitmix64).
+//! A seeded random number generator (SplitMix64), so that randomized tests are reproducible.
 
 pub struct SplitMix64(pub u64);
 

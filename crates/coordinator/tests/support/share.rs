@@ -1,4 +1,4 @@
-//! Share groups for tests: requests out of words, answers and records as lines.
+//! Test helpers for share groups: the transcript syntax of requests, responses and records.
 
 use std::collections::BTreeMap;
 
@@ -122,7 +122,7 @@ pub fn answered(answer: &ShareGroupResponse) -> String {
     }
 }
 
-/// What share coordinators are told.
+/// Formats an initialization request for the share coordinators.
 pub fn initialized(initialization: &ShareInitialization) -> String {
     let ShareInitialization { group_id, state_epoch, partitions } = initialization;
     let partitions = partitions.iter().map(|((topic, index), start)| {

@@ -1,4 +1,4 @@
-//! A partition of `__share_group_state` in memory, a shard over it, and time in the hand of the test.
+//! A test fixture: a share coordinator shard on an in-memory `__share_group_state` partition, with a manual clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use record::Offset;
 pub const TOPIC: Uuid = Uuid([7; 16]);
 pub const INTERVAL: Duration = Duration::from_secs(300);
 
-/// A log whose first records may be deleted. Offsets go on.
+/// An in-memory log whose start offset can be advanced.
 #[derive(Clone, Default)]
 pub struct MemoryLog {
     pub start: usize,
@@ -44,7 +44,7 @@ pub struct TestShard {
     pub log: MemoryLog,
     pub shard: ShareStateShard<u32>,
     pub now: Now,
-    /// The high watermark follows the log's end.
+    /// Whether the high watermark follows the log end offset automatically.
     pub is_committing: bool,
     request_count: u32,
 }
@@ -60,7 +60,7 @@ impl TestShard {
         world
     }
 
-    /// Another broker takes the partition over, with all that its log holds.
+    /// Simulates a coordinator failover: a new shard loads the log.
     pub fn fail_over(&mut self) {
         self.shard = ShareStateShard::new(Arc::new(self.config.clone()));
         for (offset, (key, value)) in self.log.records.iter().enumerate().skip(self.log.start) {
@@ -103,7 +103,7 @@ impl TestShard {
         self.send(partition, StateOperation::ReadSummary).into_summary().expect("it is no error")
     }
 
-    /// Time passes, and what is due is done. Returns where the log may begin, if that is known now.
+    /// Advances the clock and runs the due timers. Returns the new offset up to which the log may be pruned, if any.
     pub fn advance(&mut self, span: Duration) -> Option<Offset> {
         self.now.at = self.now.at + span;
         self.now.wall_ms += span.as_millis() as i64;
@@ -123,7 +123,7 @@ pub fn request(partition: i32, operation: StateOperation) -> ShareStateRequest {
     ShareStateRequest { share, is_known: true, operation }
 }
 
-/// Epochs are those of the state and of the leader.
+/// Builds a write. `epochs` is the state epoch and the leader epoch.
 pub fn write(epochs: (i32, i32), start: i64, complete: i32, batches: &[BatchTuple]) -> WriteState {
     WriteState {
         state_epoch: epochs.0,
@@ -134,7 +134,7 @@ pub fn write(epochs: (i32, i32), start: i64, complete: i32, batches: &[BatchTupl
     }
 }
 
-/// First and last offset, state and count of deliveries.
+/// A state batch as first offset, last offset, delivery state and delivery count.
 pub type BatchTuple = (i64, i64, i8, i16);
 
 pub fn batch((first, last, delivery_state, delivery_count): BatchTuple) -> StateBatch {

@@ -1,4 +1,4 @@
-//! Streams groups for tests: a few applications by name, requests out of words, answers and records as lines.
+//! Test helpers for streams groups: sample topologies, and the transcript syntax of requests, responses and records.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use protocol::streams_group_heartbeat_request::{
 
 use super::formatting::error;
 
-/// `plain` reads t; `store` also keeps a state; `count` writes what it reads to a repartition topic, and counts that.
+/// Builds a sample topology. `plain` reads topic `t`, `store` adds a state store, `count` adds a repartition topic, and
+/// `join` co-partitions two topics.
 pub fn topology(name: &str, epoch: i32) -> Topology {
     let reads = |id: &str, topics: &[&str]| Subtopology {
         subtopology_id: id.to_owned(),
@@ -39,7 +40,8 @@ pub fn topology(name: &str, epoch: i32) -> Topology {
     Topology { epoch, subtopologies, ..Default::default() }
 }
 
-/// `owns=0-0,0-1` are active tasks, `keeps=` standby ones; without either word nothing is said of tasks.
+/// Builds a heartbeat from transcript fields. `owns=0-0,0-1` lists active tasks and `keeps=` standby tasks; without
+/// both, the task lists are null.
 pub fn request(fields: &BTreeMap<&str, &str>, words: &[&str]) -> StreamsGroupHeartbeatRequest {
     let text = |name: &str| fields.get(name).map(|text| (*text).to_owned());
     let number = |name: &str, default: i32| fields.get(name).map_or(default, |text| text.parse().expect("a number"));
@@ -99,7 +101,7 @@ fn task_ids(words: &str) -> Vec<TaskIds> {
     tasks.collect()
 }
 
-/// `0-0,1 1-0`
+/// Formats tasks as `0-0,1 1-0`.
 fn tasks<'t>(lists: impl IntoIterator<Item = (&'t String, &'t Vec<i32>)>) -> String {
     let lists = lists.into_iter().map(|(id, partitions)| {
         let partitions: Vec<String> = partitions.iter().map(i32::to_string).collect();
@@ -108,7 +110,7 @@ fn tasks<'t>(lists: impl IntoIterator<Item = (&'t String, &'t Vec<i32>)>) -> Str
     lists.collect::<Vec<_>>().join(" ")
 }
 
-/// The tasks of each role. Roles without tasks are left out.
+/// Formats the tasks of each role, omitting empty roles.
 fn of_roles(active: String, standby: String, warmup: String) -> String {
     let replicas = [("standby", standby), ("warmup", warmup)].into_iter().filter(|(_, tasks)| !tasks.is_empty());
     let replicas = replicas.map(|(role, tasks)| format!(" {role} {tasks}"));

@@ -18,7 +18,7 @@ fn directory(broker: i32) -> Uuid {
     Uuid([broker as u8; 16])
 }
 
-/// Brokers 1 to 3 with good disks, and one partition that the first of its replicas leads.
+/// Builds a cluster of brokers 1 to 3 with healthy disks, and one partition that its first replica leads.
 fn cluster(replicas: &[i32], min_isr: usize) -> ControllerState {
     let (version, mut image) = (MetadataVersion::NEWEST, Image::default());
     let mut apply = |record| image.apply(record, &mut Delta::default()).expect("it fits");
@@ -64,7 +64,7 @@ fn cluster(replicas: &[i32], min_isr: usize) -> ControllerState {
     state
 }
 
-/// Two heartbeats, a second apart.
+/// Reports a disk state in two heartbeats a second apart, which confirms it.
 fn report(state: &mut ControllerState, broker: i32, disk_state: DiskState) {
     (0..2).for_each(|_| heartbeat(state, broker, disk_state, None));
 }
@@ -90,7 +90,6 @@ fn commit(state: &mut ControllerState, draft: ImageDraft) {
     state.image = draft.finish().expect("the records fit").1;
 }
 
-/// The leader and the ISR.
 fn leader_and_isr(state: &ControllerState) -> (i32, Vec<i32>) {
     let partition = state.image.topics.partition(ID).expect("it exists");
     (partition.leader.expect("a leader").0, partition.isr.iter().map(|member| member.0).collect())
@@ -102,7 +101,7 @@ fn fence(state: &mut ControllerState, broker: i32) {
     commit(state, draft);
 }
 
-/// The leader asks to add a broker to the ISR.
+/// Sends an AlterPartition that adds a broker to the ISR, and returns the error code.
 fn add(state: &mut ControllerState, broker: i32) -> ErrorCode {
     let (leader, mut new_isr) = leader_and_isr(state);
     new_isr.push(broker);

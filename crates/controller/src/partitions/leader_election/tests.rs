@@ -46,7 +46,7 @@ fn image(leader: Option<i32>, isr: &[i32], active: &[i32]) -> Image {
     image
 }
 
-/// Returns the partition's error code, and its new leader and in-sync set if there was an election.
+/// Returns the partition's error code, and its new leader and ISR if there was an election.
 fn elected(image: Image, election_type: i8) -> (ErrorCode, Option<(i32, Vec<i32>)>) {
     let topics = vec![TopicPartitions { topic: "flights".into(), partitions: vec![0], ..Default::default() }];
     let request = ElectLeadersRequest { election_type, topic_partitions: Some(topics), ..Default::default() };

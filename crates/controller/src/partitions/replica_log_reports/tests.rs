@@ -1,4 +1,4 @@
-//! Outages of one partition on three brokers with `min.insync.replicas=2`, as the controller sees them.
+//! Tests of leader elections after an outage, with one partition on three brokers and `min.insync.replicas=2`.
 
 use std::time::Duration;
 
@@ -29,21 +29,21 @@ const NEW_DISK: Uuid = Uuid([200; 16]);
 struct Cluster {
     world: TestController,
     starts: u64,
-    /// What each running broker reports.
+    /// The log that each running broker reports in its heartbeats.
     logs: BTreeMap<i32, Option<ReplicaLog>>,
 }
 
-/// What a broker finds when it starts.
+/// The state of a broker's disk when the broker starts.
 #[derive(Clone, Copy, PartialEq)]
 enum Disk {
     Stopped,
     Crashed,
-    /// The journal is behind what the broker has last told the controller.
+    /// The disk was restored from an older copy: its journal is behind the position that the controller knows.
     OlderCopy,
-    /// The disk says nothing of the last registration.
+    /// The disk has no record of the previous broker epoch.
     Unknown,
     New,
-    /// The broker is Kafka's, and has stopped cleanly.
+    /// The broker runs Apache Kafka, and had a clean shutdown.
     Kafka,
 }
 
@@ -52,7 +52,7 @@ fn log(epochs: &[(i32, i64)], end: i64, high_watermark: i64) -> ReplicaLog {
     ReplicaLog { epochs, end: Offset(end), high_watermark: Offset(high_watermark), ..ReplicaLog::default() }
 }
 
-/// A log of one epoch whose high watermark was lost in a crash.
+/// A log with one leader epoch, whose high watermark was lost in a crash.
 fn up_to(end: i64) -> ReplicaLog {
     log(&[(0, 0)], end, 0)
 }
@@ -177,7 +177,7 @@ fn a_running_member_of_the_isr_takes_over_without_any_report() {
 #[test]
 fn the_longest_log_leads_as_soon_as_all_replicas_have_reported() {
     let mut cluster = Cluster::after_outage(&[]);
-    cluster.start(3, Disk::Crashed, up_to(100)); // A copy that nothing gives away.
+    cluster.start(3, Disk::Crashed, up_to(100)); // An older disk copy that goes undetected.
     cluster.start(1, Disk::Crashed, up_to(100));
     assert_eq!(cluster.leader(), None);
     cluster.start(2, Disk::Crashed, up_to(200));

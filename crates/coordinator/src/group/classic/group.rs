@@ -1,5 +1,4 @@
-//! The state of one group, and what follows from that state alone. Knows no timer and no log; [`super::GroupContext`] changes
-//! it.
+//! The state of one classic group. Timers and the log are handled by [`super::GroupContext`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,29 +16,29 @@ use protocol::{ErrorCode, HashOrder, View};
 use super::member::{Member, Protocol, millis};
 use crate::group::{GroupRecord, GroupResponse, Timer};
 
-/// The protocol type of members that consume topics. The coordinator reads the metadata of this type only.
+/// The protocol type of members that consume topics. The coordinator decodes member metadata only for this type.
 pub(crate) const CONSUMER: &str = "consumer";
 
 #[derive(Debug)]
 pub(crate) struct ClassicGroup<T> {
     pub id: Arc<str>,
-    /// Runs ahead of the log: members learn of the next generation when they have joined, the log when they have synced.
+    /// The generation id. Members learn it from JoinGroup, before it is written to the log at SyncGroup.
     pub generation: i32,
     pub protocol_type: Option<String>,
     pub protocol_name: Option<String>,
     pub leader: Option<Arc<str>>,
     pub state: ClassicState,
-    /// When the phase began, in wall-clock time. Offsets of an empty group expire from then on.
+    /// The wall-clock time of the last state change. The retention of an empty group's offsets starts at this time.
     pub state_since_ms: Option<i64>,
     pub members: BTreeMap<Arc<str>, Member<T>>,
-    // Instance id -> id of a member in `members`.
+    // Maps the group instance id of each static member to its id in `members`.
     static_members: BTreeMap<String, Arc<str>>,
-    /// Ids given out (KIP-394) to clients that have not come back with them yet.
+    /// Member ids that were returned with MEMBER_ID_REQUIRED (KIP-394) to clients that have not rejoined yet.
     pub pending_joins: BTreeSet<Arc<str>>,
-    /// Another member has come during the initial delay. As in Kafka the flag may outlive the generation, and then
-    /// prolongs the next delay.
+    /// Whether a member has joined during the initial rebalance delay. As in Kafka, the flag may outlive the
+    /// generation, and then extends the next delay.
     pub member_added: bool,
-    /// The members that have not asked for their assignment in this generation. Subset of `members`.
+    /// The members that have not sent SyncGroup in this generation. A subset of `members`.
     pub unsynced: BTreeSet<Arc<str>>,
     /// The topics that this generation subscribes to; `None` if they are unknown.
     subscribed_topics: Option<BTreeSet<String>>,
@@ -47,31 +46,31 @@ pub(crate) struct ClassicGroup<T> {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ClassicState {
-    /// The group has no members. It lives as long as its offsets.
+    /// The group has no members. It exists until its offsets expire.
     Empty,
-    /// Members join until all are there, or time is up.
+    /// The group waits until all members have joined or the rebalance timeout expires.
     PreparingRebalance {
-        /// The group was empty: the time to join runs in full, even when all members are there.
+        /// Whether the group was empty before. Then the join phase runs to its end, even if all members have joined.
         from_empty: bool,
         initial: Option<InitialDelay>,
     },
-    /// The leader computes the assignment; the others wait for it.
+    /// The leader computes the assignment, and the other members wait for it.
     CompletingRebalance,
-    /// Members have their assignment.
+    /// All members can get their assignment.
     Stable,
 }
 
-/// How long a new group waits for members. The wait is prolonged while they keep coming.
+/// The initial rebalance delay of a new group. It is extended as long as new members keep joining.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct InitialDelay {
     pub delay: Duration,
     pub remaining: Duration,
 }
 
-/// Why a request does not come from a member.
+/// The reason why the sender of a request is not accepted as a member.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum MemberError {
-    /// Another process has taken over this static member.
+    /// Another process has taken over this static member's instance id.
     FencedInstanceId,
     UnknownMemberId,
 }
@@ -119,7 +118,7 @@ impl<T> ClassicGroup<T> {
         }
     }
 
-    /// Rebuilds the group from its newest record, which has only the chosen protocol of each member.
+    /// Rebuilds a group from its latest record, which holds only the selected protocol of each member.
     pub fn from_record(id: Arc<str>, value: &GroupMetadataValue) -> ClassicGroup<T> {
         let mut group = ClassicGroup::new(id, 0);
         group.generation = value.generation;
@@ -138,7 +137,7 @@ impl<T> ClassicGroup<T> {
         group
     }
 
-    /// Makes a classic group from members of a consumer group. They have a protocol in common.
+    /// Creates a classic group from the members of a downgraded consumer group. They must have a protocol in common.
     pub fn of_consumers(id: Arc<str>, generation: i32, members: Vec<Member<T>>, now_ms: i64) -> ClassicGroup<T> {
         let mut group = ClassicGroup::new(id, now_ms);
         group.generation = generation;
@@ -149,7 +148,7 @@ impl<T> ClassicGroup<T> {
         group
     }
 
-    /// The record of the whole group. `assignments` are by member.
+    /// Builds the group's metadata record. `assignments` is keyed by member id.
     pub fn to_record(&self, assignments: &BTreeMap<Arc<str>, Bytes>) -> GroupRecord {
         let protocol = self.protocol_name.as_deref();
         let members = self.members.values().map(|member| MemberMetadata {
@@ -188,7 +187,7 @@ impl<T> ClassicGroup<T> {
         self.static_members.get(instance_id)
     }
 
-    /// Checks that a request comes from the member that it names.
+    /// Checks that the member exists, and that the instance id, if any, belongs to it.
     pub fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), MemberError> {
         if let Some(instance_id) = instance_id {
             let known = self.static_member(instance_id).ok_or(MemberError::UnknownMemberId)?;
@@ -199,7 +198,7 @@ impl<T> ClassicGroup<T> {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(MemberError::UnknownMemberId) }
     }
 
-    /// The first member brings the protocol type and leads.
+    /// Adds a member. The first member sets the group's protocol type and becomes the leader.
     pub fn add(&mut self, member: Member<T>, protocol_type: &str) {
         if self.members.is_empty() {
             self.protocol_type = Some(protocol_type.to_owned());
@@ -209,7 +208,7 @@ impl<T> ClassicGroup<T> {
         self.insert(member);
     }
 
-    /// Removes a member. If it led the group, any other member leads. The caller answers its waiting requests.
+    /// Removes a member, and picks a new leader if needed. The caller must complete the member's pending requests.
     pub fn remove(&mut self, member_id: &str) -> Option<Member<T>> {
         let removed = self.members.remove(member_id);
         if let Some(instance_id) = removed.as_ref().and_then(|member| member.instance_id.as_ref()) {
@@ -223,7 +222,7 @@ impl<T> ClassicGroup<T> {
         removed
     }
 
-    /// Gives a static member a new id. Returns the join and the sync that its previous process waits for.
+    /// Gives a static member a new member id. Returns the pending JoinGroup and SyncGroup of its previous process.
     pub fn replace_static_member(&mut self, old_id: &str, new_id: Arc<str>) -> (Option<T>, Option<T>) {
         let mut member = self.members.remove(old_id).expect("the map of static members names members");
         let waiting = (member.awaiting_join.take(), member.awaiting_sync.take());
@@ -239,7 +238,7 @@ impl<T> ClassicGroup<T> {
         waiting
     }
 
-    /// Cancels the timers of a group that is gone, or no longer classic.
+    /// Cancels the timers of a group that was deleted or is no longer a classic group.
     pub fn cancel_timers(&self, timers: &mut Timers<Timer>) {
         timers.cancel(&Timer::Join(self.id.clone()));
         timers.cancel(&Timer::Sync(self.id.clone()));
@@ -248,7 +247,7 @@ impl<T> ClassicGroup<T> {
         }
     }
 
-    /// Takes all requests that wait for the group, each with an answer of `error`.
+    /// Removes all pending JoinGroup and SyncGroup requests, each with a response that carries `error`.
     pub fn take_waiting(&mut self, error: ErrorCode) -> Vec<(T, GroupResponse)> {
         let (error_code, mut waiting) = (error.code(), Vec::new());
         for member in self.members.values_mut() {
@@ -273,12 +272,12 @@ impl<T> ClassicGroup<T> {
         self.pending_joins.is_empty() && self.members.values().all(|member| member.awaiting_join.is_some())
     }
 
-    /// The longest time that a member may take to join again.
+    /// The group's rebalance timeout, which is the largest one of its members.
     pub fn rebalance_timeout(&self) -> Duration {
         millis(self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0))
     }
 
-    /// Whether a member with these protocols fits into the group. An empty group takes anyone who has a protocol.
+    /// Whether a member with these protocols may join. An empty group accepts any member that has a protocol.
     pub fn supports_protocols(&self, protocol_type: &str, protocols: &[JoinGroupRequestProtocol]) -> bool {
         if self.state == ClassicState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -287,8 +286,9 @@ impl<T> ClassicGroup<T> {
             && protocols.iter().any(|protocol| self.members.values().all(|member| member.supports(&protocol.name)))
     }
 
-    /// Each member votes for the first of its protocols that all support. A tie goes to the protocol that comes first
-    /// in Kafka's hash map of the votes, and within a bucket to the one that the leader prefers.
+    /// Selects the protocol: each member votes for the first of its protocols that all support. A tie goes to the
+    /// protocol that comes first in Kafka's hash map of the votes, and within a bucket to the one that the leader
+    /// prefers.
     pub fn select_protocol(&self) -> Option<String> {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         let first = leader.or_else(|| self.members.values().next())?;
@@ -327,7 +327,7 @@ impl<T> ClassicGroup<T> {
         self.subscribed_topics.is_some()
     }
 
-    /// A consumer group whose subscriptions cannot be read may be subscribed to anything.
+    /// Whether the group subscribes to a topic. If subscriptions cannot be decoded, all topics count as subscribed.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         self.subscribed_topics.as_ref().map_or(self.uses_consumer_protocol(), |topics| topics.contains(topic))
     }
@@ -352,7 +352,7 @@ impl<T> ClassicGroup<T> {
     }
 }
 
-/// Reads the fields of the first version, with which every version begins.
+/// Decodes the topics of a subscription as version 0, which is a prefix of every later version.
 fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
     let (_version, body) = metadata.split_first_chunk::<2>()?;
     let subscription = ConsumerProtocolSubscriptionView::decode(0, body).ok()?;

@@ -1,5 +1,5 @@
-//! One group during one step: the group itself and what may be touched besides it. The files beside this one say what
-//! each request and each timer does to it.
+//! The context of one operation on a classic group: the group, its config, its timers and the records to write. The
+//! other files of this module implement the requests and timers on it.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) struct GroupContext<'a, T> {
 }
 
 impl<T> GroupContext<'_, T> {
-    /// Begins the session of a member anew, since the member has shown that it lives.
+    /// Restarts a member's session timeout.
     pub fn extend_session(&mut self, member_id: &str) {
         if let Some(member) = self.group.members.get(member_id) {
             let key = Timer::Session(self.group.id.clone(), member.id.clone());
@@ -46,13 +46,13 @@ impl<T> GroupContext<'_, T> {
         self.step.respond(handle, GroupResponse::SyncGroup(answer));
     }
 
-    /// Takes a member out, and answers what it waited for.
+    /// Removes a member, and fails its pending requests.
     pub fn remove_member(&mut self, member_id: &str) {
         if let Some(Member { awaiting_join, awaiting_sync, .. }) = self.group.remove(member_id) {
             if let Some(handle) = awaiting_join {
                 self.fail_join(handle, "", ErrorCode::UnknownMemberId);
             }
-            // Kafka forgets a waiting sync, and the client waits until its request times out.
+            // Kafka drops a pending SyncGroup here, so its client waits for the request timeout.
             if let Some(handle) = awaiting_sync {
                 self.fail_sync(handle, ErrorCode::UnknownMemberId);
             }

@@ -1,4 +1,4 @@
-//! Heartbeat: a member is alive, and learns whether it must join again.
+//! Handles the classic Heartbeat request, which renews a member's session and tells it whether it must rejoin.
 
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;

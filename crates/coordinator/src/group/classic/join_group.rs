@@ -1,4 +1,4 @@
-//! JoinGroup: a client becomes a member, or says that it still is one.
+//! Handles JoinGroup for classic groups, from new members and from rejoining ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,13 @@ use super::group::{ClassicState, MemberError};
 use super::member::{Member, Protocol};
 use crate::group::{Caller, GroupResponse, Timer};
 
-/// From this version on a client without a member id is given one, and joins with it (KIP-394).
+/// From this version on, a client without a member id gets MEMBER_ID_REQUIRED and must rejoin (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
-/// From this version on the leader may be told to leave the assignment as it is (KIP-814).
+/// From this version on, the response can tell the leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
-/// How long a member that has never been in a generation waits for its first (`classicGroupNewMemberJoinTimeoutMs`).
+/// How long a new member may wait for its first generation (`classicGroupNewMemberJoinTimeoutMs`).
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(300);
-/// The most ids that are given out to clients that have not come back. Kafka has no limit, and lets a client fill the
-/// memory.
+/// The maximum number of clients that got MEMBER_ID_REQUIRED and have not rejoined. Kafka has no such limit.
 const PENDING_JOINS_MAX: usize = 100_000;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -29,7 +28,7 @@ enum JoinError {
     InconsistentProtocol,
     Member(MemberError),
     MemberIdTooLong,
-    /// A static member never has to come back with an id.
+    /// A pending member id came with an instance id, although static members never get MEMBER_ID_REQUIRED.
     PendingMemberIsStatic,
     TooManyPending,
 }
@@ -57,7 +56,7 @@ impl<T> GroupContext<'_, T> {
                 self.remove_member(&request.member_id);
                 (JoinError::GroupFull, "")
             }
-            // Kafka does not expect this error, and answers it without a member id.
+            // Kafka does not expect this error, and responds without a member id.
             Err(JoinError::PendingMemberIsStatic) => (JoinError::PendingMemberIsStatic, ""),
             Err(error) => (error, &*echoed),
         };
@@ -82,7 +81,7 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// While members join again, the first to join are the ones that stay.
+    /// Checks `group.max.size`. During a rebalance, the members that rejoin first are the ones that stay.
     fn has_capacity_for(&self, member_id: &str) -> bool {
         let member = self.group.members.get(member_id);
         match self.group.state {
@@ -131,9 +130,9 @@ impl<T> GroupContext<'_, T> {
         let reason = if member.matches(&request.protocols) { "joining" } else { "updating metadata" };
         let why = format!("member {member_id} is {reason} during {state}; client reason: {}", reason_of(&request));
         let changes_nothing = match self.group.state {
-            // The answer to an earlier join may have been lost.
+            // The response to an earlier JoinGroup may have been lost.
             ClassicState::CompletingRebalance => member.matches(&request.protocols),
-            // A leader that joins wants a new assignment: it may know of more partitions.
+            // A rejoining leader triggers a rebalance, since it may have seen new partitions.
             ClassicState::Stable => !is_leader && member.matches(&request.protocols),
             ClassicState::Empty | ClassicState::PreparingRebalance { .. } => false,
         };
@@ -172,8 +171,7 @@ impl<T> GroupContext<'_, T> {
         self.rebalance_or_complete_join(&why);
     }
 
-    /// A static member that lost its id by a restart takes its old place. If that changes nothing for the others, there
-    /// is no rebalance.
+    /// Lets a restarted static member replace its old member id, without a rebalance if the protocol stays the same.
     fn rejoin_static_member(
         &mut self,
         caller: &Caller,
@@ -221,7 +219,7 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// Answers a static member that has returned. Only the log has to learn the new id.
+    /// Responds to a returning static member without a rebalance, and writes its new member id to the log.
     fn keep_generation(&mut self, caller: &Caller, handle: T, member_id: &str, leader_before: Option<Arc<str>>) {
         let members = self.group.members.values();
         let assignments = members.map(|member| (member.id.clone(), member.assignment.clone())).collect();
@@ -232,7 +230,7 @@ impl<T> GroupContext<'_, T> {
         if knows_to_skip {
             answer.skip_assignment = is_leader;
         } else {
-            // An older client that learned that it leads would compute an assignment that nobody waits for.
+            // If an older client learned that it is the leader, it would compute an assignment that is never used.
             answer.leader = leader_before.as_deref().unwrap_or_default().to_owned();
         }
         self.step.respond(handle, GroupResponse::JoinGroup(answer));
@@ -248,8 +246,8 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// Lets a member wait for the rebalance. If an earlier join of the member waits, it gets an error; Kafka never
-    /// answers it.
+    /// Defers a member's JoinGroup until the join phase ends. An earlier pending JoinGroup of the member gets an error;
+    /// Kafka never responds to it.
     fn await_join(&mut self, member_id: &str, handle: T) {
         let member = self.group.members.get_mut(member_id).expect("the caller has found it");
         if let Some(before) = member.awaiting_join.replace(handle) {
@@ -274,7 +272,7 @@ fn reason_of(request: &JoinGroupRequest) -> &str {
     request.reason.as_deref().filter(|reason| !reason.is_empty()).unwrap_or("not provided")
 }
 
-/// A UUID of version 4, with which Kafka makes member ids unique.
+/// A random version 4 UUID, which Kafka uses to make member ids unique.
 pub(crate) fn random_uuid(rng: &dyn Rng) -> [u8; 16] {
     let mut bytes = [0; 16];
     rng.fill(&mut bytes);
@@ -283,7 +281,7 @@ pub(crate) fn random_uuid(rng: &dyn Rng) -> [u8; 16] {
     bytes
 }
 
-/// A UUID as Java writes it.
+/// Formats a UUID like Java's `UUID.toString`.
 fn text_of(uuid: [u8; 16]) -> String {
     let hex: String = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")

@@ -1,4 +1,4 @@
-//! LeaveGroup: members go without being waited for; an administrator may send several away at once (KIP-345).
+//! Handles LeaveGroup for classic groups. An administrator may remove several members with one request (KIP-345).
 
 use protocol::ErrorCode;
 use protocol::leave_group_request::MemberIdentity;
@@ -24,7 +24,7 @@ impl<T> GroupContext<'_, T> {
         left
     }
 
-    /// A static member may be named by its instance id alone.
+    /// Removes one member. A static member may be identified by its instance id alone.
     fn leave(&mut self, member: &MemberIdentity) -> Result<(), MemberError> {
         let instance_id = member.group_instance_id.as_deref();
         let member_id = if member.member_id.is_empty() {

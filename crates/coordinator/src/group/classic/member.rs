@@ -1,11 +1,11 @@
-//! One member of a group, and whether it waits for an answer.
+//! A member of a classic group, with its pending JoinGroup and SyncGroup requests.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-/// A way to assign partitions, with the member's metadata in its own encoding.
+/// An assignment protocol that a member supports, with the member's opaque metadata for it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Protocol {
     pub name: String,
@@ -15,7 +15,7 @@ pub(crate) struct Protocol {
 #[derive(Debug)]
 pub(crate) struct Member<T> {
     pub id: Arc<str>,
-    /// The name of a static member, which outlives restarts (KIP-345).
+    /// The `group.instance.id` of a static member, which survives restarts (KIP-345).
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
@@ -26,7 +26,7 @@ pub(crate) struct Member<T> {
     pub assignment: Bytes,
     pub awaiting_join: Option<T>,
     pub awaiting_sync: Option<T>,
-    /// The member has not been part of a generation yet, so its session runs even while it waits.
+    /// Whether the member has not been in a generation yet. Its session can then expire during its JoinGroup.
     pub is_new: bool,
 }
 
@@ -35,7 +35,7 @@ impl<T> Member<T> {
         millis(self.session_timeout_ms)
     }
 
-    /// A member that waits for an answer cannot send heartbeats.
+    /// Whether the member is exempt from session expiry, since it cannot heartbeat while it waits for a response.
     pub fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
@@ -51,7 +51,7 @@ impl<T> Member<T> {
     }
 }
 
-/// Kafka accepts negative timeouts, which have passed already.
+/// Converts a timeout. Kafka accepts negative timeouts, which expire at once.
 pub(crate) fn millis(milliseconds: i32) -> Duration {
     Duration::from_millis(u64::try_from(milliseconds).unwrap_or(0))
 }

@@ -1,6 +1,6 @@
-//! Groups whose members agree among themselves: the coordinator gathers who is there, names a leader, carries its
-//! assignment to the others, and notices who is gone. Kafka's `ClassicGroup` and the part of `GroupMetadataManager` that
-//! moves it.
+//! Classic groups, whose members compute the assignment themselves. The coordinator tracks membership, picks a leader
+//! and passes its assignment on to the others. This is Kafka's `ClassicGroup` and the related part of
+//! `GroupMetadataManager`.
 
 mod group;
 mod group_context;

@@ -1,5 +1,5 @@
-//! Brings a group from one generation to the next: calls the members to join, removes those that did not, and tells the
-//! others who leads. Also says what happens when time is up.
+//! The rebalance of a classic group: starts the join phase, removes members that do not rejoin, and begins the next
+//! generation. Also handles the join, sync and session timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::group::{GroupResponse, Timer};
 
 impl<T> GroupContext<'_, T> {
-    /// A member has come, gone or changed.
+    /// Starts a rebalance, or tries to complete the running join phase, after a member was added, removed or changed.
     pub fn rebalance_or_complete_join(&mut self, reason: &str) {
         if self.group.state.is_preparing() {
             self.try_complete_join();
@@ -29,7 +29,7 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// Calls all members to join again.
+    /// Moves the group to PreparingRebalance, so that all members must rejoin.
     pub fn prepare_rebalance(&mut self, reason: &str) {
         if self.group.state == ClassicState::CompletingRebalance {
             self.discard_assignment();
@@ -57,7 +57,7 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// The time to join is up.
+    /// Handles the timeout of the join phase.
     pub fn join_timer(&mut self) {
         match self.group.state {
             ClassicState::PreparingRebalance { initial: Some(initial), .. } => self.initial_delay_passed(initial),
@@ -66,7 +66,7 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// The time to ask for an assignment is up: members that have not asked are removed.
+    /// Handles the timeout of the sync phase: removes the members that have not sent SyncGroup.
     pub fn sync_timer(&mut self) {
         let asked_for = matches!(self.group.state, ClassicState::CompletingRebalance | ClassicState::Stable);
         if !asked_for || self.group.unsynced.is_empty() {
@@ -80,7 +80,7 @@ impl<T> GroupContext<'_, T> {
         self.prepare_rebalance(&format!("removing {late:?} on pending sync request expiration"));
     }
 
-    /// A member was not heard of for the length of its session.
+    /// Handles the session timeout of a member.
     pub fn session_timer(&mut self, member_id: &str) {
         if self.group.pending_joins.contains(member_id) {
             self.group.remove(member_id);
@@ -89,7 +89,7 @@ impl<T> GroupContext<'_, T> {
         }
         let Some(member) = self.group.members.get(member_id) else { return };
         if member.has_satisfied_heartbeat() {
-            return; // The member waits for an answer, which begins its session anew.
+            return; // The member waits for a response, which will restart its session.
         }
         tracing::info!(group = &*self.group.id, member = member_id, "the member's session has expired");
         self.remove_member(member_id);
@@ -100,14 +100,14 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// Ends the join if only the removed member was missing. Kafka does not spare a new group's initial delay here.
+    /// Completes the join phase if only the removed member was missing, even during the initial delay, as in Kafka.
     fn complete_join_if_last_was_missing(&mut self) {
         if self.group.state.is_preparing() && self.group.has_all_members_joined() {
             self.complete_join();
         }
     }
 
-    /// The log has refused the assignment. Members that waited for it got an error, and join again.
+    /// Starts another rebalance after the assignment could not be written. The waiting members already got an error.
     pub fn assignment_refused(&mut self) {
         if self.group.state == ClassicState::CompletingRebalance {
             self.prepare_rebalance("the assignment could not be stored");
@@ -133,7 +133,7 @@ impl<T> GroupContext<'_, T> {
         self.timers.cancel(&Timer::Join(self.group.id.clone()));
         self.remove_dynamic_members_that_did_not_join();
         if !self.group.members.is_empty() && !self.elect_leader_of_the_joined() {
-            // Only static members are left, and none has joined. They may still come.
+            // Only static members are left, and none has rejoined. Keep waiting for them.
             tracing::warn!(group = &*self.group.id, "could not complete the rebalance because no member joined again");
             let timeout = self.group.rebalance_timeout();
             self.set_join_timer(timeout);
@@ -165,8 +165,7 @@ impl<T> GroupContext<'_, T> {
         }
     }
 
-    /// If the leader, a static member, has not joined, another member that has joined leads. False if nobody has
-    /// joined.
+    /// Picks a new leader if the current one, a static member, has not rejoined. Returns false if no member has.
     fn elect_leader_of_the_joined(&mut self) -> bool {
         let group = &mut *self.group;
         let leader = group.leader.as_ref().and_then(|leader| group.members.get(leader));
@@ -178,7 +177,7 @@ impl<T> GroupContext<'_, T> {
         true
     }
 
-    /// Answers all joins with the generation. Only the leader is told who is in it.
+    /// Completes all pending JoinGroup requests. Only the leader's response lists the members.
     fn respond_to_joins(&mut self) {
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let is_leader = self.group.is_leader(&member_id);
@@ -215,7 +214,7 @@ impl<T> GroupContext<'_, T> {
 }
 
 impl<T> ClassicGroup<T> {
-    /// The answer to a member of this generation.
+    /// Builds the JoinGroup response for a member of the current generation.
     pub fn joined(&self, member_id: &str, with_members: bool) -> JoinGroupResponse {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let members = self.members.values().filter(|_| with_members).map(|member| JoinGroupResponseMember {

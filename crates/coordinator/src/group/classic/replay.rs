@@ -1,5 +1,5 @@
-//! Applies a record to a group that is running. The group is ahead of its records in everything but the assignment,
-//! which nobody has before it is written.
+//! Applies a metadata record to an active classic group. Only the assignment is taken from the record: all other
+//! in-memory state is ahead of the log.
 
 use bytes::Bytes;
 use protocol::group_metadata_value::GroupMetadataValue;

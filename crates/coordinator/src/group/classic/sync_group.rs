@@ -1,4 +1,4 @@
-//! SyncGroup: the leader brings the assignment, every member takes its part of it.
+//! Handles SyncGroup for classic groups: the leader sends the assignment, and each member receives its own part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl<T> GroupContext<'_, T> {
         let assigned = assigned.into_iter().map(|part| (Arc::from(part.member_id), part.assignment));
         let assignments: BTreeMap<Arc<str>, Bytes> = assigned.collect();
         self.step.record(self.group.to_record(&assignments));
-        self.group.state_since_ms = Some(self.now.wall_ms); // The record still has the time of the last phase.
+        self.group.state_since_ms = Some(self.now.wall_ms); // The record keeps the timestamp of the previous state.
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
             let Some(handle) = member.awaiting_sync.take() else { continue };
@@ -100,7 +100,7 @@ impl<T> GroupContext<'_, T> {
     }
 }
 
-/// Whether the request names another value than the group has. Before version 5 requests name none.
+/// Whether the request's protocol type or name differs from the group's. Requests before version 5 have neither.
 pub(crate) fn contradicts(asked: Option<&str>, known: Option<&str>) -> bool {
     asked.is_some() && known.is_some() && asked != known
 }

@@ -1,4 +1,4 @@
-//! The keys `group.consumer.*`, with Kafka 4.4's defaults, and the settings of single groups.
+//! The `group.consumer.*` configs with Kafka 4.4's defaults, and their per-group overrides.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::group::dynamic_configs::DynamicConfigs;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConsumerGroupConfig {
-    /// `group.consumer.assignment.interval.ms`: the shortest time between two targets of one group.
+    /// `group.consumer.assignment.interval.ms`: the minimum time between two target assignments of a group.
     pub assignment_interval: Duration,
     /// `group.consumer.assignors`, the default one first; never empty.
     pub assignors: Vec<Assignor>,
@@ -44,11 +44,11 @@ impl ConsumerGroupConfig {
 }
 
 impl GroupConfig {
-    /// The configuration of one group, which may have times of its own.
+    /// The config of one consumer group, with its dynamic overrides applied.
     pub(in crate::group) fn of_consumer_group(&self, image: &Image, group_id: &str) -> ConsumerGroupConfig {
         let mut config = self.consumer.clone();
         let dynamic = DynamicConfigs::new(image, self.node_id, group_id);
-        // Of the broker's keys only this one may change at runtime.
+        // This is the only one of these broker configs that is dynamic.
         dynamic.apply_broker(&mut config.assignment_interval, "group.consumer.assignment.interval.ms");
         dynamic.apply_group(&mut config.assignment_interval, "consumer.assignment.interval.ms");
         dynamic.apply_group(&mut config.heartbeat_interval, "consumer.heartbeat.interval.ms");

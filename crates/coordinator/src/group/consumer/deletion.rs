@@ -1,4 +1,4 @@
-//! Deletes a group's own records, but not its offsets.
+//! Deletes the records of a consumer group, but not its offsets.
 
 use machine::Step;
 
@@ -27,8 +27,7 @@ impl ConsumerGroup {
 }
 
 impl<T> Groups<T> {
-    /// Lets a client of the classic protocol join: a consumer or streams group without members becomes a classic one,
-    /// and keeps its offsets.
+    /// Converts an empty consumer or streams group to a classic group for a JoinGroup. The offsets are kept.
     pub fn convert_empty_to_classic(&self, group_id: &str, now_ms: i64, step: &mut Step<Self>) {
         if let Some(group) = self.consumers.get(group_id).filter(|group| group.members.is_empty()) {
             group.delete(group_id).into_iter().for_each(|record| step.record(record));

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: who is in a group, what each member has, and what it is to have.
+//! Handles ConsumerGroupDescribe, which returns the members with their current and target assignments.
 
 use metadata::Image;
 use protocol::ErrorCode;
@@ -17,7 +17,7 @@ const USES_CONSUMER_PROTOCOL: i8 = 1;
 impl<T> Groups<T> {
     pub fn describe_consumer_group(&self, group_id: &str) -> DescribedGroup {
         let Some(group) = self.consumers.get(group_id) else {
-            // Clients show this message, even if they ask for a classic group next.
+            // Clients show this message to users, even if they fall back to DescribeGroups.
             let exists =
                 self.find(group_id).is_some() || self.shares.contains(group_id) || self.streams.contains(group_id);
             let what = if exists { "is not a consumer group" } else { "not found" };
@@ -54,7 +54,7 @@ impl ConsumerGroup {
             client_id: metadata.client_id.clone(),
             client_host: metadata.client_host.clone(),
             subscribed_topic_names: metadata.subscribed_topic_names.clone(),
-            // Never null in Kafka's answers.
+            // Kafka never returns null for this field.
             subscribed_topic_regex: Some(metadata.subscribed_topic_regex.clone().unwrap_or_default()),
             assignment: assignment(held, image),
             target_assignment: assignment(&*self.target(member_id), image),
@@ -64,7 +64,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Leaves out topics that are gone: they have no name for the answer.
+/// Builds a described assignment. Deleted topics are omitted, because their names are unknown.
 fn assignment<'p>(partitions: impl IntoIterator<Item = &'p Partition>, image: &Image) -> Assignment {
     let topics = by_topic(partitions).into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = image.topics.by_id(TopicId(topic_id.0))?.name.to_string();

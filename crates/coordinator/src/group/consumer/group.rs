@@ -1,4 +1,4 @@
-//! The hard state of one group: what its records say, and what follows from that alone.
+//! The persistent state of one consumer group, as replayed from its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,23 +9,23 @@ use super::member::{CurrentAssignment, Member, Partition, Partitions};
 use super::record::ConsumerChange;
 use crate::group::modern::{MemberState, Members};
 
-/// A clone costs nearly nothing: each heartbeat that changes a large group makes one.
+/// A consumer group. Cloning must be cheap, because every heartbeat that changes the group clones it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ConsumerGroup {
-    /// Grows with everything that may change who consumes what.
+    /// The group epoch. It is bumped by every change that may affect the assignment.
     pub epoch: i32,
-    /// The hash of the topics that the members subscribe to, as they were at `epoch`. 0 if none exists.
+    /// The metadata hash of the subscribed topics at `epoch`, or 0 if none of them exists.
     pub metadata_hash: u64,
     pub members: Members<Member>,
-    /// The epoch that the target was computed for. assignment_epoch <= epoch
+    /// The group epoch that the target assignment was computed for: `assignment_epoch <= epoch`.
     pub assignment_epoch: i32,
-    /// When the target was computed; 0 if the next one need not wait.
+    /// When the target assignment was computed, or 0 if the next one need not wait for the assignment interval.
     pub assignment_ms: i64,
     targets: Tree<Arc<str>, Arc<Partitions>>,
     pub patterns: BTreeMap<Box<str>, Arc<ResolvedPattern>>,
 }
 
-/// The topics that matched a pattern at the last look.
+/// The topics that matched a subscription regex when it was last resolved.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ResolvedPattern {
     pub topics: BTreeSet<Box<str>>,
@@ -53,7 +53,7 @@ impl ConsumerGroupState {
 impl Default for ConsumerGroup {
     fn default() -> Self {
         ConsumerGroup {
-            epoch: 1, // The first member so gets epoch 2 (KAFKA-20268).
+            epoch: 1, // The first member therefore gets epoch 2 (KAFKA-20268).
             metadata_hash: 0,
             members: Members::default(),
             assignment_epoch: 0,
@@ -77,12 +77,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// The target of a member; empty before one is computed.
+    /// The target assignment of a member. It is empty until one is computed.
     pub fn target(&self, member_id: &str) -> Arc<Partitions> {
         self.targets.get(member_id).cloned().unwrap_or_default()
     }
 
-    /// Whether another member has the partition, or has not confirmed that it gave it up.
+    /// Whether a member other than `but_for` owns the partition or has not yet acknowledged its revocation.
     pub fn is_taken(&self, partition: &Partition, but_for: &str) -> bool {
         self.members.iter().any(|(id, member)| **id != *but_for && member.current.holds(partition))
     }

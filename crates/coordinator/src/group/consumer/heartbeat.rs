@@ -1,6 +1,5 @@
-//! ConsumerGroupHeartbeat: a member joins, says what has changed, and learns what it is to own. The steps follow
-//! Kafka's `consumerGroupHeartbeat`: find the sender, store what it wants, renew the group's target, and bring the
-//! member closer to its own.
+//! Handles ConsumerGroupHeartbeat. The steps follow Kafka's `consumerGroupHeartbeat`: find the member, update its
+//! subscription, compute a new target assignment if needed, and reconcile the member with its target.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,7 +74,7 @@ impl<T> Groups<T> {
             cancel_timers(&mut self.timers, group_id, old_id);
         }
         let is_news = draft.members.get(member_id).is_none_or(|member| member.metadata != metadata);
-        // All members are asked, so only news are worth it.
+        // Finding the preferred assignor scans all members, so do it only if this member has changed.
         let assignor = is_news.then(|| draft.assignor(config.default_assignor()));
         let changed = draft.write_member(member_id, metadata);
         let assignor_changed = assignor.is_some_and(|before| draft.assignor(config.default_assignor()) != before);
@@ -98,7 +97,7 @@ impl<T> Groups<T> {
             }
         }
         self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + config.session_timeout);
-        // The member may have spoken the classic protocol until now.
+        // The member may have used the classic protocol until now.
         self.timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));
         self.timers.cancel(&Timer::ConsumerSync(group_id.clone(), member_id.clone()));
         let revocation = Timer::ConsumerRevocation(group_id.clone(), member_id.clone());
@@ -129,16 +128,16 @@ impl<T> Groups<T> {
     }
 }
 
-/// The effects of a member's new metadata.
+/// What a change of a member's metadata affects.
 pub(super) struct MemberChanges {
-    /// The group needs another target.
+    /// Whether the group needs a new target assignment.
     pub group: bool,
-    /// The member may have partitions that it does not want any more. While its pattern is unmatched, it wants none.
+    /// Whether the subscription changed, so that partitions may be revoked. An unresolved regex matches no topic.
     pub member: bool,
 }
 
 impl GroupDraft<'_> {
-    /// Moves a static member that was away, and what it had, to the id of its new process.
+    /// Transfers a static member that left temporarily, with its assignment, to its new member id.
     pub(super) fn replace_static_member(&mut self, old_id: &str, new_id: &str) {
         let (member, target) = (self.members[old_id].clone(), self.target(old_id));
         self.remove_member(old_id);
@@ -151,13 +150,13 @@ impl GroupDraft<'_> {
         );
     }
 
-    /// The stored metadata of the sender.
+    /// The stored metadata of the member that sent the heartbeat.
     fn metadata_of(&self, sender: &HeartbeatSender, member_id: &str) -> Option<&ConsumerGroupMemberMetadataValue> {
         let id = if let HeartbeatSender::Returning(old_id) = sender { &**old_id } else { member_id };
         self.members.get(id).map(|member| &member.metadata)
     }
 
-    /// Checks a pattern, unless a member has it already.
+    /// Validates a subscription regex, unless another member uses it already.
     fn check_pattern(&self, metadata: &ConsumerGroupMemberMetadataValue) -> Result<(), HeartbeatError> {
         let pattern = pattern_of(metadata).filter(|pattern| !self.knows_pattern(pattern));
         let invalid = pattern.filter(|pattern| !metadata::is_pattern(pattern));
@@ -186,8 +185,8 @@ impl GroupDraft<'_> {
         }
     }
 
-    /// Begins the next epoch if anything has changed that a target depends on. `is_stale`: the topics may have changed
-    /// since the group last looked.
+    /// Bumps the group epoch if the subscriptions or the subscribed topics have changed. `is_stale` means that topic
+    /// metadata may have changed since the hash was computed.
     pub(super) fn renew_epoch(&mut self, has_changed: bool, is_stale: bool, image: &metadata::Image) {
         let hash =
             if has_changed || is_stale { hash_topics(self.subscribed_topics(), image) } else { self.metadata_hash };
@@ -196,7 +195,7 @@ impl GroupDraft<'_> {
         }
     }
 
-    /// Brings the member as close to its target as it may come now. Returns whether anything changed.
+    /// Moves the member's current assignment as far towards its target as is possible now. Returns whether it changed.
     pub(super) fn reconcile(
         &mut self,
         member_id: &str,
@@ -246,8 +245,8 @@ impl ConsumerGroup {
 }
 
 impl CurrentAssignment {
-    /// Whether the member may name this epoch. The answer that raised it may have been lost: the epoch before counts
-    /// while the member claims no more than it may own.
+    /// Whether a heartbeat with this member epoch is valid. The response that bumped the epoch may have been lost, so
+    /// the previous epoch is accepted if the member owns only partitions that are assigned to it.
     fn accepts(&self, epoch: i32, owned: Option<&Partitions>) -> bool {
         let owns_too_much = |owned: &Partitions| owned.iter().any(|partition| !self.assigned.contains_key(partition));
         match self.state {
@@ -259,8 +258,7 @@ impl CurrentAssignment {
     }
 }
 
-/// The metadata of a member that has said nothing yet. The message's own defaults are empty texts instead of null,
-/// which is right for the pattern only.
+/// The metadata of a new member. The schema's defaults are empty strings, but only the regex should not be null.
 pub(super) fn default_metadata() -> ConsumerGroupMemberMetadataValue {
     ConsumerGroupMemberMetadataValue {
         instance_id: None,
@@ -272,7 +270,7 @@ pub(super) fn default_metadata() -> ConsumerGroupMemberMetadataValue {
     }
 }
 
-/// Merges a request into the metadata. Fields that are null change nothing.
+/// Merges a heartbeat into the member's metadata. Null fields leave the old values unchanged.
 fn updated(
     before: Option<&ConsumerGroupMemberMetadataValue>,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! Checks a ConsumerGroupHeartbeat, and answers its errors.
+//! Validates ConsumerGroupHeartbeat requests, and builds their error responses.
 
 use env::Rng;
 use protocol::Uuid;
@@ -11,7 +11,7 @@ use crate::group::Groups;
 use crate::group::classic::random_uuid;
 use crate::group::modern::{GroupType, HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, RefusedHeartbeat, STATIC_LEAVE_EPOCH};
 
-/// From this version on clients make their member ids themselves, and may subscribe by pattern.
+/// From this version on, clients generate their own member ids and may subscribe by regex.
 const CLIENT_MAKES_ID_VERSION: i16 = 1;
 
 pub(super) fn refused<T>(
@@ -33,7 +33,7 @@ pub(super) fn refused<T>(
     }
 }
 
-/// Checks what can be told without a look at the group, in Kafka's order (`GroupCoordinatorService`).
+/// Runs the checks that do not depend on the group's state, in Kafka's order (`GroupCoordinatorService`).
 pub(super) fn check(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
@@ -66,7 +66,7 @@ fn check_assignor(name: &str, assignors: &[Assignor]) -> Result<(), HeartbeatErr
     if Assignor::by_name(name).is_some_and(|assignor| assignors.contains(&assignor)) {
         return Ok(());
     }
-    // Kafka lists them in the order of a hash set, which has `uniform` before `range`.
+    // Kafka lists the assignors in hash set order, which puts `uniform` before `range`.
     let mut served: Vec<&str> = assignors.iter().map(|assignor| assignor.name()).collect();
     served.sort_unstable_by(|one, other| other.cmp(one));
     let served = served.join(", ");
@@ -74,7 +74,7 @@ fn check_assignor(name: &str, assignors: &[Assignor]) -> Result<(), HeartbeatErr
     Err(HeartbeatError::UnsupportedAssignor(message))
 }
 
-/// An id for a member that does not make its own: a UUID in Kafka's text form, without a dash.
+/// Generates a member id for a client that sends none: a UUID in Kafka's base64 form, without a dash.
 pub(super) fn random_member_id(rng: &dyn Rng) -> String {
     loop {
         let id = Uuid(random_uuid(rng)).to_string();
@@ -84,13 +84,13 @@ pub(super) fn random_member_id(rng: &dyn Rng) -> String {
     }
 }
 
-/// The partitions that the member claims to own, if it names any list.
+/// The partitions that the member reports as owned, or `None` if the field is null.
 pub(super) fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Partitions> {
     let topics = request.topic_partitions.as_ref()?.iter();
     Some(topics.flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index))).collect())
 }
 
-/// Whether the request has all fields, as clients send it after any error. Then the answer has all fields, too.
+/// Whether this is a full request, as clients send after any error. A full request gets a full response.
 pub(super) fn is_full(request: &ConsumerGroupHeartbeatRequest) -> bool {
     request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())

@@ -1,4 +1,4 @@
-//! A member: what it wants, what it has, and how far it is on the way to its target.
+//! A member of a consumer group: its subscription and its current assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,23 +11,23 @@ use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataV
 
 use crate::group::modern::{MemberState, ModernMember, STATIC_LEAVE_EPOCH};
 
-/// A topic's id and a partition's index.
+/// A topic id and a partition index.
 pub(crate) type Partition = (Uuid, i32);
 pub(crate) type Partitions = BTreeSet<Partition>;
-/// Each partition with the member epoch in which it was assigned.
+/// Maps each assigned partition to the member epoch in which it was assigned.
 pub(crate) type AssignedPartitions = BTreeMap<Partition, i32>;
 
-/// The number of the state `Stable` in records.
+/// The value of the member state `Stable` in records.
 const STABLE: i8 = 0;
 
-/// Where a member is on the way to its target.
+/// A member's epoch, reconciliation state and current assignment.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct CurrentAssignment {
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: AssignedPartitions,
-    /// Partitions that the member has to give up, and has not confirmed. Empty unless the state is `Unrevoked`.
+    /// The partitions pending revocation. Empty unless the state is `Unrevoked`.
     pub revoking: AssignedPartitions,
 }
 
@@ -42,7 +42,7 @@ impl ModernMember for Member {
         self.metadata.instance_id.as_deref()
     }
 
-    /// A member of the classic protocol is never away, and gives way at any time.
+    /// A classic member cannot leave temporarily, so its instance id can be taken over at any time.
     fn is_replaceable(&self) -> bool {
         self.current.epoch == STATIC_LEAVE_EPOCH || self.classic().is_some()
     }
@@ -58,13 +58,13 @@ impl Member {
     }
 }
 
-/// The member's pattern. An empty one counts as none.
+/// The member's subscription regex. An empty regex counts as none.
 pub(crate) fn pattern_of(metadata: &ConsumerGroupMemberMetadataValue) -> Option<&str> {
     metadata.subscribed_topic_regex.as_deref().filter(|pattern| !pattern.is_empty())
 }
 
 impl CurrentAssignment {
-    /// Whether nobody else may get the partition.
+    /// Whether the partition is assigned to the member or pending revocation, so that no other member may get it.
     pub fn holds(&self, partition: &Partition) -> bool {
         self.assigned.contains_key(partition) || self.revoking.contains_key(partition)
     }
@@ -92,7 +92,7 @@ impl CurrentAssignment {
     }
 }
 
-/// Before Kafka 4.3 a record did not say in which epoch a partition was assigned.
+/// Decodes assigned partitions. Records from before Kafka 4.3 lack the assignment epochs, so the member epoch is used.
 fn assigned_from_record(topics: &[CurrentTopic], member_epoch: i32) -> AssignedPartitions {
     let partitions = topics.iter().flat_map(|topic| {
         let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();
@@ -115,7 +115,7 @@ fn assigned_to_record(assigned: &AssignedPartitions) -> Vec<CurrentTopic> {
     topics
 }
 
-/// Groups partitions by topic, in order, as all lists on the wire and in the log do.
+/// Groups sorted partitions by topic, which is the layout of responses and records.
 pub(crate) fn by_topic<'p>(partitions: impl IntoIterator<Item = &'p Partition>) -> Vec<(Uuid, Vec<i32>)> {
     let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
     for &(topic_id, index) in partitions {

@@ -1,4 +1,4 @@
-//! Removes members: because they leave, for good or for a while, or because they were silent or slow for too long.
+//! Removes members from a consumer group when they leave, or when their session or rebalance timeout expires.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ impl<T> Groups<T> {
         let group = self.consumers.get(request.group_id.as_str()).ok_or(HeartbeatError::GroupNotFound)?;
         let (member_id, member) = group.members.leaving(&request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch == STATIC_LEAVE_EPOCH {
-            // The session goes on: a static member that does not return by then is removed. Nobody waits for the
-            // partitions that it had to give up.
+            // The session timer keeps running, and removes a static member that does not return in time. Partitions
+            // that it had to revoke are released at once.
             let revocation = Timer::ConsumerRevocation(request.group_id.as_str().into(), member_id.clone());
             self.timers.cancel(&revocation);
             if has(Mutant::AwayRestartsSession) {
@@ -58,7 +58,7 @@ impl<T> Groups<T> {
         self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
     }
 
-    /// The timer is cancelled once the member has given up what it was told to.
+    /// Removes a member that did not revoke its partitions within the rebalance timeout.
     pub fn consumer_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
         let member = self.consumers.get(group_id).and_then(|group| group.members.get(member_id));
         if member.is_some_and(|member| member.current.state == MemberState::Unrevoked) {
@@ -67,8 +67,7 @@ impl<T> Groups<T> {
         }
     }
 
-    /// Removes members; unknown ids are ignored. If nobody is left who speaks the consumer protocol, the group becomes
-    /// a classic one.
+    /// Removes members, ignoring unknown ids. If only classic members remain, the group is downgraded.
     pub(super) fn remove_consumers(
         &mut self,
         group_id: &str,
@@ -97,12 +96,12 @@ impl<T> Groups<T> {
         draft.remove_unused_patterns();
         draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
         if draft.members.is_empty() {
-            draft.write_target_epoch(0); // The next member need not wait for its assignment.
+            draft.write_target_epoch(0); // The next member need not wait for the assignment interval.
         }
         draft.commit(step);
     }
 
-    /// Gives each member its full time, after a load and after the log has refused records of the group.
+    /// Restarts the timers of all members, after the partition is loaded or a write of the group has failed.
     pub fn restart_consumer_timers(&mut self, group_id: &Arc<str>, now: Now) {
         let Some(group) = self.consumers.get(group_id) else { return };
         let session_timeout = self.config.of_consumer_group(&self.image, group_id).session_timeout;
@@ -116,7 +115,7 @@ impl<T> Groups<T> {
     }
 }
 
-/// Cancels the timers of a member that is gone, or whose group is no longer a consumer group.
+/// Cancels the timers of a member that was removed, or whose group is no longer a consumer group.
 pub(crate) fn cancel_timers(timers: &mut Timers<Timer>, group_id: &str, member_id: &Arc<str>) {
     let group_id: Arc<str> = Arc::from(group_id);
     timers.cancel(&Timer::ConsumerJoin(group_id.clone(), member_id.clone()));

@@ -1,5 +1,5 @@
-//! Groups whose coordinator decides who consumes what (KIP-848): members say what they want and what they own, and learn
-//! step by step what they are to own. Kafka's `ConsumerGroup` and the part of `GroupMetadataManager` that moves it.
+//! Consumer groups (KIP-848): the coordinator computes the assignment, and members converge on it through heartbeats.
+//! This is Kafka's `ConsumerGroup` and the related part of `GroupMetadataManager`.
 
 mod assignor;
 mod config;

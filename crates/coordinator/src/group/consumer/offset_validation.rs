@@ -1,4 +1,4 @@
-//! Checks who may commit and fetch offsets: a member reads the partitions that it is assigned.
+//! Validates offset commits and fetches against the member epochs and assignments of a consumer group.
 
 use protocol::{ErrorCode, Uuid};
 
@@ -33,7 +33,7 @@ impl Member {
 }
 
 impl CurrentAssignment {
-    /// Whether it has had the partition since this epoch or one before.
+    /// Whether the partition was assigned to the member in `epoch` or earlier, and is still held by it.
     fn had(&self, partition: &(Uuid, i32), epoch: i32) -> bool {
         let since = self.assigned.get(partition).or_else(|| self.revoking.get(partition));
         since.is_some_and(|since| epoch >= *since)

@@ -1,5 +1,5 @@
-//! One step of a member towards its target: first it gives up what it shall not have, then it gets what is free. Kafka's
-//! `CurrentAssignmentBuilder`.
+//! Reconciles a member with its target assignment: it first revokes partitions, then gets those that others have
+//! released. This is Kafka's `CurrentAssignmentBuilder`.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,9 @@ use crate::group::modern::MemberState;
 use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
-    /// `owned` is what the member says it has, if it says so: the only proof that it gave something up. `wanted` is its
-    /// target without topics that are not `subscribed`. None if nothing changes.
+    /// Computes a member's next current assignment, or `None` if nothing changes. `owned` is what the heartbeat
+    /// reports, and is the only proof of a revocation. `wanted` is the target assignment restricted to the `subscribed`
+    /// topics.
     pub fn next_assignment(
         &self,
         member_id: &str,
@@ -49,7 +50,7 @@ impl ConsumerGroup {
         (next != *current).then_some(next)
     }
 
-    /// With nothing left to give up, the member reaches the epoch of its target, and gets what nobody else has.
+    /// Moves a member with nothing to revoke to the assignment epoch, and gives it the free partitions of its target.
     fn advance(
         &self,
         member_id: &str,
@@ -78,8 +79,8 @@ impl CurrentAssignment {
         self.assigned.iter().map(|(partition, epoch)| (*partition, *epoch))
     }
 
-    /// Takes away topics that the member no longer subscribes to, even before there is a target without them. None if
-    /// it has no such partition.
+    /// Revokes the partitions of topics that the member has unsubscribed from, without waiting for a new target
+    /// assignment. Returns `None` if there are none.
     fn without_topics(
         &self,
         subscribed: &BTreeSet<Uuid>,

@@ -1,5 +1,4 @@
-//! Encodes and decodes the records that a consumer group is made of (`GroupCoordinatorRecordHelpers`). All have one
-//! version.
+//! Encodes and decodes the records of consumer groups (`GroupCoordinatorRecordHelpers`). Each has only version 0.
 
 use protocol::consumer_group_current_member_assignment_key::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentKeyView,
@@ -45,9 +44,10 @@ const CURRENT_ASSIGNMENT: i16 = 8;
 const PATTERN: i16 = 16;
 const VERSION: i16 = 0;
 
-/// What a record changes in its group; without a value the record is a tombstone.
+/// A record of a consumer group. A record without a value is a tombstone.
 ///
-/// Kafka loads a log only if a member's `CurrentAssignment` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka can replay the log only if the tombstones of a member's `CurrentAssignment` and `Target` precede that of its
+/// `Member`, and all of them precede that of the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConsumerChange {
     Group(Option<ConsumerGroupMetadataValue>),
@@ -55,7 +55,7 @@ pub enum ConsumerChange {
         member_id: String,
         value: Option<ConsumerGroupMemberMetadataValue>,
     },
-    /// The topics that match a pattern of the group's members.
+    /// The topics that match a subscription regex of the group.
     Pattern {
         pattern: String,
         value: Option<ConsumerGroupRegularExpressionValue>,
@@ -123,7 +123,7 @@ impl ConsumerChange {
         })
     }
 
-    /// The group and its change, if the record is of a kind that consumer groups are made of.
+    /// Decodes a record into its group id and change. Returns `None` if it is not a consumer group record.
     pub(in crate::group) fn replay(
         kind: i16,
         key: &[u8],

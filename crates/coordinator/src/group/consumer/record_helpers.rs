@@ -1,4 +1,4 @@
-//! The records that a step writes of a consumer group.
+//! Helpers that write the records of a consumer group.
 
 use protocol::consumer_group_metadata_value::ConsumerGroupMetadataValue;
 use protocol::consumer_group_target_assignment_member_value::{
@@ -49,7 +49,7 @@ impl GroupDraft<'_> {
         self.write(ConsumerChange::Target { member_id: member_id.to_owned(), value: Some(value) });
     }
 
-    /// Writes that the target is the one of the present epoch.
+    /// Writes the target assignment metadata for the current group epoch.
     pub fn write_target_epoch(&mut self, assignment_timestamp: i64) {
         let assignment_epoch = self.epoch;
         let value =
@@ -57,7 +57,7 @@ impl GroupDraft<'_> {
         self.write(ConsumerChange::TargetEpoch(Some(value)));
     }
 
-    /// Removes a member's records in the only order that Kafka loads.
+    /// Writes a member's tombstones in the only order that Kafka can replay.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
         self.write(ConsumerChange::CurrentAssignment { member_id: member_id.clone(), value: None });

@@ -1,5 +1,5 @@
-//! Subscriptions by pattern. Matching all topics of a cluster takes too long for a step of the machine. The machine
-//! hands out the patterns, takes back the topics that match, and writes them.
+//! Regex subscriptions. Matching a regex against all topics is too slow to do inside the state machine, so the server
+//! does it asynchronously, and the result is written as a record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use super::record_helpers::GroupDraft;
 use crate::group::modern::hash_topics;
 use crate::group::{Groups, VisibleTopics};
 
-/// How long a group that has matched patterns waits before its next look at all topics.
+/// The minimum time between two resolutions of a group's regexes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Patterns of a group that are to be matched with the topics of `image`.
+/// The subscription regexes of a group that must be matched against the topics in `image`.
 #[derive(Clone, Debug)]
 pub struct UnresolvedPatterns {
     pub group_id: Arc<str>,
     pub patterns: Vec<String>,
-    /// What the client may see whose heartbeat has asked for the match.
+    /// The topics that the client whose heartbeat triggered the resolution is authorized to see.
     pub visible_topics: VisibleTopics,
     pub image: Arc<Image>,
 }
 
-/// The names that each pattern matches.
+/// The topic names that each regex matches.
 pub type PatternMatches = BTreeMap<String, BTreeSet<String>>;
 
 impl ConsumerGroup {
@@ -38,7 +38,7 @@ impl ConsumerGroup {
 }
 
 impl<T> Groups<T> {
-    /// After a heartbeat: asks for a match if a pattern has never been matched, or not since topics came or went.
+    /// Schedules a regex resolution after a heartbeat if a regex is unresolved or topics have changed.
     pub(super) fn maybe_resolve_patterns(
         &mut self,
         group_id: &Arc<str>,
@@ -68,7 +68,7 @@ impl<T> Groups<T> {
         groups.collect()
     }
 
-    /// Writes the topics that patterns match. The group may be gone by now, or have other patterns.
+    /// Writes the resolved regexes. In the meantime the group may have been deleted or have changed its regexes.
     pub fn patterns_resolved(&mut self, group_id: &str, matched: &PatternMatches, now: Now, step: &mut Step<Self>) {
         let Some(group) = self.consumers.get(group_id) else { return };
         let mut draft = GroupDraft::of(group_id, Some(group));

@@ -1,4 +1,4 @@
-//! The topics that the members of a group subscribe to, as the cluster has them.
+//! Resolves the subscriptions of a consumer group against the cluster's topics, as input for the assignor.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::member::Member;
 use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
-    /// The assignor that most members ask for. Among equals the first by name wins.
+    /// The assignor that most members prefer. A tie goes to the first in alphabetical order.
     pub fn assignor(&self, default: Assignor) -> Assignor {
         let named = self.members.values().filter_map(|member| member.metadata.server_assignor.as_deref());
         let named: Vec<Assignor> = named.filter_map(Assignor::by_name).collect();

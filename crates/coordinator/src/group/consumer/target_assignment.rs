@@ -1,5 +1,4 @@
-//! Computes the target: who is to consume what once all members have given up what is not theirs. Kafka's
-//! `TargetAssignmentBuilder`.
+//! Computes the target assignment of a consumer group, like Kafka's `TargetAssignmentBuilder`.
 
 use machine::Now;
 use metadata::Image;
@@ -11,7 +10,7 @@ use crate::group::modern::is_time_for_target;
 use crate::planted_bugs::{Mutant, has};
 
 impl GroupDraft<'_> {
-    /// Computes the target if the group needs another, and the last one is old enough.
+    /// Computes a new target assignment if the group epoch was bumped and the assignment interval has passed.
     pub fn renew_target(&mut self, config: &ConsumerGroupConfig, image: &Image, now: Now) {
         let interval_ms = config.assignment_interval.as_millis() as i64;
         if self.assignment_epoch < self.epoch && is_time_for_target(self.assignment_ms, interval_ms, now.wall_ms) {
@@ -19,7 +18,7 @@ impl GroupDraft<'_> {
         }
     }
 
-    /// Writes the target of each member whose target changes, and the epoch that it is for.
+    /// Runs the assignor, and writes the changed target assignments and the assignment epoch.
     fn compute_target(&mut self, image: &Image, default: Assignor, now_ms: i64) {
         let subscriptions = self.subscriptions(image);
         let targets = self.assignor(default).assign(&subscriptions);

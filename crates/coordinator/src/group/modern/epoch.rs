@@ -1,29 +1,29 @@
-//! Epochs and states of members, and when a group may get its next target.
+//! The special member epochs, the member states, and the check of the assignment interval.
 
-/// The epoch of a member that leaves for good.
+/// The member epoch with which a member leaves the group.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
-/// The epoch of a member that joins.
+/// The member epoch with which a member joins the group.
 pub(crate) const JOIN_EPOCH: i32 = 0;
-/// The epoch of a static member that is away for a while.
+/// The member epoch with which a static member leaves temporarily.
 pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) enum MemberState {
-    /// The member has all that its target had when it last came closer to it.
+    /// The member has reached the target assignment of its epoch.
     #[default]
     Stable,
-    /// The member has to give something up, and has not confirmed that it did.
+    /// The member must revoke partitions or tasks, and has not acknowledged that yet.
     Unrevoked,
-    /// The member waits for something that others still have.
+    /// The member waits for partitions or tasks that other members have not released yet.
     Unreleased,
-    /// A later Kafka wrote this state, which says nothing to this broker.
+    /// A newer version of Kafka wrote a state that this broker does not know.
     Unknown,
 }
 
 impl MemberState {
     const UNKNOWN: i8 = 127;
 
-    /// Kafka numbers the states in this order, from `stable` on: from 0 in consumer groups, from 1 in streams groups.
+    /// Decodes a member state. `stable` is the number of the first state: 0 in consumer groups, 1 in streams groups.
     pub fn from_number(number: i8, stable: i8) -> MemberState {
         match number.checked_sub(stable) {
             Some(0) => MemberState::Stable,
@@ -43,8 +43,8 @@ impl MemberState {
     }
 }
 
-/// A target is computed once for all changes of an interval, by the first heartbeat after it; there is no timer.
-/// `last_ms` is 0 if nobody need wait.
+/// Whether the assignment interval has passed since `last_ms`, which is 0 if there is no need to wait. There is no
+/// timer: the first heartbeat after the interval computes the target assignment.
 pub(crate) fn is_time_for_target(last_ms: i64, interval_ms: i64, now_ms: i64) -> bool {
-    last_ms == 0 || !(0..interval_ms).contains(&now_ms.saturating_sub(last_ms)) // The clock may go back.
+    last_ms == 0 || !(0..interval_ms).contains(&now_ms.saturating_sub(last_ms)) // The wall clock may jump back.
 }

@@ -1,5 +1,5 @@
-//! The errors of heartbeats in consumer groups, share groups and streams groups, with Kafka's messages: clients print
-//! them, and people search for them.
+//! The heartbeat errors of consumer, share and streams groups. The messages are Kafka's, because clients print them and
+//! users search for them.
 
 use std::sync::Arc;
 
@@ -8,37 +8,37 @@ use protocol::ErrorCode;
 use super::JOIN_EPOCH;
 use crate::group::Groups;
 
-/// The longest string that Kafka's clients read. A message names ids, and each of them may be that long.
+/// The maximum string length that Kafka's clients can read. A message that quotes long ids could exceed it.
 const MESSAGE_BYTES_MAX: usize = i16::MAX as usize;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum HeartbeatError {
     UnsupportedAssignor(String),
-    /// The member has another epoch than it names, or has lost what it claims to own.
+    /// The request's member epoch is not the member's, or the member reports partitions that it no longer owns.
     FencedEpoch {
         current: i32,
         previous: i32,
     },
-    /// This member has taken over the instance id.
+    /// The instance id now belongs to the member with this id.
     FencedInstance(Arc<str>),
     GroupFull {
         members_max: usize,
     },
-    /// There is no such group, or it is one of another protocol.
+    /// The group does not exist, or is of another type.
     GroupNotFound,
     Invalid(String),
     InvalidPattern(String),
-    /// The topics of a streams application do not fit together.
+    /// The topics in the topology of a Streams application are inconsistent.
     InvalidTopology(String),
-    /// A classic group with members does not become a consumer group, for this reason.
+    /// A non-empty classic group cannot be upgraded to a consumer group, for the given reason.
     UpgradeRefused(&'static str),
-    /// Kafka fails on such a request, and answers an unknown error.
+    /// Kafka throws an unexpected exception for such a request, and returns UNKNOWN_SERVER_ERROR.
     Unexpected(&'static str),
     UnknownInstance,
     UnknownMember,
-    /// A later version has written the state of this member of a streams group.
+    /// A newer version wrote an unknown state for this streams group member.
     UnknownState,
-    /// This member has the instance id. It has not left, and its session has not ended.
+    /// The instance id still belongs to the member with this id, which has neither left nor timed out.
     UnreleasedInstance(Arc<str>),
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum GroupType {
     Streams,
 }
 
-/// What a refused heartbeat has said about its sender.
+/// The fields of a rejected heartbeat that error messages quote.
 pub(crate) struct RefusedHeartbeat<'a> {
     pub group_type: GroupType,
     pub group_id: &'a str,

@@ -1,4 +1,4 @@
-//! The members of a group, by id and by instance id, and which of them a heartbeat comes from.
+//! The members of a group, indexed by member id and by instance id, and the lookup of a heartbeat's sender.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use super::HeartbeatError;
 pub(crate) trait ModernMember: Clone + Default {
     fn instance_id(&self) -> Option<&str>;
 
-    /// Whether a new process with the same instance id may take the member's place.
+    /// Whether a new process with the same instance id may replace this member.
     fn is_replaceable(&self) -> bool;
 }
 
-/// A clone costs nearly nothing: each heartbeat that changes a large group makes one.
+/// The members of a group. Cloning must be cheap, because every heartbeat that changes the group clones it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Members<M> {
     members: Tree<Arc<str>, Arc<M>>,
-    /// Instance id -> id of a member in `members`.
+    /// Maps the instance id of each static member to its id in `members`.
     static_members: Tree<Box<str>, Arc<str>>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Members<M> {
 pub(crate) enum HeartbeatSender {
     Member,
     New,
-    /// A static member that takes the place of its last process, which had this id.
+    /// A static member that replaces its previous incarnation, which had this member id.
     Returning(Arc<str>),
 }
 
@@ -45,7 +45,7 @@ impl<M> Deref for Members<M> {
 }
 
 impl<M: ModernMember> Members<M> {
-    /// Changes a member, or makes it if it does not exist.
+    /// Changes a member, creating it if it does not exist.
     pub fn change(&mut self, member_id: &str, change: impl FnOnce(&mut M)) {
         let id = self.id_of(member_id);
         if !self.members.contains_key(&*id) {
@@ -72,7 +72,7 @@ impl<M: ModernMember> Members<M> {
         }
     }
 
-    /// The id as it is in the map, since several maps share its text.
+    /// Returns the stored `Arc` of a member id, so that several maps share one allocation.
     pub fn id_of(&self, member_id: &str) -> Arc<str> {
         let known = self.members.get_key_value(member_id).map(|(id, _)| id.clone());
         known.unwrap_or_else(|| Arc::from(member_id))
@@ -82,7 +82,7 @@ impl<M: ModernMember> Members<M> {
         self.static_members.get(instance_id)
     }
 
-    /// Finds the sender of a heartbeat. The caller checks the sender's epoch.
+    /// Finds the member that sent a heartbeat. The caller validates the member epoch.
     pub fn sender(
         &self,
         member_id: &str,
@@ -102,13 +102,13 @@ impl<M: ModernMember> Members<M> {
         }
     }
 
-    /// Whether the group grows if this member joins. It may be back, perhaps under another id.
+    /// Whether this member would make the group larger. A returning static member does not, even with a new member id.
     pub fn is_new_member(&self, member_id: &str, instance_id: Option<&str>) -> bool {
         let is_static = instance_id.is_some_and(|instance_id| self.static_members.contains_key(instance_id));
         !is_static && !self.members.contains_key(member_id)
     }
 
-    /// The member that leaves. The instance id, if there is one, must be that member's.
+    /// Finds a leaving member. The instance id, if given, must belong to that member.
     pub fn leaving(&self, member_id: &str, instance_id: Option<&str>) -> Result<(&Arc<str>, &Arc<M>), HeartbeatError> {
         if let Some(instance_id) = instance_id {
             let known = self.static_member(instance_id).ok_or(HeartbeatError::UnknownInstance)?;
@@ -120,7 +120,7 @@ impl<M: ModernMember> Members<M> {
     }
 }
 
-/// Forgets a member's instance id, unless another member has it now.
+/// Removes the mapping of an instance id, unless it already points to another member.
 fn forget_instance(static_members: &mut Tree<Box<str>, Arc<str>>, instance_id: &str, member_id: &str) {
     if static_members.get(instance_id).is_some_and(|known| **known == *member_id) {
         static_members.remove(instance_id);

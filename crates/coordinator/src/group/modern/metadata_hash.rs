@@ -1,18 +1,17 @@
-//! Tells whether topics have changed since a group last looked at them.
+//! The metadata hash, by which a group detects changes of its subscribed topics.
 
 use std::sync::Arc;
 
 use metadata::{Image, Topic};
 
-/// A hash that changes with everything that the next target may depend on; 0 if none of the topics exists. Only Ottla's
-/// own values are ever compared with it, so it need not be the one that Kafka computes: a group that Kafka has written
-/// gets one more target.
+/// Hashes the topic metadata that an assignment depends on; 0 if none of the topics exists. The hash differs from
+/// Kafka's, which only means that a group written by Kafka is reassigned once.
 pub(crate) fn hash_topics<'n>(names: impl IntoIterator<Item = &'n str>, image: &Image) -> u64 {
     let topics = names.into_iter().filter_map(|name| image.topics.by_name(name));
     topics.fold(0, hash_topic)
 }
 
-/// FNV-1a over 64 bits; never 0, which stands for no topics.
+/// Adds a topic to a 64-bit FNV-1a hash. The result is never 0, which means no topics.
 fn hash_topic(hash: u64, topic: &Arc<Topic>) -> u64 {
     const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;

@@ -1,6 +1,5 @@
-//! What consumer groups, share groups and streams groups have in common (Kafka's package `modern`): the epochs of
-//! members, the sender and the errors of a heartbeat, whose offsets count, and the changes of a group during one step.
-//! Knows neither subscriptions nor tasks.
+//! Code that consumer, share and streams groups have in common, like Kafka's package `modern`: member epochs, member
+//! lookup, heartbeat errors, offset validation, and the pending records of an operation.
 
 mod epoch;
 mod heartbeat_error;

@@ -1,19 +1,20 @@
-//! Checks who may commit and fetch offsets. A member behind its group may still commit what it has had since its epoch.
+//! Validates the member epoch of offset commits and fetches. A commit with an older epoch is accepted for partitions
+//! that the member has held since that epoch.
 
 use protocol::ErrorCode;
 
 use crate::group::offsets::Committer;
 
-/// From this version on an OffsetCommit has a member epoch.
+/// From this version on, OffsetCommit carries a member epoch.
 const COMMIT_EPOCH_VERSION: i16 = 9;
-/// From this version on a TxnOffsetCommit has an error for an epoch that is not the member's.
+/// From this version on, TxnOffsetCommit can return STALE_MEMBER_EPOCH.
 const STALE_EPOCH_VERSION: i16 = 6;
 
-/// A member as far as its offsets are concerned.
+/// What offset validation needs to know about a member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EpochInfo {
     pub epoch: i32,
-    /// The member speaks the classic protocol, in which an epoch is a generation, and has errors of its own.
+    /// Whether the member uses the classic protocol, where a wrong epoch is reported as ILLEGAL_GENERATION.
     pub is_classic: bool,
 }
 
@@ -23,8 +24,8 @@ impl EpochInfo {
     }
 }
 
-/// `member` is the one that the request names, if there is one. `had_all`: whether that member has had all that is
-/// committed since the epoch of the request.
+/// Validates an offset commit. `member` is the member that the request names, if it exists. `had_all` returns whether
+/// it has held all committed partitions since the request's epoch.
 pub(crate) fn check_commit(
     committer: &Committer<'_>,
     is_empty: bool,
@@ -47,7 +48,7 @@ pub(crate) fn check_commit(
     }
 }
 
-/// A member must know its epoch before it reads offsets: until then, another may commit.
+/// Validates an offset fetch. A member needs its current epoch, since until then the previous owner may commit.
 pub(crate) fn check_fetch(
     member_id: Option<&str>,
     epoch: i32,

@@ -1,5 +1,5 @@
-//! A group as it will be once the records of this step are written, together with these records. Later decisions of the
-//! step build on earlier ones.
+//! A copy-on-write view of a group together with the records that an operation is going to write. Each record is
+//! applied to the view at once, so that later parts of the operation see it.
 
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -8,7 +8,7 @@ use machine::{StateMachine, Step};
 
 use crate::group::GroupRecord;
 
-/// The hard state of a group, and how the log tells of its changes.
+/// The persistent state of a consumer, share or streams group, and the records that change it.
 pub(crate) trait ModernGroup: Clone + Default {
     type Change;
 
@@ -32,7 +32,7 @@ impl<G: ModernGroup> Deref for GroupDraft<'_, G> {
 }
 
 impl<'a, G: ModernGroup> GroupDraft<'a, G> {
-    /// Without a `group`, the draft is of a new one.
+    /// Starts a draft of an existing group, or of a new group if `group` is `None`.
     pub fn of(group_id: &'a str, group: Option<&'a G>) -> GroupDraft<'a, G> {
         let group = group.map_or_else(|| Cow::Owned(G::default()), Cow::Borrowed);
         GroupDraft { group_id, group, changes: Vec::new() }

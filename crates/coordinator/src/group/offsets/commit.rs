@@ -1,4 +1,4 @@
-//! OffsetCommit: a member, or a consumer that assigns itself, says how far it has come.
+//! Handles OffsetCommit, from group members and from consumers with manual assignment.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use crate::group::classic::{ClassicGroup, ClassicState, MemberError};
 use crate::group::error_responses::commit_refused;
 use crate::group::{Caller, GroupRecord, GroupResponse, Groups};
 
-/// From this version on OffsetCommit has an error for an unknown group.
+/// From this version on, OffsetCommit returns GROUP_ID_NOT_FOUND for an unknown group.
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
 
-/// The sender of a commit, as the request names it.
+/// The member fields of an OffsetCommit or TxnOffsetCommit request.
 pub(crate) struct Committer<'a> {
     pub generation: i32,
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
     pub in_transaction: bool,
     pub version: i16,
-    /// The version of the request has an error for an unknown group.
+    /// Whether the request's version supports GROUP_ID_NOT_FOUND.
     pub knows_missing_groups: bool,
 }
 
@@ -128,11 +128,11 @@ impl<T> Groups<T> {
             return group.check_commit(committer, partitions.map(|(topic, _, index)| (topic, index)));
         }
         if self.shares.contains(group_id) {
-            return Err(ErrorCode::GroupIdNotFound); // A share group has no committed offsets, and changes no more.
+            return Err(ErrorCode::GroupIdNotFound); // A share group has no committed offsets, and is never converted.
         }
         let checked = match self.find(group_id) {
             Some(group) => group.check_commit(committer),
-            None if committer.generation < 0 => Ok(()), // A consumer that assigns itself.
+            None if committer.generation < 0 => Ok(()), // A consumer with manual assignment.
             None if committer.knows_missing_groups => Err(CommitError::GroupIdNotFound),
             None => Err(CommitError::IllegalGeneration),
         };
@@ -144,7 +144,7 @@ impl<T> Groups<T> {
         if fits { Ok(()) } else { Err(ErrorCode::OffsetMetadataTooLarge) }
     }
 
-    /// Makes a new group even if nothing of its first commit is written, as Kafka does.
+    /// Creates a new group in memory even if its first commit writes no record, as Kafka does.
     pub(super) fn create_unrecorded_if_new(&mut self, group_id: &str, now: Now, step: &Step<Self>) {
         let exists = self.find(group_id).is_some() || self.consumers.contains_key(group_id);
         if step.records().is_empty() && !exists && !self.streams.contains(group_id) {
@@ -166,13 +166,13 @@ impl<T> ClassicGroup<T> {
                 return Err(CommitError::IllegalGeneration);
             }
         } else if !in_transaction {
-            // A consumer that assigns itself may not commit to a group that has members.
+            // A consumer with manual assignment may not commit to a group that has members.
             return Err(CommitError::Member(MemberError::UnknownMemberId));
         }
         match self.state {
-            // Kafka asks no more of a transaction: before version 3 its commits do not even name a member.
+            // Kafka checks nothing more for a TxnOffsetCommit, which has no member id before version 3.
             _ if in_transaction => Ok(()),
-            // The member has joined a generation without knowing yet what it owns in it.
+            // The member has joined the new generation, but has not received its assignment yet.
             ClassicState::CompletingRebalance => Err(CommitError::RebalanceInProgress),
             ClassicState::Empty | ClassicState::PreparingRebalance { .. } | ClassicState::Stable => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! Deletes offsets: by OffsetDelete (KIP-496), with their group, or with their topic.
+//! Deletes committed offsets: on OffsetDelete (KIP-496), and when their group or topic is deleted.
 
 use machine::Step;
 use protocol::ErrorCode;
@@ -14,7 +14,7 @@ use crate::group::{GroupRecord, GroupResponse, Groups};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum DeleteOffsetsError {
     GroupIdNotFound,
-    /// The members do not consume topics by Kafka's protocol, so nobody knows which offsets they use.
+    /// The members do not use the consumer protocol type, so their subscriptions are unknown.
     NonEmptyGroup,
 }
 
@@ -58,7 +58,7 @@ impl<T> Groups<T> {
         step.respond(handle, GroupResponse::OffsetDelete(response));
     }
 
-    /// Where the coordinator assigns, the subscriptions of a group are always known.
+    /// Checks that the group's offsets may be deleted, which requires its subscriptions to be known.
     fn check_delete_offsets(&self, group_id: &str) -> Result<(), DeleteOffsetsError> {
         if self.consumers.contains_key(group_id) || self.streams.contains(group_id) {
             return Ok(());
@@ -81,14 +81,14 @@ impl<T> Groups<T> {
 }
 
 impl Offsets {
-    /// Tombstones for all offsets of a group, pending ones included.
+    /// Tombstones for all offsets of a group, including pending transactional ones.
     pub fn tombstones_of_group(&self, group_id: &str) -> Vec<GroupRecord> {
         let topics = self.of_group(group_id).into_iter().flatten();
         let partitions = topics.flat_map(|(topic, partitions)| partitions.keys().map(move |index| (topic, *index)));
         partitions.map(|(topic, index)| tombstone(group_id, topic, index)).collect()
     }
 
-    /// Tombstones for the offsets of topics in all groups, but not for those of a younger topic of the same name.
+    /// Tombstones for the offsets of deleted topics in all groups, except those of a recreated topic.
     pub fn tombstones_of_topics(&self, topics: &[DeletedTopic]) -> Vec<GroupRecord> {
         let mut tombstones = Vec::new();
         for (group_id, of_group) in &self.groups {
@@ -103,8 +103,8 @@ impl Offsets {
 }
 
 impl PartitionOffsets {
-    /// A tombstone deletes pending offsets, too. Kafka writes it if any offset is of the topic, and may so lose one
-    /// that a transaction commits to the younger topic.
+    /// Whether all offsets of the partition, including pending ones, belong to the deleted topic. Kafka writes the
+    /// tombstone if any does, and so can lose an offset that a transaction commits to the recreated topic.
     fn is_only_of(&self, topic: &DeletedTopic) -> bool {
         let mut offsets = self.committed.iter().chain(self.pending.values());
         offsets.all(|committed| committed.topic_id.is_zero() || committed.topic_id == topic.id)

@@ -1,4 +1,4 @@
-//! Expires offsets that nobody uses any more, and groups that have neither members nor offsets.
+//! Expires unused offsets, and deletes groups that have neither members nor offsets.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use super::{OffsetAndMetadata, PartitionOffsets, tombstone};
 use crate::group::classic::{ClassicGroup, ClassicState};
 use crate::group::{Groups, Timer};
 
-/// A sweep pauses after this many records, so that requests are served in between.
+/// The expiration scan yields after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
 const CONTINUE_DELAY: Duration = Duration::from_millis(1);
 
-/// Since when an offset counts as unused.
+/// The time from which an offset's retention is counted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum UnusedSince {
     Commit,
-    /// The group lost its last member, at this time if it is known.
+    /// Retention starts when the group became empty, at this time if it is known.
     Empty(Option<i64>),
 }
 
 impl<T> Groups<T> {
-    /// Sweeps all groups, or as many as one step may.
+    /// Scans the groups for expired offsets, until all are done or `RECORDS_MAX` records are written.
     pub fn expire(&mut self, now: Now, step: &mut Step<Self>) {
         step.set_non_atomic();
         let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
@@ -40,7 +40,7 @@ impl<T> Groups<T> {
         self.timers.set(Timer::Expiry, now.at + pause);
     }
 
-    /// The first group of any kind behind `from`, by name.
+    /// The first group id of any group type after `from`.
     fn first_group(&self, from: Bound<Arc<str>>) -> Option<&Arc<str>> {
         let streams = self.streams.first_after(from.clone());
         let range = (from, Bound::Unbounded);
@@ -50,7 +50,7 @@ impl<T> Groups<T> {
     }
 
     fn expire_group(&self, group_id: &Arc<str>, now_ms: i64, step: &mut Step<Self>) {
-        // Where the coordinator assigns, subscriptions are always known, and whatever is not subscribed to is unused.
+        // Consumer and streams groups always know their subscriptions, so offsets of all other topics can expire.
         let consumers = self.consumers.get(group_id).map(|group| group.members.is_empty());
         let assigned = consumers.or_else(|| self.streams.get(group_id).map(|group| group.members.is_empty()));
         let (since, is_empty) = match (self.find(group_id), assigned) {
@@ -80,10 +80,10 @@ impl<T> Groups<T> {
 }
 
 impl<T> ClassicGroup<T> {
-    /// None while all offsets are in use, or may be.
+    /// When the retention of this group's offsets starts, or `None` if no offset may expire in the current state.
     fn offsets_unused_since(&self) -> Option<UnusedSince> {
         match self.state {
-            _ if self.protocol_type.is_none() => Some(UnusedSince::Commit), // Its consumers assign themselves.
+            _ if self.protocol_type.is_none() => Some(UnusedSince::Commit), // A simple group.
             ClassicState::Empty => Some(UnusedSince::Empty(self.state_since_ms)),
             ClassicState::Stable if self.uses_consumer_protocol() && self.knows_subscribed_topics() => {
                 Some(UnusedSince::Commit)
@@ -94,7 +94,7 @@ impl<T> ClassicGroup<T> {
 }
 
 impl PartitionOffsets {
-    /// Nothing expires while an offset is pending: the tombstone would delete that one, too.
+    /// No offset expires while a transactional offset is pending, because the tombstone would delete that one too.
     fn has_expired(&self, since: UnusedSince, now_ms: i64, retention_ms: i64) -> bool {
         let committed = self.committed.as_ref().filter(|_| self.pending.is_empty());
         committed.is_some_and(|committed| committed.has_expired(since, now_ms, retention_ms))

@@ -1,4 +1,4 @@
-//! OffsetFetch: where a group goes on reading. Nothing committed is not an error.
+//! Handles OffsetFetch. A partition without a committed offset is not an error.
 
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::offset_fetch_response::{
@@ -26,7 +26,7 @@ impl<T> Groups<T> {
 }
 
 impl Offsets {
-    /// An offset is stable while none is pending that may take its place.
+    /// Fetches a group's offsets. With `require_stable`, a pending transactional offset gives UNSTABLE_OFFSET_COMMIT.
     pub fn fetch(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             Some(topics) => {
@@ -63,7 +63,7 @@ impl Offsets {
         }
     }
 
-    /// A partition of which nothing is committed yet is not listed, as in Kafka, not even as unstable.
+    /// Fetches all offsets of a group. As in Kafka, a partition with only pending offsets is not listed at all.
     fn fetch_all(&self, group_id: &str, require_stable: bool) -> Vec<OffsetFetchResponseTopics> {
         let topics = self.of_group(group_id).into_iter().flatten().map(|(topic, partitions)| {
             let partitions = partitions.iter().filter_map(|(&index, found)| {
@@ -83,7 +83,7 @@ impl Offsets {
 }
 
 impl OffsetAndMetadata {
-    /// Whether the offset is of a deleted topic of the same name. A client that names no id gets any offset.
+    /// Whether the offset belongs to a deleted topic with the same name. A zero topic id matches any offset.
     fn is_of_another_topic(&self, expected: Uuid) -> bool {
         !self.topic_id.is_zero() && !expected.is_zero() && self.topic_id != expected
     }

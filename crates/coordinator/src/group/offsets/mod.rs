@@ -1,4 +1,4 @@
-//! Committed offsets: where each group goes on reading. Kafka's `OffsetMetadataManager`.
+//! The committed offsets of all groups of a shard, like Kafka's `OffsetMetadataManager`.
 
 mod commit;
 mod deletion;
@@ -29,11 +29,11 @@ pub(crate) struct OffsetAndMetadata {
     pub leader_epoch: i32,
     pub metadata: Box<str>,
     pub commit_ms: i64,
-    /// For clients of before 2.1, which choose the retention themselves.
+    /// The explicit expiry time, for clients older than 2.1 that set their own retention.
     pub expire_ms: Option<i64>,
-    /// Zero where the client did not say, or the record is older than Kafka 4.2.
+    /// The topic id. It is zero if the client sent none, or the record is older than Kafka 4.2.
     pub topic_id: Uuid,
-    /// Stands for the record's place in the log: later records have greater numbers.
+    /// A sequence number that orders offsets by their position in the log.
     pub number: u64,
 }
 
@@ -41,22 +41,22 @@ pub(crate) struct OffsetAndMetadata {
 #[derive(Debug, Default)]
 pub(crate) struct PartitionOffsets {
     pub committed: Option<OffsetAndMetadata>,
-    /// Offsets that count once the transaction of their producer is committed.
+    /// Transactional offsets, which take effect when their producer's transaction commits.
     pub pending: BTreeMap<ProducerId, OffsetAndMetadata>,
 }
 
 type TopicOffsets = BTreeMap<i32, PartitionOffsets>;
 type GroupOffsets = BTreeMap<Box<str>, TopicOffsets>;
-/// Group, topic and partition.
+/// A group id, a topic name and a partition index.
 type OffsetKey = (Arc<str>, Box<str>, i32);
 
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
-    /// By group, topic and partition. No entry is empty.
+    /// The offsets by group, topic and partition. No entry is empty.
     groups: BTreeMap<Arc<str>, GroupOffsets>,
-    /// Where each open transaction has committed offsets. They are pending there, or have been deleted since.
+    /// The partitions for which each open transaction has written offsets. Some of these may have been deleted since.
     transactions: BTreeMap<ProducerId, BTreeSet<OffsetKey>>,
-    /// How many offsets the log has brought so far.
+    /// The number of offset records applied so far.
     count: u64,
 }
 
@@ -65,7 +65,7 @@ impl Offsets {
         self.groups.get(group_id)
     }
 
-    /// Topic, partition and offset of all that a group has committed.
+    /// Iterates over a group's committed offsets as (topic, partition, offset).
     pub fn committed(&self, group_id: &str) -> impl Iterator<Item = (&str, i32, i64)> {
         let topics = self.groups.get(group_id).into_iter().flatten();
         topics.flat_map(|(topic, partitions)| {
@@ -102,7 +102,7 @@ impl Offsets {
         }
     }
 
-    /// `change` must leave an offset.
+    /// Changes the offsets of a partition, creating its entry if needed. `change` must not leave the entry empty.
     fn change(&mut self, group_id: &str, topic: &str, partition: i32, change: impl FnOnce(&mut PartitionOffsets)) {
         let of_group = match self.groups.get_mut(group_id) {
             Some(of_group) => of_group,
@@ -115,7 +115,7 @@ impl Offsets {
         change(of_topic.entry(partition).or_default());
     }
 
-    /// Removes pending offsets, too.
+    /// Removes the offsets of a partition, including pending transactional ones.
     fn remove(&mut self, group_id: &str, topic: &str, partition: i32) {
         let Some(of_group) = self.groups.get_mut(group_id) else { return };
         let Some(of_topic) = of_group.get_mut(topic) else { return };

@@ -1,5 +1,5 @@
-//! Offsets that are committed in a transaction: TxnOffsetCommit writes them, and they count once the transaction is
-//! committed. The log decides whether the producer may write.
+//! Handles TxnOffsetCommit. The offsets stay pending until the transaction commits. The log checks the producer's epoch
+//! when they are appended.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::{Committer, Offsets};
 use crate::group::error_responses::transactional_commit_refused;
 use crate::group::{Caller, GroupRecord, GroupResponse, Groups, TransactionalProducer};
 
-/// From this version on TxnOffsetCommit has an error for an unknown group.
+/// From this version on, TxnOffsetCommit returns GROUP_ID_NOT_FOUND for an unknown group.
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 6;
 
 impl<T> Groups<T> {
@@ -109,14 +109,14 @@ impl Offsets {
         of_transaction.insert((Arc::from(group_id), topic.into(), partition));
     }
 
-    /// Ends a transaction. It need not have pending offsets, and the groups may be in any state, or gone.
+    /// Applies a transaction marker. The transaction may have no pending offsets, and its groups may be deleted.
     pub fn end_transaction(&mut self, producer_id: ProducerId, committed: bool) {
         for (group_id, topic, partition) in self.transactions.remove(&producer_id).into_iter().flatten() {
             let of_group = self.groups.get_mut(&group_id);
             let of_topic = of_group.and_then(|of_group| of_group.get_mut(&topic));
             let Some(found) = of_topic.and_then(|of_topic| of_topic.get_mut(&partition)) else { continue };
             let Some(pending) = found.pending.remove(&producer_id) else { continue };
-            // A plain commit, or another transaction, may have brought a later offset.
+            // A plain commit or another transaction may have written a newer offset in the meantime.
             let is_last = found.committed.as_ref().is_none_or(|present| present.number < pending.number);
             if committed && is_last {
                 found.committed = Some(pending);

@@ -1,5 +1,5 @@
-//! Requests to a share group other than heartbeats. The group and the share coordinators of its partitions change in
-//! turns: the group says first what is going to happen, the server lets it happen, and reports back to the group.
+//! Share group requests other than heartbeats. They take several steps: the group records its intent, the server calls
+//! the share coordinators, and then reports the result back to the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +11,21 @@ use protocol::{ErrorCode, Uuid};
 
 use super::ShareInitialization;
 
-/// Indexes of partitions, by topic.
+/// Partition indexes by topic id.
 pub type SharePartitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 #[derive(Clone, Debug)]
 pub enum ShareGroupRequest {
     AlterOffsets(AlterShareGroupOffsetsRequest),
-    /// These groups are going to be deleted. The answer leaves out those that are not share groups.
+    /// Starts the deletion of these groups. The response omits those that are not share groups.
     Delete(Vec<String>),
     DeleteOffsets(DeleteShareGroupOffsetsRequest),
-    /// The share coordinators have forgotten all of these topics.
+    /// Reports that the share coordinators have deleted the state of these topics.
     OffsetsDeleted {
         group_id: String,
         topics: BTreeSet<Uuid>,
     },
-    /// Asks which partitions the group has a state of.
+    /// Lists the partitions that have initialized share state for the group.
     Partitions {
         group_id: String,
     },
@@ -33,11 +33,11 @@ pub enum ShareGroupRequest {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareGroupResponse {
-    /// The answer if the share coordinators agree, and what they are to be told.
+    /// The response to send if the share coordinators succeed, and the initialization to request from them.
     AlterOffsets(AlterShareGroupOffsetsResponse, ShareInitialization),
-    /// The partitions that share coordinators are to forget first, by group.
+    /// The partitions whose share state must be deleted first, by group.
     Delete(BTreeMap<String, Result<SharePartitions, ErrorCode>>),
-    /// The partitions that share coordinators are to forget, and the answers for topics that have no offsets.
+    /// The partitions whose share state must be deleted, and the results for topics that have no offsets.
     DeleteOffsets(SharePartitions, Vec<DeleteShareGroupOffsetsResponseTopic>),
     OffsetsDeleted,
     Partitions(SharePartitions),

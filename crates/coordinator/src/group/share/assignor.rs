@@ -1,6 +1,5 @@
-//! `simple`, the assignor of share groups: each partition goes to as few members as give every member something. All
-//! members get as much as each other, and keep what they had where that allows. A pure function from subscriptions and
-//! the previous target to the next target.
+//! The `simple` assignor of share groups. Each partition is shared by as few members as is needed to give every member
+//! a partition. Assignments are balanced, and sticky where the balance allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,10 +10,10 @@ use super::group::Partitions;
 
 pub(super) const NAME: &str = "simple";
 
-/// The subscription of a member, and its previous target.
+/// A member's subscription and its previous target assignment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriber {
-    /// The member's topics, without those that do not exist.
+    /// The member's subscribed topics that exist.
     pub topics: BTreeSet<Uuid>,
     pub target: Arc<Partitions>,
 }
@@ -22,8 +21,8 @@ pub(super) struct Subscriber {
 pub(super) type Subscribers = BTreeMap<Arc<str>, Subscriber>;
 pub(super) type Targets = BTreeMap<Arc<str>, Partitions>;
 
-/// `assignable` are the partitions that the group has a state of. The result has every member, even one that gets
-/// nothing.
+/// Computes the target assignment from `assignable`, the partitions with initialized share state. Every member is in
+/// the result, even if it gets nothing.
 pub(super) fn assign(members: &Subscribers, assignable: &Partitions) -> Targets {
     let mut targets: Targets = members.keys().map(|member_id| (member_id.clone(), Partitions::new())).collect();
     let mut subscriptions = members.values().map(|member| &member.topics);
@@ -34,7 +33,7 @@ pub(super) fn assign(members: &Subscribers, assignable: &Partitions) -> Targets 
         distribute(&partitions, &members.iter().collect::<Vec<_>>(), &mut targets);
         return targets;
     }
-    // Shares out each topic alone, among its subscribers.
+    // With heterogeneous subscriptions, each topic is distributed separately among its subscribers.
     let topics: BTreeSet<Uuid> = members.values().flat_map(|member| &member.topics).copied().collect();
     for topic in topics {
         let partitions: Vec<_> = assignable.range((topic, i32::MIN)..=(topic, i32::MAX)).copied().collect();
@@ -44,14 +43,14 @@ pub(super) fn assign(members: &Subscribers, assignable: &Partitions) -> Targets 
     targets
 }
 
-/// Shares out partitions among `members`, of which there is at least one, and adds them to `targets`.
+/// Distributes partitions among `members`, which must not be empty, and adds them to `targets`.
 fn distribute(partitions: &[(Uuid, i32)], members: &[(&Arc<str>, &Subscriber)], targets: &mut Targets) {
     let (places, count) = (partitions.len(), members.len());
     if places == 0 {
         return;
     }
     let sharers = count.div_ceil(places);
-    // Together the members have room for each partition `sharers` times.
+    // The members' capacities add up to `sharers` times the number of partitions.
     let room_of = |member: usize| {
         let up_to = |members: usize| (sharers * places * members).div_ceil(count);
         up_to(member + 1) - up_to(member)
@@ -71,7 +70,7 @@ fn distribute(partitions: &[(Uuid, i32)], members: &[(&Arc<str>, &Subscriber)], 
         }
         open.push((room_of(index), has));
     }
-    // Members take partitions in turn, so that neighbouring partitions go to different members.
+    // Assign round-robin, so that adjacent partitions go to different members.
     let mut next = 0;
     for (partition, missing) in missing {
         for _ in 0..missing {
@@ -79,7 +78,7 @@ fn distribute(partitions: &[(Uuid, i32)], members: &[(&Arc<str>, &Subscriber)], 
                 let (room, has) = &open[*index];
                 has.len() < *room && !has.contains(&partition)
             };
-            // If every member with room has the partition already, it is shared by one member less.
+            // If every member with spare capacity has the partition already, it is shared by one member fewer.
             let Some(taker) = (next..count).chain(0..next).find(takes) else { break };
             open[taker].1.insert(partition);
             next = (taker + 1) % count;

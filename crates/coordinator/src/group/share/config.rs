@@ -1,4 +1,4 @@
-//! The keys `group.share.*` that are about members, with Kafka 4.4's defaults, and the settings of single groups.
+//! The `group.share.*` configs that concern membership, with Kafka 4.4's defaults, and their per-group overrides.
 
 use std::time::Duration;
 
@@ -9,12 +9,11 @@ use crate::group::dynamic_configs::DynamicConfigs;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ShareGroupConfig {
-    /// `group.share.assignment.interval.ms`: the shortest time between two targets of one group.
+    /// `group.share.assignment.interval.ms`: the minimum time between two target assignments of a group.
     pub assignment_interval: Duration,
     /// `group.share.heartbeat.interval.ms`
     pub heartbeat_interval: Duration,
-    /// `group.share.initialize.retry.interval.ms`: a share coordinator that has not answered for this long is told of a
-    /// new partition again.
+    /// `group.share.initialize.retry.interval.ms`: an unconfirmed initialization is retried after this time.
     pub initialize_retry_interval: Duration,
     /// `group.share.max.size`
     pub members_max: usize,
@@ -35,11 +34,11 @@ impl Default for ShareGroupConfig {
 }
 
 impl GroupConfig {
-    /// The configuration of one group, which may have times of its own.
+    /// The config of one share group, with its dynamic overrides applied.
     pub(super) fn of_share_group(&self, image: &Image, group_id: &str) -> ShareGroupConfig {
         let mut config = self.share.clone();
         let dynamic = DynamicConfigs::new(image, self.node_id, group_id);
-        // Of the broker's keys only this one may change at runtime.
+        // This is the only one of these broker configs that is dynamic.
         dynamic.apply_broker(&mut config.assignment_interval, "group.share.assignment.interval.ms");
         dynamic.apply_group(&mut config.assignment_interval, "share.assignment.interval.ms");
         dynamic.apply_group(&mut config.heartbeat_interval, "share.heartbeat.interval.ms");

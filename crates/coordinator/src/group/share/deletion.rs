@@ -1,4 +1,4 @@
-//! Deletes a share group in two steps: first its share coordinators forget its partitions, then the group itself goes.
+//! Deletes a share group in two steps: first its state at the share coordinators, then the group's own records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::group::modern::ModernGroup;
 use crate::group::{DeletedTopic, GroupRecord, Groups};
 
 impl<T> Groups<T> {
-    /// Begins to delete groups. Returns the partitions to forget, also those of a deletion that was given up half-way.
+    /// Starts to delete groups. Returns the partitions whose share state must go, also from an unfinished deletion.
     pub(super) fn begin_deletion(
         &self,
         groups: &[String],
@@ -52,12 +52,12 @@ impl<T> Groups<T> {
         partitions
     }
 
-    /// All partitions of a topic. None if the topic is gone.
+    /// The partition indexes of a topic, or `None` if it was deleted.
     pub(super) fn indexes_of(&self, topic_id: Uuid) -> Option<std::ops::Range<i32>> {
         Some(0..self.image.topics.by_id(TopicId(topic_id.0))?.partitions.len() as i32)
     }
 
-    /// Forgets topics that are gone. Their share coordinators find out for themselves.
+    /// Removes deleted topics from all share groups. The share coordinators clean up their own state independently.
     pub fn remove_share_topics(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
         let deleted: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
         for (group_id, group) in self.shares.iter() {

@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: who is in a share group, and which partitions each member fetches from.
+//! Handles ShareGroupDescribe, which returns the members and their assignments.
 
 use metadata::Image;
 use protocol::ErrorCode;
@@ -33,7 +33,7 @@ impl<T> Groups<T> {
     }
 }
 
-/// Leaves out topics that are gone: they have no name for the answer.
+/// Describes a member. Deleted topics are omitted, because their names are unknown.
 fn describe(member_id: &str, member: &Member, image: &Image) -> DescribedMember {
     let topics = by_topic(&member.assigned).into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = image.topics.by_id(TopicId(topic_id.0))?.name.to_string();

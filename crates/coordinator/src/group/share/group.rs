@@ -1,4 +1,4 @@
-//! The hard state of one group: what its records say, and what follows from that alone.
+//! The persistent state of one share group, as replayed from its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use super::state_partition_metadata::ShareTopics;
 use crate::group::GroupRecord;
 use crate::group::modern::ModernGroup;
 
-/// Topics' ids and indexes of partitions.
+/// A set of (topic id, partition index) pairs.
 pub(super) type Partitions = BTreeSet<(Uuid, i32)>;
 
-/// A clone shares its members, so that each change of a large group may clone it.
+/// A share group. Members are behind `Arc`s, so that cloning a large group for each change is cheap.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ShareGroup {
-    /// Grows with everything that may change who fetches what.
+    /// The group epoch. It is bumped by every change that may affect the assignment.
     pub epoch: i32,
-    /// The hash of the topics that the members subscribe to, as they were at `epoch`. 0 if none exists.
+    /// The metadata hash of the subscribed topics at `epoch`, or 0 if none of them exists.
     pub metadata_hash: u64,
     pub members: BTreeMap<Arc<str>, Arc<Member>>,
-    /// The epoch that the target was computed for. assignment_epoch <= epoch
+    /// The group epoch that the target assignment was computed for: `assignment_epoch <= epoch`.
     pub assignment_epoch: i32,
-    /// When the target was computed; 0 if the next one need not wait.
+    /// When the target assignment was computed, or 0 if the next one need not wait for the assignment interval.
     pub assignment_ms: i64,
     pub targets: BTreeMap<Arc<str>, Arc<Partitions>>,
-    /// None before anybody has subscribed to a topic that exists.
+    /// The state partition metadata. It is `None` until a member subscribes to an existing topic.
     pub topics: Option<Arc<ShareTopics>>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Member {
 impl Default for ShareGroup {
     fn default() -> Self {
         ShareGroup {
-            epoch: 1, // The first member so gets epoch 2 (KAFKA-20268).
+            epoch: 1, // The first member therefore gets epoch 2 (KAFKA-20268).
             metadata_hash: 0,
             members: BTreeMap::new(),
             assignment_epoch: 1,
@@ -106,7 +106,7 @@ impl ModernGroup for ShareGroup {
 }
 
 impl ShareGroup {
-    /// Kafka's `ShareGroupState`: there is nothing to wait for, as partitions are shared.
+    /// The name of Kafka's `ShareGroupState`. Share groups need no revocation, and so have no intermediate states.
     pub fn state(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
@@ -117,13 +117,13 @@ impl ShareGroup {
         members.flat_map(|member| member.metadata.subscribed_topic_names.iter().map(String::as_str)).collect()
     }
 
-    /// Changes a member, or makes it if it does not exist.
+    /// Changes a member, creating it if it does not exist.
     fn change(&mut self, member_id: &str, change: impl FnOnce(&mut Member)) {
         let id = self.id_of(member_id);
         change(Arc::make_mut(self.members.entry(id).or_default()));
     }
 
-    /// The id as it is in the map, since two maps share its text.
+    /// Returns the stored `Arc` of a member id, so that both maps share one allocation.
     fn id_of(&self, member_id: &str) -> Arc<str> {
         let known = self.members.get_key_value(member_id).map(|(id, _)| id.clone());
         known.unwrap_or_else(|| Arc::from(member_id))

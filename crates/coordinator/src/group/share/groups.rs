@@ -1,4 +1,4 @@
-//! All share groups of one partition, and the soft state of these groups, which is in no record.
+//! All share groups of one shard, with their in-memory state that is not persisted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use super::{ShareGroup, ShareInitialization};
 use crate::group::modern::ModernGroup;
 use crate::group::{GroupState, GroupSummary, Groups};
 
-/// The type of share groups, and the protocol type of their members.
+/// The group type of share groups, and the protocol type of their members.
 const SHARE: &str = "share";
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroups {
     groups: BTreeMap<Arc<str>, ShareGroup>,
-    /// Groups whose topics may have changed since they last looked.
+    /// The groups whose metadata hash must be recomputed, because topics may have changed.
     stale: BTreeSet<Arc<str>>,
-    /// When each group last asked for a state of new partitions.
+    /// When each group last started to initialize share partitions.
     initialized_at: BTreeMap<Arc<str>, Instant>,
-    /// Initializations for the share coordinators, once their records are committed.
+    /// Initializations to send to the share coordinators once their records are committed.
     uninitialized: Vec<ShareInitialization>,
 }
 
@@ -58,7 +58,7 @@ impl ShareGroups {
         self.stale.remove(group_id);
     }
 
-    /// Whether share coordinators may still be about to answer for the group's new partitions.
+    /// Whether the group's last initialization may still be in flight, so that it is too early to retry.
     pub fn initializes(&self, group_id: &str, retry_interval: Duration, now: Instant) -> bool {
         self.initialized_at.get(group_id).is_some_and(|at| now < *at + retry_interval)
     }
@@ -67,7 +67,7 @@ impl ShareGroups {
         self.initialized_at.insert(group_id.into(), now);
     }
 
-    /// Takes note of an initialization whose records are being written.
+    /// Queues an initialization whose records are being written.
     pub fn initialize(&mut self, initialization: ShareInitialization, now: Instant) {
         self.note_initialization(&initialization.group_id, now);
         self.uninitialized.push(initialization);
@@ -108,17 +108,17 @@ impl<T> Groups<T> {
         }
         match self.shares.groups.get_mut(group_id) {
             Some(group) => group.apply(change),
-            None if change.is_tombstone() => {} // The record that it deletes has been compacted away.
+            None if change.is_tombstone() => {} // The record that this tombstone deletes was compacted away.
             None => {
                 let mut group = ShareGroup::default();
                 group.apply(change);
                 self.shares.groups.insert(group_id.into(), group);
-                self.groups.remove(group_id); // The classic group has ended, or share groups could not have its name.
+                self.groups.remove(group_id); // Any classic group with this id must have been deleted before.
             }
         }
     }
 
-    /// The log has been read. The previous coordinator may have told share coordinators of new partitions, or not.
+    /// Finishes the load. The previous coordinator's initializations may be in flight, so their retry timer starts now.
     pub fn shares_loaded(&mut self, now: Now) {
         self.shares.topics_changed();
         for group_id in self.shares.stale.clone() {
@@ -127,7 +127,7 @@ impl<T> Groups<T> {
         }
     }
 
-    /// The log has refused the records of a group.
+    /// Repairs the in-memory state of a share group after a failed write.
     pub fn share_group_refused(&mut self, group_id: &str, now: Now) {
         let group_id: Arc<str> = group_id.into();
         self.restart_share_timers(&group_id, now);

@@ -1,5 +1,5 @@
-//! ShareGroupHeartbeat: a member joins, says what has changed, and learns which partitions to fetch from. As partitions
-//! are shared, nobody has to give up anything first: a member reaches its target with its next heartbeat.
+//! Handles ShareGroupHeartbeat. Since partitions are shared, nothing has to be revoked first: a member reaches its
+//! target assignment with its next heartbeat.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ impl<T> Groups<T> {
         let (group_id, member_id) = (request.group_id.as_str(), request.member_id.as_str());
         let config = self.config.of_share_group(&self.image, group_id);
         let group = self.shares.get(group_id);
-        // Groups of other kinds are never converted, not even without members.
+        // Groups of other types are never converted to share groups, not even when empty.
         if group.is_none() && (request.member_epoch != JOIN_EPOCH || self.is_of_another_type(group_id)) {
             return Err(HeartbeatError::GroupNotFound);
         }
@@ -91,7 +91,7 @@ impl<T> Groups<T> {
 }
 
 impl GroupDraft<'_> {
-    /// Updates a member. Returns whether its topics have changed.
+    /// Updates a member's metadata. Returns whether its subscription has changed.
     fn update_member(&mut self, caller: &Caller, request: &ShareGroupHeartbeatRequest) -> bool {
         let member_id = request.member_id.as_str();
         let before = self.members.get(member_id).map(|member| member.metadata.clone());
@@ -114,7 +114,7 @@ impl GroupDraft<'_> {
         topics_changed
     }
 
-    /// Writes the target of each member whose target changes, and the epoch that it is for.
+    /// Runs the assignor, and writes the changed target assignments and the assignment epoch.
     fn compute_target(&mut self, image: &Image, now_ms: i64) {
         let members = self.members.iter().map(|(member_id, member)| {
             let target = self.targets.get(member_id).cloned().unwrap_or_default();
@@ -122,7 +122,7 @@ impl GroupDraft<'_> {
         });
         let targets = assign(&members.collect(), &self.assignable(image));
         for (member_id, target) in targets {
-            // A new member's target is written even if it is empty.
+            // A new member's target assignment is written even if it is empty.
             if self.targets.get(&member_id).is_none_or(|before| **before != target) {
                 self.write_target(&member_id, &target);
             }
@@ -138,7 +138,7 @@ impl GroupDraft<'_> {
         }
         let topics = existing_topics_of(member, image);
         let mut assigned = self.targets.get(member_id).map(|target| Partitions::clone(target)).unwrap_or_default();
-        assigned.retain(|(topic_id, _)| topics.contains(topic_id)); // The target may be from before the subscription.
+        assigned.retain(|(topic_id, _)| topics.contains(topic_id)); // The target may predate the subscription.
         let mut next = Member { assigned, ..Member::clone(member) };
         if moves {
             (next.epoch, next.previous_epoch) = (self.assignment_epoch, member.epoch);
@@ -158,7 +158,7 @@ impl ShareGroup {
         match (member, request.member_epoch) {
             (_, JOIN_EPOCH) => Ok(()),
             (None, _) => Err(HeartbeatError::UnknownMember),
-            // The answer that raised the epoch may have been lost.
+            // The response that bumped the epoch may have been lost, so the previous epoch is accepted too.
             (Some(member), epoch) if epoch == member.epoch => Ok(()),
             (Some(member), epoch) if epoch < member.epoch && epoch == member.previous_epoch => Ok(()),
             (Some(member), _) => {
@@ -168,7 +168,7 @@ impl ShareGroup {
     }
 }
 
-/// The metadata of a member that has said nothing yet. The message's own defaults are empty texts instead of null.
+/// The metadata of a new member. The schema's default for the rack is an empty string instead of null.
 fn default_metadata() -> ShareGroupMemberMetadataValue {
     ShareGroupMemberMetadataValue { rack_id: None, ..Default::default() }
 }

@@ -1,4 +1,4 @@
-//! Checks a ShareGroupHeartbeat, and answers its errors.
+//! Validates ShareGroupHeartbeat requests, and builds their error responses.
 
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
@@ -6,7 +6,7 @@ use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use crate::group::Groups;
 use crate::group::modern::{GroupType, HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, RefusedHeartbeat};
 
-/// Checks what can be told without a look at the group, in Kafka's order (`GroupCoordinatorService`).
+/// Runs the checks that do not depend on the group's state, in Kafka's order (`GroupCoordinatorService`).
 pub(super) fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
     let subscribes = request.subscribed_topic_names.as_ref().is_some_and(|names| !names.is_empty());
     let invalid = match request.member_epoch {

@@ -1,6 +1,5 @@
-//! Initializes partitions that are new to a share group: their share coordinators learn first where the group begins,
-//! and only then are the partitions given to members. That takes longer than a step, so the machine hands out the work,
-//! takes back the outcome, and writes it.
+//! Initializes the share state of partitions that are new to a share group. A partition is assigned only after its
+//! share coordinator has confirmed that. The server makes these calls asynchronously, and reports their results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,12 +15,12 @@ use super::state_partition_metadata::PartitionSet;
 use super::{ShareGroup, SharePartitions};
 use crate::group::Groups;
 
-/// New partitions that share coordinators are to be told of.
+/// A request to initialize the state of share partitions at their share coordinators.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ShareInitialization {
     pub group_id: Arc<str>,
     pub state_epoch: i32,
-    /// The offset where the group begins in each partition. `None`: the leader of the partition finds out.
+    /// The start offset of each partition. With `None`, the partition leader determines it.
     pub partitions: BTreeMap<(Uuid, i32), Option<Offset>>,
 }
 
@@ -36,7 +35,7 @@ impl ShareInitialization {
 }
 
 impl<T> Groups<T> {
-    /// Writes the outcome of an initialization. The group may be gone by now.
+    /// Writes the result of an initialization. The group may have been deleted in the meantime.
     pub fn partitions_initialized(
         &mut self,
         group_id: &str,
@@ -57,7 +56,7 @@ impl<T> Groups<T> {
 }
 
 impl GroupDraft<'_> {
-    /// Writes which partitions are to get a state, if there are any without one.
+    /// Marks subscribed partitions without share state as initializing, and returns their initialization, if any.
     pub fn initialize_topics(
         &mut self,
         group_id: &str,
@@ -71,7 +70,7 @@ impl GroupDraft<'_> {
         let mut topics = self.topics.as_deref().cloned().unwrap_or_default();
         let mut partitions = BTreeMap::new();
         for (topic_id, topic) in &missing {
-            // Records that were written to a new partition of a known topic before it got its state must not be missed.
+            // A partition added to a known topic starts at offset 0, so that none of its records is skipped.
             let is_known = topics.initialized.contains_key(topic_id) || topics.initializing.contains_key(topic_id);
             let start_offset = is_known.then_some(Offset::ZERO);
             partitions.extend(topic.partitions.iter().map(|index| ((*topic_id, *index), start_offset)));
@@ -83,8 +82,7 @@ impl GroupDraft<'_> {
 }
 
 impl ShareGroup {
-    /// Partitions that members subscribe to and the group has no state of. A partition whose initialization is under
-    /// way counts as if it had a state.
+    /// The subscribed partitions without share state. With `is_under_way`, initializing ones are left out.
     fn without_state(&self, is_under_way: bool, image: &Image) -> BTreeMap<Uuid, PartitionSet> {
         let mut missing = BTreeMap::new();
         for topic in self.subscribed_topics().into_iter().filter_map(|name| image.topics.by_name(name)) {
@@ -103,7 +101,7 @@ impl ShareGroup {
         missing
     }
 
-    /// Whether the targets of a topic differ from its partitions that have a state.
+    /// Whether the assigned partitions of any subscribed topic differ from its initialized partitions.
     pub fn has_unassigned(&self) -> bool {
         let Some(topics) = self.topics.as_deref().filter(|_| !self.members.is_empty()) else { return false };
         let subscribed = self.subscribed_topics();
@@ -115,7 +113,7 @@ impl ShareGroup {
         })
     }
 
-    /// The partitions that may be given to members.
+    /// The partitions that may be assigned: those that exist and have initialized share state.
     pub fn assignable(&self, image: &Image) -> Partitions {
         let topics = self.topics.as_deref().into_iter().flat_map(|topics| &topics.initialized);
         let partitions = topics.flat_map(|(id, topic)| topic.partitions.iter().map(|index| (*id, *index)));
@@ -126,7 +124,7 @@ impl ShareGroup {
     }
 }
 
-/// The name of a topic, or Kafka's text for one that is gone.
+/// The name of a topic, or Kafka's placeholder if it was deleted.
 pub(super) fn topic_name(image: &Image, topic_id: Uuid) -> String {
     let topic = image.topics.by_id(TopicId(topic_id.0));
     topic.map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.to_string())

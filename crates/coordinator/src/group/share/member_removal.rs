@@ -1,5 +1,5 @@
-//! Removes members: because they leave, or because they were silent for too long. The leaders of the partitions release
-//! the records that these members had acquired.
+//! Removes members from a share group when they leave or their session expires. The partition leaders release the
+//! records that these members had acquired.
 
 use std::sync::Arc;
 
@@ -33,7 +33,6 @@ impl<T> Groups<T> {
         self.remove_share_member(group_id, member_id, step);
     }
 
-    /// Removes a member, if it is in the group.
     fn remove_share_member(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         let Some(group) = self.shares.get(group_id).filter(|group| group.members.contains_key(member_id)) else {
             return;
@@ -43,12 +42,12 @@ impl<T> Groups<T> {
         draft.remove_member(member_id);
         draft.write_group(draft.epoch + 1, hash_topics(draft.subscribed_topics(), &self.image));
         if draft.members.is_empty() {
-            draft.write_target_epoch(0); // The next member need not wait for its assignment.
+            draft.write_target_epoch(0); // The next member need not wait for the assignment interval.
         }
         draft.commit(step);
     }
 
-    /// Gives each member its full time, after a load and after the log has refused records of the group.
+    /// Restarts the session timers of all members, after the partition is loaded or a write of the group has failed.
     pub fn restart_share_timers(&mut self, group_id: &Arc<str>, now: Now) {
         let Some(group) = self.shares.get(group_id) else { return };
         let session_timeout = self.config.of_share_group(&self.image, group_id).session_timeout;

@@ -1,6 +1,6 @@
-//! Share groups (KIP-932): members consume from the same partitions, and each record goes to one of them. This module
-//! knows who is a member, and which partitions each fetches from. The share coordinators of the partitions know how far
-//! the group is with the records. Kafka's `ShareGroup` and the part of `GroupMetadataManager` that moves it.
+//! Share groups (KIP-932), whose members consume from the same partitions. This module manages membership and
+//! assignment; delivery state is kept by the share coordinators. It is Kafka's `ShareGroup` and the related part of
+//! `GroupMetadataManager`.
 
 mod api;
 mod assignor;

@@ -1,5 +1,5 @@
-//! Lets operators change the offsets of a share group. Share coordinators hold the offsets; the group says whether they
-//! may be changed, and remembers what is under way.
+//! The group coordinator's part of AlterShareGroupOffsets and DeleteShareGroupOffsets. The share coordinators store the
+//! offsets; the group validates the change and records that it is in progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl<T> Groups<T> {
         step.respond(handle, GroupResponse::ShareGroup(answer.unwrap_or_else(ShareGroupResponse::Refused)));
     }
 
-    /// Sets a group's offsets, and makes the group if it does not exist.
+    /// Starts to alter a share group's offsets, creating the group if it does not exist.
     fn alter_share_offsets(
         &mut self,
         request: &AlterShareGroupOffsetsRequest,

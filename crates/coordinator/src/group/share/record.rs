@@ -1,5 +1,4 @@
-//! Encodes and decodes the records that a share group is made of (`GroupCoordinatorRecordHelpers`). All have one
-//! version.
+//! Encodes and decodes the records of share groups (`GroupCoordinatorRecordHelpers`). Each has only version 0.
 
 use protocol::share_group_current_member_assignment_key::{
     ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentKeyView,
@@ -41,9 +40,10 @@ const CURRENT_ASSIGNMENT: i16 = 14;
 const TOPICS: i16 = 15;
 const VERSION: i16 = 0;
 
-/// What a record changes in its group; without a value the record is a tombstone.
+/// A record of a share group. A record without a value is a tombstone.
 ///
-/// Kafka loads a log only if a member's `CurrentAssignment` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka can replay the log only if the tombstones of a member's `CurrentAssignment` and `Target` precede that of its
+/// `Member`, and all of them precede that of the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareChange {
     Group(Option<ShareGroupMetadataValue>),
@@ -60,7 +60,7 @@ pub enum ShareChange {
         value: Option<ShareGroupTargetAssignmentMemberValue>,
     },
     TargetEpoch(Option<ShareGroupTargetAssignmentMetadataValue>),
-    /// The partitions whose state the group has, is getting, or is losing.
+    /// The partitions whose share state is initializing, initialized or being deleted.
     Topics(Option<ShareGroupStatePartitionMetadataValue>),
 }
 
@@ -115,7 +115,7 @@ impl ShareChange {
         })
     }
 
-    /// The group and its change, if the record is of a kind that share groups are made of.
+    /// Decodes a record into its group id and change. Returns `None` if it is not a share group record.
     pub(in crate::group) fn replay(
         kind: i16,
         key: &[u8],

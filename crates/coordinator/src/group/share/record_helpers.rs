@@ -1,4 +1,4 @@
-//! The records that a step writes of a share group.
+//! Helpers that write the records of a share group.
 
 use protocol::Uuid;
 use protocol::share_group_current_member_assignment_value::{
@@ -29,7 +29,7 @@ impl GroupDraft<'_> {
             member_epoch: member.epoch,
             previous_member_epoch: member.previous_epoch,
             assigned_partitions: topics.collect(),
-            ..Default::default() // The state is that of a member that waits for nothing.
+            ..Default::default() // The member state is always Stable.
         };
         self.write(ShareChange::CurrentAssignment { member_id: member_id.to_owned(), value: Some(value) });
     }
@@ -41,7 +41,7 @@ impl GroupDraft<'_> {
         self.write(ShareChange::Target { member_id: member_id.to_owned(), value: Some(value) });
     }
 
-    /// Writes that the target is the one of the present epoch.
+    /// Writes the target assignment metadata for the current group epoch.
     pub fn write_target_epoch(&mut self, assignment_timestamp: i64) {
         let assignment_epoch = self.epoch;
         let value =
@@ -53,7 +53,7 @@ impl GroupDraft<'_> {
         self.write(ShareChange::Topics(Some(topics.to_record())));
     }
 
-    /// Removes a member's records in the only order that Kafka loads.
+    /// Writes a member's tombstones in the only order that Kafka can replay.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
         self.write(ShareChange::CurrentAssignment { member_id: member_id.clone(), value: None });
@@ -62,7 +62,6 @@ impl GroupDraft<'_> {
     }
 }
 
-/// Groups partitions by topic, in order, as all lists on the wire and in the log do.
 pub(super) fn by_topic(partitions: &Partitions) -> Vec<(Uuid, Vec<i32>)> {
     let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
     for &(topic_id, index) in partitions {

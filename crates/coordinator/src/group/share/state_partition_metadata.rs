@@ -1,5 +1,5 @@
-//! The partitions whose state a share group has at their share coordinators, is getting, or is losing. Only partitions
-//! with a state are given to members.
+//! Tracks which partitions of a share group have share state that is initializing, initialized or being deleted
+//! (`ShareGroupStatePartitionMetadata`). Only initialized partitions are assigned to members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +63,7 @@ impl ShareTopics {
         }
     }
 
-    /// Notes partitions that the group is to have a state of.
+    /// Marks partitions as initializing.
     pub fn initialize(&mut self, topics: BTreeMap<Uuid, PartitionSet>) {
         for (topic_id, topic) in topics {
             let known = self.initializing.entry(topic_id).or_default();
@@ -73,7 +73,7 @@ impl ShareTopics {
         self.deleting.retain(|topic_id, _| !self.initializing.contains_key(topic_id));
     }
 
-    /// Notes partitions that the group has a state of now.
+    /// Marks partitions as initialized.
     pub fn initialized(&mut self, partitions: &SharePartitions, name: impl Fn(Uuid) -> String) {
         for (topic_id, indexes) in partitions {
             let known = self.initialized.entry(*topic_id).or_default();
@@ -83,7 +83,7 @@ impl ShareTopics {
         self.not_initialized(partitions);
     }
 
-    /// Notes partitions for which nobody makes a state any more.
+    /// Removes partitions from the initializing set.
     pub fn not_initialized(&mut self, partitions: &SharePartitions) {
         self.initializing.retain(|topic_id, topic| {
             let Some(indexes) = partitions.get(topic_id) else { return true };
@@ -92,7 +92,7 @@ impl ShareTopics {
         });
     }
 
-    /// Forgets topics. Returns whether any was known.
+    /// Removes topics from all three sets. Returns whether any was present.
     pub fn forget(&mut self, topics: &BTreeSet<Uuid>) -> bool {
         let count = |topics: &ShareTopics| topics.initializing.len() + topics.initialized.len() + topics.deleting.len();
         let before = count(self);

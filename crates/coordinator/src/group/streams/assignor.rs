@@ -1,6 +1,5 @@
-//! Assigns tasks: a pure function from what the members have to the next target. It spreads tasks as evenly as
-//! possible, with as little state to restore as possible. Kafka's `StickyTaskAssignor`; where Kafka leaves the order to
-//! chance, the least id comes first.
+//! The sticky task assignor, like Kafka's `StickyTaskAssignor`: a pure function that spreads tasks evenly while
+//! minimizing state restoration. Where Kafka's order is unspecified, the smallest id comes first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use super::tasks::{AssignedTasks, Task, TaskSet};
 /// The input of the assignor.
 #[derive(Debug, Default)]
 pub(super) struct AssignorInput<'a> {
-    /// The number of tasks of each subtopology, and whether they have state.
+    /// The task count of each subtopology, and whether it is stateful.
     pub subtopologies: BTreeMap<Arc<str>, (i32, bool)>,
     pub members: BTreeMap<Arc<str>, MemberSpec<'a>>,
     pub standby_replicas: usize,
@@ -20,7 +19,7 @@ pub(super) struct AssignorInput<'a> {
 pub(super) struct MemberSpec<'a> {
     pub process_id: &'a str,
     pub assigned: &'a AssignedTasks,
-    /// How far the member says to have restored each task's state.
+    /// The changelog offset that the member reports for each task's state.
     pub offsets: Option<&'a BTreeMap<Task, i64>>,
 }
 
@@ -28,8 +27,7 @@ pub(super) type Targets = BTreeMap<Arc<str>, TaskSet>;
 
 /// The index of a member in [`Assignment::members`].
 type MemberIndex = usize;
-/// The rank of a member with a copy of a task's state, the least first: those that were told to keep one, then the most
-/// advanced.
+/// The sort key of a member that has a task's state: assigned standbys come first, then the highest offsets.
 type StandbyRank = (bool, std::cmp::Reverse<i64>, MemberIndex);
 
 struct Member {
@@ -43,18 +41,18 @@ struct Member {
 struct Process {
     members: Vec<MemberIndex>,
     tasks: BTreeSet<Task>,
-    /// The tasks given to the process. One that was given twice counts twice.
+    /// The number of tasks assigned to the process. A task that is assigned twice counts twice.
     count: usize,
 }
 
 impl Process {
-    /// The number of tasks for each member, with 32 binary places, so that processes can be compared.
+    /// The process's tasks per member, as a fixed-point number with 32 fractional bits.
     fn load(&self) -> u64 {
         ((self.count as u64) << 32) / self.members.len().max(1) as u64
     }
 }
 
-/// How many tasks a member may get. Once a member is full, the other tasks are divided anew among the other members.
+/// The maximum number of tasks per member. When a member reaches it, it is recomputed for the other members.
 struct Quota {
     tasks: usize,
     members: usize,
@@ -77,7 +75,7 @@ impl Quota {
 struct Assignment {
     members: Vec<Member>,
     processes: Vec<Process>,
-    /// Every process, by load.
+    /// The indexes of all processes, ordered by load.
     by_load: BTreeSet<(u64, usize)>,
     active: Quota,
     all: Quota,
@@ -105,8 +103,7 @@ impl AssignorInput<'_> {
         subtopologies.flat_map(|(id, (count, _))| (0..*count).map(|partition| (id.clone(), partition))).collect()
     }
 
-    /// The members that have a copy of each task's state: first those that were told to keep one, then the most
-    /// advanced.
+    /// The members that have local state for each task: assigned standbys first, then by descending offset.
     fn standbys(&self, places: &BTreeMap<&str, MemberIndex>) -> BTreeMap<&Task, Vec<MemberIndex>> {
         let mut ranked: BTreeMap<&Task, Vec<StandbyRank>> = BTreeMap::new();
         for (id, worker) in &self.members {
@@ -172,14 +169,14 @@ impl Assignment {
         self.processes[self.members[place].process].tasks.contains(task)
     }
 
-    /// The member with the fewest tasks, of the process with the least load.
+    /// Finds the member with the fewest tasks in the least loaded eligible process.
     fn least_loaded(&self, is_possible: impl Fn(&Process) -> bool) -> Option<MemberIndex> {
         let mut processes = self.by_load.iter().map(|(_, process)| &self.processes[*process]);
         let process = processes.find(|process| is_possible(process))?;
         process.members.iter().copied().min_by_key(|place| self.members[*place].tasks)
     }
 
-    /// The first possible member, unless another has less to do, and its process too.
+    /// Picks the first eligible member, unless a later one has both fewer tasks and a less loaded process.
     fn least_loaded_of(
         &self,
         places: &[MemberIndex],
@@ -194,7 +191,7 @@ impl Assignment {
         })
     }
 
-    /// Gives each task to the member that runs it, else to one with a copy of its state, else to the idlest.
+    /// Assigns each active task to its previous owner, else to a member with its state, else to the least loaded one.
     fn assign_active(
         &mut self,
         mut tasks: Vec<Task>,
@@ -218,7 +215,7 @@ impl Assignment {
         }
     }
 
-    /// Gives copies to processes without the task. If there are too few, there are fewer copies.
+    /// Assigns standby tasks to processes that do not have the task yet, as far as there are such processes.
     fn assign_standby(
         &mut self,
         mut tasks: Vec<Task>,

@@ -1,4 +1,4 @@
-//! The keys `group.streams.*`, with Kafka 4.4's defaults, and the settings of single groups.
+//! The `group.streams.*` configs with Kafka 4.4's defaults, and their per-group overrides.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use crate::group::dynamic_configs::DynamicConfigs;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct StreamsGroupConfig {
-    /// `group.streams.acceptable.recovery.lag`: a member that is no further behind counts as caught up.
+    /// `group.streams.acceptable.recovery.lag`: the largest lag at which a member counts as caught up.
     pub acceptable_recovery_lag: i64,
-    /// `group.streams.assignment.interval.ms`: the shortest time between two targets of one group.
+    /// `group.streams.assignment.interval.ms`: the minimum time between two target assignments of a group.
     pub assignment_interval: Duration,
     /// `group.streams.heartbeat.interval.ms`
     pub heartbeat_interval: Duration,
@@ -26,7 +26,7 @@ pub struct StreamsGroupConfig {
     pub session_timeout: Duration,
     /// `group.streams.num.standby.replicas`
     pub standby_replicas: i32,
-    /// `group.streams.task.offset.interval.ms`: how often members say how far they have restored state.
+    /// `group.streams.task.offset.interval.ms`: how often members report their task offsets.
     pub task_offset_interval: Duration,
 }
 
@@ -49,16 +49,16 @@ impl Default for StreamsGroupConfig {
 /// The name of the only assignor.
 pub(super) const ASSIGNOR: &str = "sticky";
 
-// The keys under which a group remembers what its target was computed with.
+// The keys of the assignment configs that are stored in the group's metadata record.
 pub(super) const STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 
 impl GroupConfig {
-    /// The configuration of one group, which may have values of its own.
+    /// The config of one streams group, with its dynamic overrides applied.
     pub(in crate::group) fn of_streams_group(&self, image: &Image, group_id: &str) -> StreamsGroupConfig {
         let mut config = self.streams.clone();
         let dynamic = DynamicConfigs::new(image, self.node_id, group_id);
-        // Of the broker's keys only this one may change at runtime.
+        // This is the only one of these broker configs that is dynamic.
         dynamic.apply_broker(&mut config.assignment_interval, "group.streams.assignment.interval.ms");
         dynamic.apply_group(&mut config.assignment_interval, "streams.assignment.interval.ms");
         dynamic.apply_group(&mut config.heartbeat_interval, "streams.heartbeat.interval.ms");
@@ -77,7 +77,7 @@ impl GroupConfig {
 }
 
 impl StreamsGroupConfig {
-    /// The values whose change brings a new target.
+    /// The configs whose change triggers a new target assignment.
     pub(super) fn of_assignment(&self) -> BTreeMap<String, String> {
         let mut configs = BTreeMap::from([(STANDBY_REPLICAS.to_owned(), self.standby_replicas.to_string())]);
         if !self.rack_aware_tags.is_empty() {

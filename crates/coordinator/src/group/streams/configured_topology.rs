@@ -1,5 +1,5 @@
-//! Fits a topology to the topics of the cluster: how many tasks each subtopology has, how many partitions its internal
-//! topics need, and which internal topics are still to be made. Pure; Kafka's `InternalTopicManager` and its helpers.
+//! Configures a topology against the cluster's topics: derives the task count of each subtopology, the partition counts
+//! of internal topics, and the internal topics to create. This is Kafka's `InternalTopicManager` and its helpers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use super::status::Status;
 use super::topology::{Topology, sources};
 use crate::group::modern::HeartbeatError;
 
-/// The most tasks of one group. Kafka has no such limit. The target of a member with more would not fit in a record,
-/// and a small request could ask for any number.
+/// The maximum number of tasks in a group. Kafka has no such limit, but a small request could demand any number, and a
+/// larger target assignment would not fit in a record.
 const TASKS_MAX: i64 = 200_000;
-/// The most topics that a message names.
+/// The maximum number of topic names in a status message.
 const NAMES_MAX: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ConfiguredTopology {
-    /// The number of tasks of each subtopology. Empty while it cannot be told.
+    /// The task count of each subtopology. It is empty while the counts cannot be determined.
     pub tasks: BTreeMap<Arc<str>, i32>,
-    /// The number of partitions that each internal topic has, or is to have.
+    /// The partition count that each internal topic has or will be created with.
     pub partitions: BTreeMap<String, i32>,
-    /// Internal topics that are still to be made.
+    /// The internal topics that must still be created.
     pub missing: Vec<CreatableTopic>,
-    /// Why there can be no tasks yet.
+    /// The status that explains why tasks cannot be assigned yet.
     pub problem: Option<Status>,
 }
 
-/// Why a topology has no tasks.
+/// Why a topology cannot be configured: a status to report, or an error that rejects the heartbeat.
 enum TopologyError {
     Problem(Status),
     Refused(HeartbeatError),
@@ -41,7 +41,7 @@ impl ConfiguredTopology {
         self.problem.is_none()
     }
 
-    /// Fails if the topology itself is wrong, whatever topics there are.
+    /// Configures a topology. Fails only if the topology itself is invalid, whichever topics exist.
     pub fn of(topology: &Topology, image: &Image) -> Result<ConfiguredTopology, HeartbeatError> {
         match (TopologyConfigurer { topology, image, decided: BTreeMap::new() }).configure() {
             Ok(configured) => Ok(configured),
@@ -56,7 +56,7 @@ impl ConfiguredTopology {
 struct TopologyConfigurer<'a> {
     topology: &'a Topology,
     image: &'a Image,
-    /// Partitions of internal topics, as far as they are decided.
+    /// The partition counts of internal topics that have been determined so far.
     decided: BTreeMap<&'a str, i32>,
 }
 
@@ -87,7 +87,7 @@ impl<'a> TopologyConfigurer<'a> {
         Ok(ConfiguredTopology { tasks, partitions, missing, problem })
     }
 
-    /// The subtopologies by number: 2 comes before 10.
+    /// The subtopologies in numerical order: 2 comes before 10.
     fn subtopologies(&self) -> Vec<&'a Subtopology> {
         let mut subtopologies: Vec<&'a Subtopology> = self.topology.subtopologies.values().collect();
         subtopologies.sort_by_key(|one| (one.subtopology_id.len(), &one.subtopology_id));
@@ -98,7 +98,7 @@ impl<'a> TopologyConfigurer<'a> {
         self.image.topics.by_name(topic).map(|topic| topic.partitions.len() as i32)
     }
 
-    /// The number of partitions that a topic has, or else the planned one. They are compared at the end.
+    /// The partition count of a topic if it exists, or else the planned count. Mismatches are detected at the end.
     fn partitions_of(&self, topic: &str) -> Option<i32> {
         self.existing(topic).or_else(|| self.decided.get(topic).copied())
     }
@@ -121,8 +121,8 @@ impl<'a> TopologyConfigurer<'a> {
         }
     }
 
-    /// Where the application names no number, a repartition topic gets as many partitions as the largest topic that its
-    /// writers read. That may be another repartition topic, whose number must be known first.
+    /// Gives each repartition topic without a fixed partition count as many partitions as the largest source topic of
+    /// its upstream subtopology. That source may be another repartition topic, so this iterates.
     fn decide_repartition_topics(&mut self) -> Result<(), TopologyError> {
         let invalid = |reason: &str| {
             let message = format!("Failed to compute number of partitions for all repartition topics{reason}");
@@ -165,8 +165,7 @@ impl<'a> TopologyConfigurer<'a> {
         Ok(())
     }
 
-    /// Topics that are joined must have as many partitions as each other. Repartition topics without a number of their
-    /// own are adapted.
+    /// Checks that co-partitioned topics have equal partition counts, and adjusts flexible repartition topics.
     fn enforce_copartitioning(&mut self) -> Result<(), TopologyError> {
         let subtopologies = self.subtopologies();
         let read = subtopologies.iter().flat_map(|one| &one.repartition_source_topics);
@@ -183,7 +182,7 @@ impl<'a> TopologyConfigurer<'a> {
                 }
                 let count = match (external.is_empty(), fixed.is_empty()) {
                     (false, _) => self.same_number(&external)?,
-                    // As in Kafka, all topics with a fixed number must agree, even if they are not joined.
+                    // As in Kafka, all topics with a fixed count must agree, even if they are not co-partitioned.
                     (true, false) => match of_fixed {
                         Some(count) => count,
                         None => *of_fixed.insert(self.same_number(&fixed.iter().copied().collect::<Vec<_>>())?),
@@ -233,7 +232,7 @@ impl<'a> TopologyConfigurer<'a> {
         })
     }
 
-    /// The number of partitions of each internal topic, and the topics that are missing.
+    /// Returns the partition count of each internal topic, and the topics that must be created.
     fn internal_topics(&self) -> Result<(BTreeMap<String, i32>, Vec<CreatableTopic>), TopologyError> {
         let topics = self.topology.subtopologies.values();
         let topics = topics.flat_map(|one| one.repartition_source_topics.iter().chain(&one.state_changelog_topics));
@@ -277,7 +276,7 @@ fn creatable(topic: &TopicInfo, num_partitions: i32) -> CreatableTopic {
     }
 }
 
-/// The groups of joined topics. Requests name topics by their places in the subtopology's lists.
+/// Resolves the copartition groups, which refer to topics by their indexes in the subtopology's lists.
 fn copartition_groups(subtopology: &Subtopology) -> Result<Vec<BTreeSet<&str>>, TopologyError> {
     let unknown =
         || TopologyError::Refused(HeartbeatError::Unexpected("A copartition group names a topic that is not there."));

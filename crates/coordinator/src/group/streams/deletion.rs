@@ -1,4 +1,4 @@
-//! Deletes the own records of a group that has no members, but not its offsets.
+//! Deletes the records of an empty streams group, but not its offsets.
 
 use super::StreamsGroup;
 use super::record::StreamsChange;

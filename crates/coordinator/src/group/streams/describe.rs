@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe: what an application consists of, who runs it, what each member has, and what it is to have.
+//! Handles StreamsGroupDescribe, which returns the topology and the members with their current and target assignments.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ impl<T> Groups<T> {
 }
 
 impl StreamsGroup {
-    /// The topology, with the real numbers of partitions once all topics exist, and before with the application's own.
+    /// Describes the topology. Partition counts are the actual ones once all topics exist, else the application's.
     fn describe_topology(&self, soft: Option<&StreamsSoftState>) -> Option<DescribedTopology> {
         let topology = self.topology.as_ref()?;
         let configured = soft.and_then(|soft| soft.configured.as_ref()).filter(|configured| configured.is_ready());
@@ -97,7 +97,7 @@ impl StreamsGroup {
     }
 }
 
-/// Describes a subtopology, with its topics in order.
+/// Describes a subtopology, with its topics sorted by name.
 fn subtopology(known: &Known, partitions: Option<&BTreeMap<String, i32>>) -> Subtopology {
     let sorted = |names: &[String]| {
         let mut names = names.to_vec();

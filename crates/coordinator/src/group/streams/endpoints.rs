@@ -1,5 +1,4 @@
-//! Tells applications where to find each other's state: each member that has said where it listens, with the partitions
-//! whose state it has (Kafka's `EndpointToPartitionsManager`).
+//! Maps the members' endpoints to their partitions, for interactive queries (Kafka's `EndpointToPartitionsManager`).
 
 use std::collections::BTreeSet;
 
@@ -12,7 +11,7 @@ use super::tasks::{Task, Tasks, by_subtopology};
 use super::topology::{Topology, sources};
 
 impl StreamsGroup {
-    /// The member that asks comes last, as in Kafka.
+    /// Lists the endpoints of all members. As in Kafka, the requesting member comes last.
     pub fn endpoints(&self, asking: &str, topology: &Topology, image: &Image) -> Vec<EndpointToPartitions> {
         let (asking, others): (Vec<_>, Vec<_>) =
             self.members.iter().partition(|(member_id, _)| ***member_id == *asking);

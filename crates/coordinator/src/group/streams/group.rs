@@ -1,4 +1,4 @@
-//! The hard state of one group: what its records say, and what follows from that alone.
+//! The persistent state of one streams group, as replayed from its records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,27 +11,27 @@ use super::tasks::{Task, TaskRole, TaskSet, tasks_of};
 use super::topology::Topology;
 use crate::group::modern::Members;
 
-/// The epoch of no topology.
+/// The value of a topology epoch that is not set.
 pub(crate) const NONE: i32 = -1;
 
-/// A clone shares its members, so that each change of a large group may clone it.
+/// A streams group. Members are shared between clones, so that cloning a large group for each change is cheap.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StreamsGroup {
-    /// Grows with everything that may change who runs what.
+    /// The group epoch. It is bumped by every change that may affect the assignment.
     pub epoch: i32,
-    /// The hash of the application's topics, as they were at `epoch`. 0 if none exists.
+    /// The metadata hash of the topology's topics at `epoch`, or 0 if none of them exists.
     pub metadata_hash: u64,
-    /// The epoch of the topology whose topics were all there at `epoch`, or NONE.
+    /// The topology epoch for which all topics existed at `epoch`, or `NONE`.
     pub validated_topology_epoch: i32,
-    /// The configuration that the newest target was computed with.
+    /// The assignment configs that the latest target assignment was computed with.
     pub configs: BTreeMap<String, String>,
-    /// The epochs of topologies that a plugin of Kafka's has stored or failed to store; kept for a broker with the
-    /// plugin.
+    /// The topology epochs that Kafka's topology description plugin has stored and failed to store. They are only
+    /// preserved for Kafka brokers.
     descriptions: [i32; 2],
     pub members: Members<Member>,
-    /// The epoch that the target was computed for. assignment_epoch <= epoch
+    /// The group epoch that the target assignment was computed for: `assignment_epoch <= epoch`.
     pub assignment_epoch: i32,
-    /// When the target was computed; 0 if the next one need not wait.
+    /// When the target assignment was computed, or 0 if the next one need not wait for the assignment interval.
     pub assignment_ms: i64,
     targets: BTreeMap<Arc<str>, Arc<TaskSet>>,
     pub topology: Option<Arc<Topology>>,
@@ -57,7 +57,7 @@ impl StreamsGroupState {
         }
     }
 
-    /// The name that ListGroups compares with the states in a request.
+    /// The name that the state filter of ListGroups is matched against.
     pub fn name_in_filters(self) -> &'static str {
         match self {
             StreamsGroupState::Assigning => "assigning",
@@ -104,8 +104,7 @@ impl StreamsGroup {
         self.targets.get(member_id)
     }
 
-    /// Whether a member has the task in this role, or has not confirmed that it gave it up. With `process_id`, only its
-    /// members count.
+    /// Whether any member, or any of `process_id`, has the task in this role, assigned or pending revocation.
     pub fn is_held(&self, role: TaskRole, task: &Task, process_id: Option<&str>) -> bool {
         let mut members = self.members.values();
         members.any(|member| {

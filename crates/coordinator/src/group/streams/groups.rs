@@ -1,4 +1,4 @@
-//! The streams groups of a partition, and what is known of each only as long as this broker coordinates it.
+//! All streams groups of one shard, with their in-memory state that is not persisted.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -15,23 +15,23 @@ use crate::group::modern::HeartbeatError;
 #[derive(Debug, Default)]
 pub(crate) struct StreamsGroups {
     groups: BTreeMap<Arc<str>, StreamsGroup>,
-    /// The soft state of groups. Each of these groups exists.
+    /// The in-memory state by group id. Every key is also in `groups`.
     soft: BTreeMap<Arc<str>, StreamsSoftState>,
 }
 
-/// The state of a group that is in no record.
+/// The state of a streams group that is kept in memory only.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StreamsSoftState {
     pub configured: Option<Arc<ConfiguredTopology>>,
-    /// How far members have restored state. Each of these members exists.
+    /// The task offsets that members have reported. Every key is a current member.
     pub offsets: BTreeMap<Arc<str>, TaskOffsets>,
-    /// The member that wants the whole application to end. It is forgotten once nobody is left.
+    /// The member that requested the shutdown of the application. It is cleared when the group becomes empty.
     pub shutdown_requester: Option<Arc<str>>,
-    /// Grows whenever a member's endpoint, or the state that can be found there, changes.
+    /// The endpoint information epoch. It is bumped whenever a member's endpoint, or the tasks behind it, change.
     pub endpoints_epoch: i32,
 }
 
-/// How far a member has restored the state of tasks, and how far that state reaches.
+/// The changelog offsets that a member has reached for its tasks, and the end offsets of those changelogs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TaskOffsets {
     pub reached: BTreeMap<Task, i64>,
@@ -39,7 +39,7 @@ pub(super) struct TaskOffsets {
 }
 
 impl TaskOffsets {
-    /// Takes over the offsets of a heartbeat. Lists that are null change nothing.
+    /// Stores the task offsets of a heartbeat. Null lists leave the old values unchanged.
     pub fn update(
         &mut self,
         reached: Option<&[TaskOffset]>,
@@ -106,7 +106,7 @@ impl StreamsGroups {
         }
         let Some(group) = self.groups.get_mut(group_id) else {
             if change.is_tombstone() {
-                return false; // The record that it deletes has been compacted away.
+                return false; // The record that this tombstone deletes was compacted away.
             }
             let mut group = StreamsGroup::default();
             group.apply(change);
@@ -123,7 +123,7 @@ impl StreamsGroups {
         false
     }
 
-    /// The log has refused records of the group: forgets the offsets of members that have never joined.
+    /// Drops the task offsets of clients that never became members, after a write of the group has failed.
     pub fn retain_member_offsets(&mut self, group_id: &str) {
         if let Some((group, soft)) = self.group_and_soft_state(group_id) {
             soft.offsets.retain(|member_id, _| group.members.contains_key(member_id));

@@ -1,6 +1,5 @@
-//! StreamsGroupHeartbeat: a member joins, says what has changed, and learns what it is to run. The steps follow Kafka's
-//! `streamsGroupHeartbeat`: find the sender, check its application, renew the group's target, and bring the member
-//! closer to its own.
+//! Handles StreamsGroupHeartbeat. The steps follow Kafka's `streamsGroupHeartbeat`: find the member, validate the
+//! topology, compute a new target assignment if needed, and reconcile the member with its target.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +60,7 @@ impl<T> Groups<T> {
             && !self.consumers.contains_key(group_id)
             && !self.shares.contains(group_id)
             && classic.is_none_or(|classic| classic.state == ClassicState::Empty);
-        // Only the records of a group's first heartbeat last, not its soft state.
+        // A new group's first heartbeat uses temporary in-memory state; only its records are kept.
         let mut unlasting = StreamsSoftState::default();
         let (group, soft) = match self.streams.group_and_soft_state(group_id) {
             Some((group, soft)) => (Some(group), soft),
@@ -148,7 +147,7 @@ impl<T> Groups<T> {
 }
 
 impl GroupDraft<'_> {
-    /// Moves a static member that was away, and what it had, to the id of its new process.
+    /// Transfers a static member that left temporarily, with its tasks, to its new member id.
     fn replace_static_member(&mut self, old_id: &str, new_id: &str) {
         let (member, target) = (self.members[old_id].clone(), self.target(old_id).cloned().unwrap_or_default());
         self.remove_member(old_id);
@@ -161,7 +160,7 @@ impl GroupDraft<'_> {
         );
     }
 
-    /// Updates a member. Returns whether the next target may depend on the change.
+    /// Updates a member's metadata. Returns whether the change may affect the target assignment.
     fn update_member(&mut self, before: &Member, caller: &Caller, request: &StreamsGroupHeartbeatRequest) -> bool {
         let member_id = request.member_id.as_str();
         let metadata = updated(&before.metadata, caller, request);
@@ -177,7 +176,7 @@ impl GroupDraft<'_> {
         request.instance_id.is_none() || concerns_target
     }
 
-    /// Finds the group's topology, which the first member settles. Another one needs a new group.
+    /// Returns the group's topology, which the first member sets. A different topology needs a new group.
     fn update_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<Arc<Topology>, HeartbeatError> {
         let Some(topology) = &request.topology else {
             let missing = HeartbeatError::Unexpected("The group has no topology.");
@@ -198,7 +197,7 @@ impl GroupDraft<'_> {
         }
     }
 
-    /// Fits the topology to the topics, unless that has been done. Returns the hash of the topics.
+    /// Configures the topology against the current topics, unless that is cached. Returns the metadata hash.
     fn configure_topology(
         &self,
         topology: &Topology,
@@ -217,7 +216,7 @@ impl GroupDraft<'_> {
         Ok(hash)
     }
 
-    /// Brings the member as close to its target as it may come now. Returns whether anything changed.
+    /// Moves the member's current assignment as far towards its target as is possible now. Returns whether it changed.
     fn reconcile(
         &mut self,
         member_id: &str,
@@ -258,8 +257,8 @@ impl StreamsGroup {
 }
 
 impl CurrentAssignment {
-    /// Whether the member may name this epoch. The answer that raised it may have been lost: the epoch before counts
-    /// while the member claims no more than it may have.
+    /// Whether a heartbeat with this member epoch is valid. The response that bumped the epoch may have been lost, so
+    /// the previous epoch is accepted if the member owns only tasks that are assigned to it.
     fn accepts(&self, epoch: i32, owned: Option<&TaskSet>) -> bool {
         epoch == self.epoch
             || epoch == self.previous_epoch
@@ -268,7 +267,7 @@ impl CurrentAssignment {
     }
 }
 
-/// Begins the member's session anew, and limits its time to give up tasks.
+/// Restarts the member's session timer, and sets or cancels its revocation timer.
 fn set_timers(
     timers: &mut Timers<Timer>,
     group_id: &str,
@@ -288,8 +287,7 @@ fn set_timers(
     }
 }
 
-/// Merges a request into the metadata. Fields that are null change nothing, but for the endpoint of a member that
-/// joins.
+/// Merges a heartbeat into the member's metadata. Null fields change nothing, except a joining member's endpoint.
 fn updated(
     before: &StreamsGroupMemberMetadataValue,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! The answer to a heartbeat, once the member's next state is settled.
+//! Builds the StreamsGroupHeartbeat response after the member has been reconciled.
 
 use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_heartbeat_response::{EndpointToPartitions, StreamsGroupHeartbeatResponse, TaskIds};
@@ -10,23 +10,23 @@ use super::status::Status;
 use super::tasks::{Task, TaskSet, by_subtopology};
 use crate::group::modern::JOIN_EPOCH;
 
-/// From this version on clients know the status of missing tags.
+/// From this version on, clients understand the status for missing client tags.
 const MISSING_TAGS_VERSION: i16 = 1;
 
 pub(super) struct ResponseBuilder<'a> {
     pub request: &'a StreamsGroupHeartbeatRequest,
     pub version: i16,
     pub config: &'a StreamsGroupConfig,
-    /// The tasks that the member claims to have, if it names them.
+    /// The tasks that the member reports as owned, if the request lists them.
     pub owned: Option<&'a TaskSet>,
     pub before: &'a Member,
     pub member: &'a Member,
-    /// The group was there before this heartbeat.
+    /// Whether the group existed before this heartbeat.
     pub group_is_known: bool,
 }
 
 impl ResponseBuilder<'_> {
-    /// `statuses` are the statuses that are known already.
+    /// Builds the response. `statuses` holds the statuses that were collected so far.
     pub fn build(
         &self,
         soft: &mut StreamsSoftState,
@@ -39,8 +39,8 @@ impl ResponseBuilder<'_> {
         if *endpoint != before.metadata.user_endpoint || has_new_tasks && endpoint.is_some() {
             soft.endpoints_epoch += 1;
         }
-        // Kafka tells only of a change. If that answer is lost, the member never hears of the change. Here it also
-        // hears when it claims to have other tasks, as clients do after any error.
+        // Kafka sends the tasks only when they change, so a member never learns of a change if that response is lost.
+        // We also send them when the member reports different tasks, which clients do after any error.
         let has_other_tasks = self.owned.is_some_and(|owned| !assigned.is_same(owned));
         let sends_tasks = request.member_epoch == JOIN_EPOCH || has_new_tasks || has_other_tasks;
         let has_new_endpoints = soft.endpoints_epoch != request.endpoint_information_epoch;
@@ -56,7 +56,7 @@ impl ResponseBuilder<'_> {
             active_tasks: sends_tasks.then(|| task_ids(assigned.active.keys())),
             standby_tasks: sends_tasks.then(|| task_ids(&assigned.standby)),
             warmup_tasks: sends_tasks.then(|| task_ids(&assigned.warmup)),
-            // Kafka forgets the epoch of a new group.
+            // Kafka does not keep this epoch from the heartbeat that creates the group.
             endpoint_information_epoch: if self.group_is_known { soft.endpoints_epoch } else { 0 },
             partitions_by_user_endpoint: has_new_endpoints.then(endpoints),
             ..Default::default()

@@ -1,4 +1,4 @@
-//! Checks a StreamsGroupHeartbeat, and answers its errors.
+//! Validates StreamsGroupHeartbeat requests, and builds their error responses.
 
 use protocol::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskIds, Topology};
 use protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
@@ -9,7 +9,7 @@ use super::tasks::{TaskRole, TaskSet, tasks_of};
 use crate::group::Groups;
 use crate::group::modern::{GroupType, HeartbeatError, JOIN_EPOCH, RefusedHeartbeat, STATIC_LEAVE_EPOCH};
 
-// Kafka has no such limits. How the topics of an application depend on each other takes time to find out.
+// Limits on the size of a topology, which bound the time to configure it. Kafka has no such limits.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 const NAMES_MAX: usize = 50_000;
 
@@ -33,7 +33,7 @@ pub(super) fn refused<T>(
     StreamsHeartbeat { response, missing_topics: Vec::new() }
 }
 
-/// Checks what can be told without a look at the group, in Kafka's order (`GroupCoordinatorService`).
+/// Runs the checks that do not depend on the group's state, in Kafka's order (`GroupCoordinatorService`).
 pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
     let epoch = request.member_epoch;
     let joins = epoch == JOIN_EPOCH;
@@ -86,7 +86,7 @@ fn check_size(topology: &Topology) -> Result<(), HeartbeatError> {
     }
 }
 
-/// The tasks that the member claims to have, if it names them.
+/// The tasks that the member reports as owned, or `None` if the fields are null.
 pub(super) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<TaskSet> {
     let tasks = |lists: &Option<Vec<TaskIds>>| {
         Some(tasks_of(lists.as_ref()?.iter().map(|ids| (&*ids.subtopology_id, &*ids.partitions))))
@@ -95,7 +95,7 @@ pub(super) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<TaskSet> {
     Some(TaskSet { active, standby, warmup: tasks(&request.warmup_tasks)? })
 }
 
-/// Refuses tasks that do not exist.
+/// Rejects owned tasks that do not exist in the topology.
 pub(super) fn check_owned(owned: &TaskSet, configured: &ConfiguredTopology) -> Result<(), HeartbeatError> {
     for (subtopology, partition) in TaskRole::ALL.iter().flat_map(|role| owned.of(*role)) {
         let invalid = match configured.tasks.get(subtopology) {

@@ -1,4 +1,4 @@
-//! A member of a streams group: what it is, what it runs, and how far it is on the way to its target.
+//! A member of a streams group: its metadata and its current task assignment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use protocol::streams_group_member_metadata_value::StreamsGroupMemberMetadataVal
 use super::tasks::{AssignedTasks, Task, by_subtopology, tasks_of};
 use crate::group::modern::{MemberState, ModernMember, STATIC_LEAVE_EPOCH};
 
-/// `State::Stable` in records.
+/// The value of the member state `Stable` in records.
 const STABLE: i8 = 1;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -20,7 +20,7 @@ pub(crate) struct Member {
 }
 
 impl Default for Member {
-    /// A member that has said nothing yet.
+    /// A new member, before its first heartbeat is applied.
     fn default() -> Self {
         let metadata = StreamsGroupMemberMetadataValue {
             instance_id: None,
@@ -34,14 +34,14 @@ impl Default for Member {
     }
 }
 
-/// Where a member is on the way to its target.
+/// A member's epoch, reconciliation state and current task assignment.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct CurrentAssignment {
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: AssignedTasks,
-    /// Tasks that the member has to give up, and has not confirmed. Empty unless the state is `Unrevoked`.
+    /// The tasks pending revocation. Empty unless the state is `Unrevoked`.
     pub revoking: AssignedTasks,
 }
 
@@ -105,7 +105,7 @@ impl CurrentAssignment {
     }
 }
 
-/// Before Kafka 4.3 a record did not say in which epoch a task was assigned.
+/// Decodes active tasks. Records from before Kafka 4.3 lack the assignment epochs, so the member epoch is used.
 fn active_from_record(lists: &[TaskIds], member_epoch: i32) -> BTreeMap<Task, i32> {
     let mut active = BTreeMap::new();
     for ids in lists {

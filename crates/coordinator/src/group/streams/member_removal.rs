@@ -1,4 +1,4 @@
-//! Removes members: because they leave, for good or for a while, or because they were silent or slow for too long.
+//! Removes members from a streams group when they leave, or when their session or rebalance timeout expires.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl<T> Groups<T> {
         let is_away = request.member_epoch == STATIC_LEAVE_EPOCH;
         let (member_id, member) = group.members.leaving(&request.member_id, request.instance_id.as_deref())?;
         if is_away {
-            // The session goes on: a static member that does not return by then is removed.
+            // The session timer keeps running, and removes a static member that does not return in time.
             let mut away = CurrentAssignment {
                 epoch: STATIC_LEAVE_EPOCH,
                 revoking: AssignedTasks::default(),
@@ -55,7 +55,7 @@ impl<T> Groups<T> {
         self.remove_streams_member(group_id, member_id, step);
     }
 
-    /// The timer is set anew, or cancelled, whenever the member comes closer to its target.
+    /// Removes a member that did not revoke its tasks within the rebalance timeout.
     pub fn streams_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         let member = self.streams.get(group_id).and_then(|group| group.members.get(member_id));
         if member.is_some_and(|member| member.current.state == MemberState::Unrevoked) {
@@ -64,7 +64,6 @@ impl<T> Groups<T> {
         }
     }
 
-    /// Removes a member, if it is in the group.
     fn remove_streams_member(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         let Some(group) = self.streams.get(group_id).filter(|group| group.members.contains_key(member_id)) else {
             return;
@@ -75,12 +74,12 @@ impl<T> Groups<T> {
         draft.remove_member(member_id);
         draft.write_next_epoch(group.metadata_hash, group.validated_topology_epoch, &group.configs);
         if draft.members.is_empty() {
-            draft.write_target_epoch(0); // The next member need not wait for its assignment.
+            draft.write_target_epoch(0); // The next member need not wait for the assignment interval.
         }
         draft.commit(step);
     }
 
-    /// Gives each member its full time, after a load and after the log has refused records of the group.
+    /// Restarts the timers of all members, after the partition is loaded or a write of the group has failed.
     pub fn restart_streams_timers(&mut self, group_id: &Arc<str>, now: Now) {
         let Some(group) = self.streams.get(group_id) else { return };
         let session_timeout = self.config.of_streams_group(&self.image, group_id).session_timeout;

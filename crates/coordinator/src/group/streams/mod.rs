@@ -1,6 +1,5 @@
-//! Groups of Kafka Streams clients, whose coordinator hands out tasks (KIP-1071): it knows the topology of the application,
-//! sees to its internal topics, and decides who runs what and who keeps a copy of the state. Kafka's `StreamsGroup` and the
-//! part of `GroupMetadataManager` that moves it.
+//! Streams groups (KIP-1071): the coordinator knows the application's topology, has its internal topics created, and
+//! assigns active and standby tasks. This is Kafka's `StreamsGroup` and the related part of `GroupMetadataManager`.
 
 mod assignor;
 mod config;
@@ -30,7 +29,7 @@ pub use record::StreamsChange;
 pub(crate) use group::{StreamsGroup, StreamsGroupState};
 pub(crate) use groups::StreamsGroups;
 
-/// The answer to a heartbeat, and topics that the server is to make in the name of the client.
+/// A heartbeat response, with the internal topics that the server must create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeat {
     pub response: protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse,
@@ -38,7 +37,7 @@ pub struct StreamsHeartbeat {
 }
 
 impl StreamsHeartbeat {
-    /// Adds the outcome for the missing topics to the status that names them.
+    /// Appends the result of the topic creation to the MISSING_INTERNAL_TOPICS status.
     pub fn add_to_missing_topics(&mut self, detail: &str) {
         let mut statuses = self.response.status.iter_mut().flatten();
         if let Some(status) = statuses.find(|status| status.status_code == status::MISSING_INTERNAL_TOPICS) {

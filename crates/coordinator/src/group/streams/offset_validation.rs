@@ -1,4 +1,4 @@
-//! Checks who may commit and fetch offsets: a member reads the partitions of its active tasks.
+//! Validates offset commits and fetches against the member epochs and active tasks of a streams group.
 
 use protocol::ErrorCode;
 

@@ -1,5 +1,5 @@
-//! One step of a member towards its target: first it gives up what it shall not have, then it gets what is free. A task may
-//! change its role on a member without being given up in between. Kafka's `CurrentAssignmentBuilder`.
+//! Reconciles a member with its target assignment: it first revokes tasks, then gets those that others have released. A
+//! task can change its role on a member without being revoked. This is Kafka's `CurrentAssignmentBuilder`.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,18 @@ use super::tasks::{AssignedTasks, Task, TaskRole, TaskSet, Tasks};
 use crate::group::modern::{HeartbeatError, MemberState};
 use crate::planted_bugs::{Mutant, has};
 
-/// How the tasks that a member has in one role differ from its target.
+/// The difference between a member's current and target tasks in one role.
 #[derive(Debug, Default)]
 struct TaskDiff {
     keeps: Tasks,
     gives_up: Tasks,
     gets: Tasks,
-    /// `gets` lacks tasks that somebody else still has.
+    /// Whether some target tasks are missing from `gets` because other members still hold them.
     must_wait: bool,
 }
 
 impl StreamsGroup {
-    /// `owned` are the tasks that the member claims to have, if it names them: the only proof that it gave something
-    /// up.
+    /// Computes a member's next assignment. The heartbeat's `owned` tasks are the only proof of a revocation.
     pub fn next_assignment(
         &self,
         member: &Member,
@@ -45,7 +44,7 @@ impl StreamsGroup {
         let mut warmup = difference(&has.warmup, &target.warmup, |task| self.is_warmup_taken(task, member));
         let must_wait = active.must_wait || standby.must_wait || warmup.must_wait;
 
-        // A member that already has a task's state goes on with it in the new role at once.
+        // A member that already has a task's state switches to the new role at once.
         for task in has.active.keys() {
             standby.keep_if_due(task);
         }
@@ -69,7 +68,7 @@ impl StreamsGroup {
             warmup: warmup.gives_up.clone(),
         };
         let must_give_up = !revoking.is_empty() && !has_released(&revoking);
-        // A member that is to run a task keeps its copy until then.
+        // A member keeps a standby or warm-up task until it is promoted to active.
         let is_promoted_later =
             |task: &&Task| target.active.contains(*task) && (must_give_up || !active.gets.contains(*task));
         standby.keeps.extend(has.standby.iter().filter(is_promoted_later).cloned());
@@ -92,7 +91,7 @@ impl StreamsGroup {
         })
     }
 
-    /// No process has a task twice, and no task runs twice.
+    /// Whether an active task is unavailable: it runs elsewhere, or the member's process has it in another role.
     fn is_active_taken(&self, task: &Task, member: &Member) -> bool {
         self.is_held(TaskRole::Active, task, None) && !has(Mutant::TargetFreesTasks)
             || self.is_held_beside(TaskRole::Standby, task, member)
@@ -118,7 +117,7 @@ impl StreamsGroup {
 }
 
 impl TaskDiff {
-    /// Keeps a task that was to be given. Returns whether it was.
+    /// Moves a task from `gets` to `keeps`. Returns whether it was in `gets`.
     fn keep_if_due(&mut self, task: &Task) -> bool {
         let is_due = self.gets.remove(task);
         if is_due {

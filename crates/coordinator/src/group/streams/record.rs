@@ -1,5 +1,4 @@
-//! Encodes and decodes the records that a streams group is made of (`StreamsCoordinatorRecordHelpers`). All have one
-//! version.
+//! Encodes and decodes the records of streams groups (`StreamsCoordinatorRecordHelpers`). Each has only version 0.
 
 use protocol::streams_group_current_member_assignment_key::{
     StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentKeyView,
@@ -39,9 +38,10 @@ const CURRENT_ASSIGNMENT: i16 = 22;
 const TOPOLOGY: i16 = 23;
 const VERSION: i16 = 0;
 
-/// What a record changes in its group; without a value the record is a tombstone.
+/// A record of a streams group. A record without a value is a tombstone.
 ///
-/// Kafka loads a log only if a member's `CurrentAssignment` and `Target` go before its `Member`, and all of them before the `Group`.
+/// Kafka can replay the log only if the tombstones of a member's `CurrentAssignment` and `Target` precede that of its
+/// `Member`, and all of them precede that of the `Group`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamsChange {
     Group(Option<StreamsGroupMetadataValue>),
@@ -101,7 +101,7 @@ impl StreamsChange {
         })
     }
 
-    /// The group and its change, if the record is of a kind that streams groups are made of.
+    /// Decodes a record into its group id and change. Returns `None` if it is not a streams group record.
     pub(in crate::group) fn replay(
         kind: i16,
         key: &[u8],

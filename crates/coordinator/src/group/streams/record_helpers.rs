@@ -1,4 +1,4 @@
-//! The records that a step writes of a streams group.
+//! Helpers that write the records of a streams group.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ impl ModernGroup for StreamsGroup {
 }
 
 impl GroupDraft<'_> {
-    /// Begins the next epoch, after a change that the next target depends on.
+    /// Writes the group's metadata with a bumped group epoch.
     pub fn write_next_epoch(&mut self, hash: u64, validated_topology_epoch: i32, configs: &BTreeMap<String, String>) {
         let configs = configs.iter().map(|(key, value)| LastAssignmentConfig {
             key: key.clone(),
@@ -62,7 +62,7 @@ impl GroupDraft<'_> {
         self.write(StreamsChange::Target { member_id: member_id.to_owned(), value: Some(value) });
     }
 
-    /// Writes that the target is the one of the present epoch.
+    /// Writes the target assignment metadata for the current group epoch.
     pub fn write_target_epoch(&mut self, assignment_timestamp: i64) {
         let assignment_epoch = self.epoch;
         let value =
@@ -70,7 +70,7 @@ impl GroupDraft<'_> {
         self.write(StreamsChange::TargetEpoch(Some(value)));
     }
 
-    /// Removes a member's records in the only order that Kafka loads.
+    /// Writes a member's tombstones in the only order that Kafka can replay.
     pub fn remove_member(&mut self, member_id: &str) {
         let member_id = member_id.to_owned();
         self.write(StreamsChange::CurrentAssignment { member_id: member_id.clone(), value: None });

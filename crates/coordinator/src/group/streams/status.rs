@@ -1,11 +1,11 @@
-//! What a streams group tells its members beside their tasks: why they have none, or what they are to do (Kafka's
-//! `StreamsGroupHeartbeatResponse.Status`). None of it is an error.
+//! The statuses in a heartbeat response (Kafka's `StreamsGroupHeartbeatResponse.Status`). They are not errors: they
+//! explain why a member has no tasks, or what it should do.
 
 use protocol::streams_group_heartbeat_response::Status as StatusMessage;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Status {
-    /// The member is of an older version of the application.
+    /// The member's topology epoch is older than the group's.
     StaleTopology {
         member: i32,
         group: i32,
@@ -13,10 +13,10 @@ pub(crate) enum Status {
     MissingSourceTopics(String),
     IncorrectlyPartitionedTopics(String),
     MissingInternalTopics(String),
-    /// This member has asked for the shutdown.
+    /// The member with this id has requested the shutdown of the application.
     ShutdownApplication(String),
     AssignmentDelayed(&'static str),
-    /// Standby tasks are to be spread over these tags, for which the member has named no value.
+    /// The member has no value for these tags of the rack-aware standby assignment.
     MissingClientTags(Vec<String>),
 }
 
@@ -35,7 +35,7 @@ impl Status {
         }
     }
 
-    /// Kafka's text, for the log of the application.
+    /// The status detail in Kafka's wording, which the application logs.
     fn detail(&self) -> String {
         match self {
             Status::StaleTopology { member, group } => {

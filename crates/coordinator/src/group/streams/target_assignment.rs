@@ -1,5 +1,4 @@
-//! Computes the target: who is to run what once all members have given up what is not theirs. Kafka's
-//! `TargetAssignmentBuilder`.
+//! Computes the target assignment of a streams group, like Kafka's `TargetAssignmentBuilder`.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::group::Groups;
 use crate::group::modern::is_time_for_target;
 
 impl GroupDraft<'_> {
-    /// Writes the target of each member whose target changes, and the epoch that it is for.
+    /// Runs the assignor, and writes the changed target assignments and the assignment epoch.
     pub(super) fn compute_target(&mut self, configured: &ConfiguredTopology, soft: &StreamsSoftState, now_ms: i64) {
         for (member_id, target) in self.next_targets(configured, soft) {
             if self.target(&member_id).is_none_or(|known| **known != target) {
@@ -46,8 +45,8 @@ impl GroupDraft<'_> {
 }
 
 impl<T> Groups<T> {
-    /// Computes the target, as the first members have had time to come. If the topics have not been looked at yet, the
-    /// next heartbeat does this.
+    /// Computes the target assignment when the initial rebalance delay ends. If the topology is not configured yet, the
+    /// next heartbeat does it.
     pub fn streams_delay_timer(&mut self, group_id: &str, now: Now, step: &mut Step<Self>) {
         let config = self.config.of_streams_group(&self.image, group_id);
         let Some((group, soft)) = self.streams.group_and_soft_state(group_id) else { return };

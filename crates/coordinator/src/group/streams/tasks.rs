@@ -1,14 +1,14 @@
-//! Tasks: a task is one partition of the topics that a subtopology reads. One member runs it, others may keep a copy of its
-//! state.
+//! Sets of Streams tasks. A task is one partition of a subtopology's source topics. It is active on one member, and
+//! other members may keep standby replicas of its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Subtopology and partition.
+/// A subtopology id and a partition.
 pub(crate) type Task = (Arc<str>, i32);
 pub(crate) type Tasks = BTreeSet<Task>;
 
-/// What a member does for a task.
+/// The role in which a member has a task.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum TaskRole {
     Active,
@@ -20,7 +20,7 @@ impl TaskRole {
     pub const ALL: [TaskRole; 3] = [TaskRole::Active, TaskRole::Standby, TaskRole::Warmup];
 }
 
-/// The tasks that a member is to have, or claims to have.
+/// The tasks in a member's target assignment, or those that it reports as owned.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct TaskSet {
     pub active: Tasks,
@@ -44,7 +44,7 @@ impl TaskSet {
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct AssignedTasks {
-    /// Each active task has the epoch of the target that it came with.
+    /// The active tasks, each with the assignment epoch in which it was assigned.
     pub active: BTreeMap<Task, i32>,
     pub standby: Tasks,
     pub warmup: Tasks,
@@ -82,7 +82,7 @@ impl AssignedTasks {
     }
 }
 
-/// Groups tasks by subtopology, in the order of the set. Every list of tasks on the wire and in the log has this shape.
+/// Groups sorted tasks by subtopology, which is the layout of responses and records.
 pub(crate) fn by_subtopology<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> Vec<(String, Vec<i32>)> {
     let mut subtopologies: Vec<(String, Vec<i32>)> = Vec::new();
     for (subtopology, partition) in tasks {
@@ -94,7 +94,7 @@ pub(crate) fn by_subtopology<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> V
     subtopologies
 }
 
-/// Collects the tasks of such lists.
+/// Collects tasks from lists of partitions per subtopology.
 pub(crate) fn tasks_of<'l>(lists: impl IntoIterator<Item = (&'l str, &'l [i32])>) -> Tasks {
     let mut tasks = Tasks::new();
     for (subtopology, partitions) in lists {

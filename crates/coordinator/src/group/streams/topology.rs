@@ -1,5 +1,5 @@
-//! What a streams application consists of, as its members say it: subtopologies, the topics that each reads and writes,
-//! and the topics that keep its state. The first member settles it (Kafka's `StreamsTopology`).
+//! The topology of a Streams application: its subtopologies with their source, repartition and changelog topics
+//! (Kafka's `StreamsTopology`). The group's first member sets it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,14 +22,14 @@ impl Topology {
         Topology { epoch: value.epoch, subtopologies: subtopologies.collect() }
     }
 
-    /// All topics that the application cannot do without.
+    /// All topics that the topology requires.
     pub fn topics(&self) -> BTreeSet<&str> {
         let changelogs = self.subtopologies.values().flat_map(|one| &one.state_changelog_topics);
         let changelogs = changelogs.map(|topic| topic.name.as_str());
         self.subtopologies.values().flat_map(sources).chain(changelogs).collect()
     }
 
-    /// The subtopology that reads a topic. If there are several, the last one counts.
+    /// The subtopology that reads a topic. If several do, the last one is returned.
     pub fn reader_of(&self, topic: &str) -> Option<&Arc<str>> {
         let mut readers = self.subtopologies.iter().rev();
         readers.find(|(_, subtopology)| sources(subtopology).any(|source| source == topic)).map(|(id, _)| id)
@@ -42,7 +42,7 @@ pub(crate) fn sources(subtopology: &Subtopology) -> impl Iterator<Item = &str> {
     subtopology.source_topics.iter().map(String::as_str).chain(repartitioned)
 }
 
-/// The record of a topology, in the order of the request.
+/// Converts a request's topology to its record, keeping the order of the request.
 pub(crate) fn to_record(topology: &request::Topology) -> StreamsGroupTopologyValue {
     let topics = |topics: &[request::TopicInfo]| topics.iter().map(topic_to_record).collect::<Vec<_>>();
     let subtopologies = topology.subtopologies.iter().map(|one| Subtopology {

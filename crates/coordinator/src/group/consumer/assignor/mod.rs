@@ -1,5 +1,5 @@
-//! The assignors: pure functions from subscriptions and the previous target to the next target. They know neither
-//! epochs nor what members have at the moment.
+//! The server-side assignors: pure functions from the subscriptions and the previous target assignment to the next one.
+//! They do not depend on epochs or on current assignments.
 
 mod range;
 mod uniform;
@@ -11,10 +11,10 @@ use protocol::Uuid;
 
 use super::member::Partitions;
 
-/// The assignors of the server, by the names that members ask for.
+/// The server-side assignors that members can select with `group.remote.assignor`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Assignor {
-    /// Gives each member neighbouring partitions of each topic, so that equal topics are split alike.
+    /// Gives each member a contiguous range of each topic, which co-partitions topics with equal partition counts.
     Range,
     /// Spreads partitions evenly, with as few moves as possible.
     Uniform,
@@ -46,14 +46,14 @@ pub(super) type Targets = BTreeMap<Arc<str>, Partitions>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriptions {
     pub members: BTreeMap<Arc<str>, Subscriber>,
-    /// The number of partitions of each topic that a member subscribes to. All of these topics exist.
+    /// The partition count of each subscribed topic. All of these topics exist.
     pub topics: BTreeMap<Uuid, i32>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriber {
     pub instance_id: Option<String>,
-    /// The member's topics, a subset of [`Subscriptions::topics`].
+    /// The member's subscribed topics, a subset of [`Subscriptions::topics`].
     pub topics: BTreeSet<Uuid>,
     pub target: Arc<Partitions>,
 }
@@ -68,7 +68,7 @@ impl Subscriptions {
         subscribers
     }
 
-    /// An empty target for every member.
+    /// An empty target assignment for every member.
     fn nothing_assigned(&self) -> Targets {
         self.members.keys().map(|member_id| (member_id.clone(), Partitions::new())).collect()
     }

@@ -1,11 +1,11 @@
-//! `range`: of each topic the members get ranges of neighbouring partitions, in an order that is the same for all topics.
+//! The `range` assignor: each member gets a contiguous range of each topic, in the same member order for all topics.
 
 use super::{Subscriptions, Targets};
 
 pub(super) fn assign(group: &Subscriptions) -> Targets {
     let mut targets = group.nothing_assigned();
     for (topic, mut members) in group.subscribers() {
-        // Static members come first: their place does not depend on an id that changes with each start.
+        // Sort static members first, by instance id, because their member ids change with every restart.
         members.sort_by_key(|&member_id| {
             let instance_id = group.members[member_id].instance_id.as_deref();
             (instance_id.is_none(), instance_id, member_id)

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Members by id, each with its topics; topics with their numbers of partitions.
+/// Builds an assignor's input from members with their topics, and topics with their partition counts.
 fn group(members: &[(&str, &[u8])], topics: &[(u8, i32)]) -> Subscriptions {
     let members = members.iter().map(|(member_id, topics)| {
         let topics = topics.iter().map(|topic| Uuid([*topic; 16])).collect();
@@ -10,7 +10,7 @@ fn group(members: &[(&str, &[u8])], topics: &[(u8, i32)]) -> Subscriptions {
     Subscriptions { members: members.collect(), topics: topics.collect() }
 }
 
-/// The same members, with these targets as the ones before.
+/// Returns the same group with `targets` as its previous target assignment.
 fn after(mut group: Subscriptions, targets: &Targets) -> Subscriptions {
     for (member_id, member) in &mut group.members {
         member.target = Arc::new(targets.get(member_id).cloned().unwrap_or_default());
@@ -26,7 +26,7 @@ fn moves(before: &Targets, after: &Targets) -> usize {
     after.iter().map(|(member_id, target)| before.get(member_id).map_or(0, |had| had.difference(target).count())).sum()
 }
 
-/// Every partition that somebody subscribes to has one owner, who subscribes to its topic.
+/// Asserts that every subscribed partition has exactly one owner, and that the owner subscribes to its topic.
 fn check(group: &Subscriptions, targets: &Targets) {
     let mut assigned = Partitions::new();
     for (member_id, target) in targets {
@@ -71,7 +71,7 @@ fn uniform_moves_no_more_than_it_must() {
     check(&three, &second);
     assert_eq!((sizes(&second), moves(&first, &second)), (vec![3, 3, 3], 3));
 
-    // B goes, and what it had is shared; nobody else gives anything up.
+    // B leaves and its partitions are redistributed. No other member loses a partition.
     let left = after(group(&[("a", &[1, 2]), ("c", &[1, 2])], &[(1, 5), (2, 4)]), &second);
     let third = Assignor::Uniform.assign(&left);
     check(&left, &third);
@@ -87,7 +87,7 @@ fn uniform_is_as_even_as_subscriptions_let_it_be() {
     assert_eq!(sizes(&targets), [3, 4, 3]);
     assert_eq!(Assignor::Uniform.assign(&after(mixed, &targets)), targets, "nothing has changed, and something moves");
 
-    // C comes late: loads are evened out.
+    // C joins later, and the load is balanced again.
     let two = group(&[("a", &[1]), ("b", &[1, 2])], &[(1, 9), (2, 1)]);
     let first = Assignor::Uniform.assign(&two);
     assert_eq!(sizes(&first), [5, 5]);

@@ -1,5 +1,5 @@
-//! `uniform`: every member gets as many partitions as the others, give or take one, and keeps what it had where that
-//! allows. If members subscribe differently, the numbers are as even as the subscriptions allow.
+//! The `uniform` assignor: the members' partition counts differ by at most one, and members keep their partitions where
+//! possible. With heterogeneous subscriptions, the counts are as even as the subscriptions allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use protocol::Uuid;
 use super::{Subscriptions, Targets};
 use crate::group::consumer::member::{Partition, Partitions};
 
-/// The most passes over all topics to even out loads.
+/// The maximum number of balancing passes over all topics.
 const PASSES_MAX: usize = 16;
 
 pub(super) fn assign(group: &Subscriptions) -> Targets {
@@ -21,7 +21,7 @@ pub(super) fn assign(group: &Subscriptions) -> Targets {
     }
 }
 
-/// The partitions that each member may keep, and those that nobody had. If two members had one, the first keeps it.
+/// Returns the partitions that each member keeps, and the unassigned ones. Of two previous owners, the first wins.
 fn keep(group: &Subscriptions) -> (Targets, Partitions) {
     let partitions = group.topics.iter().flat_map(|(topic, count)| (0..*count).map(|index| (*topic, index)));
     let mut free: Partitions = partitions.collect();
@@ -53,7 +53,7 @@ fn assign_homogeneous(group: &Subscriptions) -> Targets {
         let missing = quota - target.len();
         target.extend(unassigned.by_ref().take(missing));
     }
-    // The remaining partitions go to the members that may have one more.
+    // The remaining partitions go to members that are exactly at the quota, one each.
     for target in targets.values_mut().filter(|target| target.len() == quota) {
         target.extend(unassigned.next());
     }
@@ -64,7 +64,7 @@ fn assign_homogeneous(group: &Subscriptions) -> Targets {
 fn assign_heterogeneous(group: &Subscriptions) -> Targets {
     let (mut targets, free) = keep(group);
     let subscribers = group.subscribers();
-    // Topics with many partitions for each of few subscribers come first: they leave the least choice.
+    // Assign the topics with the most partitions per subscriber first, since they leave the least choice.
     let mut topics: Vec<Uuid> = subscribers.keys().copied().collect();
     topics.sort_by_key(|topic| {
         let (partitions, members) = (group.topics[topic] as usize, subscribers[topic].len());
@@ -96,7 +96,7 @@ impl ByLoad {
     }
 }
 
-/// Moves partitions of a topic from the fullest members to the emptiest. Returns whether any was moved.
+/// Moves partitions of a topic from the most loaded members to the least loaded. Returns whether any partition moved.
 fn even_out(targets: &mut Targets, topic: Uuid, members: &[&Arc<str>]) -> bool {
     let mut by_load = ByLoad::of(targets, members);
     let mut of_topic: BTreeMap<Arc<str>, Vec<Partition>> = BTreeMap::new();

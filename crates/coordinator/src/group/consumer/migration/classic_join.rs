@@ -1,5 +1,5 @@
-//! JoinGroup to a consumer group, by a member of the classic protocol. The answer comes at once, with an epoch as the
-//! generation, no leader and no other members. The member learns its partitions by SyncGroup.
+//! Handles a classic JoinGroup to a consumer group. The response is immediate: it has the member epoch as its
+//! generation, no leader and no member list. The member gets its partitions through SyncGroup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,10 +29,10 @@ const STALE_ASSIGNMENT: &str = "the group has become a classic one before it had
 #[derive(Clone, Debug, Eq, PartialEq)]
 enum JoinError {
     GroupFull,
-    /// The protocols do not fit, or the policy keeps members of the classic protocol away.
+    /// The protocols do not match, or the migration policy forbids classic members.
     InconsistentProtocol,
     Member(MemberError),
-    /// The client is to join again with this id (KIP-394).
+    /// The client must rejoin with this member id (KIP-394).
     MemberIdRequired(Arc<str>),
 }
 
@@ -50,14 +50,14 @@ impl JoinError {
 
 struct JoiningMember {
     member_id: Arc<str>,
-    /// The member that has the same instance id.
+    /// The id of the existing member with the same instance id.
     known: Option<Arc<str>>,
-    /// The request names no member id: `known`, if there is one, is of a process that is gone.
+    /// Whether the request has no member id, so that `known`, if set, belongs to the member's previous process.
     is_restarted: bool,
 }
 
 impl<T> Groups<T> {
-    /// Answers a join to a group that has members.
+    /// Handles a JoinGroup to a consumer group that has members.
     pub fn join_consumer_group(
         &mut self,
         caller: &Caller,
@@ -103,7 +103,7 @@ impl<T> Groups<T> {
         if !ends {
             draft.renew_target(&config, &self.image, now);
         }
-        // A classic group that begins without a target for everybody has to rebalance at once.
+        // A group that is downgraded while its target assignment is outdated must rebalance at once.
         let is_behind = ends && draft.assignment_epoch < draft.epoch;
         if !is_behind {
             draft.reconcile(&member_id, Some(&subscription.owned), changed.member, &self.image);
@@ -142,7 +142,7 @@ impl<T> Groups<T> {
 }
 
 impl ConsumerGroup {
-    /// Checks a join, in Kafka's order.
+    /// Validates a JoinGroup, with the checks in Kafka's order.
     fn joining(
         &self,
         request: &JoinGroupRequest,
@@ -172,7 +172,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether one of `protocols` is known to all members of the classic protocol. The sender may be one of them.
+    /// Whether all classic members, possibly including the sender, support one of `protocols`.
     fn supports_classic(&self, protocol_type: &str, protocols: &[JoinGroupRequestProtocol]) -> bool {
         let known_to_all = |name: &str| {
             let mut classic = self.members.values().filter_map(|member| member.classic());
@@ -182,7 +182,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The metadata of a classic member, which can neither name an assignor nor subscribe by pattern.
+/// Builds the metadata of a classic member, which has neither a server-side assignor nor a subscription regex.
 fn metadata(
     before: Option<&ConsumerGroupMemberMetadataValue>,
     caller: &Caller,

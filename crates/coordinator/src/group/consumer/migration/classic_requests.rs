@@ -1,5 +1,5 @@
-//! Heartbeat, SyncGroup and LeaveGroup to a consumer group, by members of the classic protocol. A new target is a
-//! rebalance for them: each joins again, for itself, and learns by SyncGroup what it has.
+//! Handles classic Heartbeat, SyncGroup and LeaveGroup requests to a consumer group. A classic member sees a new target
+//! assignment as a rebalance: it rejoins on its own, and gets its partitions through SyncGroup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::group::{GroupResponse, Groups, Timer};
 use crate::planted_bugs::{Mutant, has};
 
 impl<T> Groups<T> {
-    /// None if there is no consumer group of this name.
+    /// Handles a classic Heartbeat. Returns `None` if there is no consumer group with this id.
     pub fn classic_heartbeat(&mut self, request: &HeartbeatRequest, now: Now) -> Option<Result<(), HeartbeatError>> {
         let group = self.consumers.get(request.group_id.as_str())?;
         let found = group.classic_member(&request.member_id, request.group_instance_id.as_deref());
@@ -42,7 +42,7 @@ impl<T> Groups<T> {
         Some(Err(HeartbeatError::RebalanceInProgress))
     }
 
-    /// Answers a sync to a consumer group that exists.
+    /// Handles a SyncGroup to an existing consumer group.
     pub fn sync_consumer_group(&mut self, request: &SyncGroupRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let answer = self
             .classic_sync(request, now)
@@ -64,7 +64,7 @@ impl<T> Groups<T> {
             return Err(SyncError::InconsistentProtocol);
         }
         let group_id: Arc<str> = Arc::from(request.group_id.as_str());
-        // A member that has to give up partitions has joined already. It is called again once it has done so.
+        // A member that must revoke partitions has already rejoined, and rebalances again after the revocation.
         if group.assignment_epoch > member.current.epoch && member.current.state != MemberState::Unrevoked {
             let timer = Timer::ConsumerJoin(group_id, member_id.clone());
             self.timers.set_if_absent(timer, now.at + member.rebalance_timeout());
@@ -86,8 +86,8 @@ impl<T> Groups<T> {
         })
     }
 
-    /// Removes members, whatever protocol they speak: an administrator may send anybody away. None if there is no such
-    /// group.
+    /// Handles LeaveGroup for members of either protocol, since an administrator may remove any member. Returns `None`
+    /// if there is no such consumer group.
     pub fn classic_leave(
         &mut self,
         group_id: &str,
@@ -102,7 +102,7 @@ impl<T> Groups<T> {
         Some(members.iter().zip(found).map(|(member, found)| left(member, found.map(|_| ()))).collect())
     }
 
-    /// A member did not join, or did not sync, for as long as a rebalance may take.
+    /// Removes a classic member that did not send JoinGroup or SyncGroup within the rebalance timeout.
     pub fn consumer_rebalance_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
         tracing::info!(group_id, %member_id, "a member of the classic protocol did not follow a rebalance, and is removed");
         self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
@@ -118,13 +118,13 @@ impl ConsumerGroup {
         found.map(|(id, member)| (id, &**member))
     }
 
-    /// Finds a member that speaks the classic protocol, which does not know the others.
+    /// Finds a member that uses the classic protocol. Members that use the consumer protocol count as unknown.
     fn classic_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(&Arc<str>, &Member), MemberError> {
         let found = self.member_of(member_id, instance_id)?;
         if found.1.classic().is_some() { Ok(found) } else { Err(MemberError::UnknownMemberId) }
     }
 
-    /// A static member may be named by its instance id alone.
+    /// Resolves a member of a LeaveGroup request. A static member may be identified by its instance id alone.
     fn named(&self, member: &MemberIdentity) -> Result<Arc<str>, MemberError> {
         match member.group_instance_id.as_deref() {
             Some(instance_id) if member.member_id.is_empty() => {
@@ -134,7 +134,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether the member must join again: for a new target, for partitions to give up, or for some that are free now.
+    /// Whether a classic member must rejoin: for a new assignment epoch, or to revoke or get partitions.
     fn must_rejoin(&self, member_id: &str, member: &Member) -> bool {
         let current = &member.current;
         let waits = || {

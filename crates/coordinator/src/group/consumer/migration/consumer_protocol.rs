@@ -1,5 +1,4 @@
-//! Reads the subscriptions and writes the assignments that members of the classic protocol exchange through the
-//! coordinator, which assigns for them here. Kafka's `ConsumerProtocol`.
+//! Decodes subscriptions and encodes assignments for classic members, like Kafka's `ConsumerProtocol`.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +15,7 @@ use crate::group::consumer::member::{Partitions, by_topic};
 
 pub(super) struct Subscription {
     pub topics: Vec<String>,
-    /// The member's partitions, without those of deleted topics. Old clients do not tell, and give up everything before
-    /// they join again.
+    /// The member's owned partitions of existing topics. Old clients revoke everything first, and report none.
     pub owned: Partitions,
     pub rack_id: Option<String>,
 }
@@ -36,7 +34,7 @@ impl Subscription {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum UnreadableAssignment {
-    /// The clients' own assignor has added data that the coordinator could not keep.
+    /// A client-side assignor has added user data, which the coordinator could not preserve.
     HasUserData,
     Malformed,
 }

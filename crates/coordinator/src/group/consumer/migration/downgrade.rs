@@ -1,5 +1,5 @@
-//! Turns a consumer group back into a classic one once nobody is left who speaks the consumer protocol. The members
-//! keep their targets as assignments, and mostly begin with a rebalance.
+//! Downgrades a consumer group to a classic group once no member uses the consumer protocol. The members' target
+//! assignments become their classic assignments, and usually a rebalance follows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::{GroupConfig, Groups};
 
 impl ConsumerGroup {
-    /// Whether the group is to become a classic one when `leaving` are gone.
+    /// Whether the group must be downgraded to a classic group once the `leaving` members are removed.
     pub fn downgrades_without(&self, leaving: &BTreeSet<Arc<str>>, config: &GroupConfig) -> bool {
         let mut staying =
             self.members.iter().filter(|(id, _)| !leaving.contains(*id)).map(|(_, member)| member).peekable();
@@ -25,7 +25,7 @@ impl ConsumerGroup {
             && self.members.len() - leaving.len() <= config.members_max
     }
 
-    /// Whether the group is to become a classic one when a member of the classic protocol takes the place of `replaced`.
+    /// Whether the group must be downgraded when a classic member replaces the static member `replaced`.
     pub fn downgrades_on_replacing(&self, replaced: &Arc<str>, config: &GroupConfig) -> bool {
         let speaks_classic = |(id, member): (&Arc<str>, &Arc<Member>)| member.classic().is_some() != (id == replaced);
         self.members.iter().all(speaks_classic)
@@ -33,8 +33,7 @@ impl ConsumerGroup {
             && self.members.len() <= config.members_max
     }
 
-    /// The classic group that takes this group's place. Each member's target is its assignment. All who stay speak the
-    /// classic protocol.
+    /// Builds the classic group that replaces this one, giving each remaining member its target assignment.
     fn to_classic<T>(
         &self,
         group_id: &str,
@@ -55,8 +54,7 @@ impl ConsumerGroup {
 }
 
 impl GroupDraft<'_> {
-    /// Ends the group, and writes the classic one that takes its place. `generation` is the epoch that the group had
-    /// before this step.
+    /// Deletes the consumer group, and writes a classic group instead. `generation` is the previous group epoch.
     pub fn downgrade<T>(
         mut self,
         leaving: &BTreeSet<Arc<str>>,
@@ -76,8 +74,7 @@ impl GroupDraft<'_> {
 }
 
 impl<T> Groups<T> {
-    /// Begins the members' sessions of the classic protocol. The group stands in `downgraded` until its record is
-    /// applied.
+    /// Starts the classic session timers of a downgraded group, and keeps the group until its record is applied.
     pub(in crate::group::consumer) fn continue_as_classic(
         &mut self,
         mut classic: ClassicGroup<T>,

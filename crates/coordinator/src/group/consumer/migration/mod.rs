@@ -1,6 +1,6 @@
-//! Changes a running group from the classic protocol to the consumer protocol and back, member by member. As soon as
-//! one member speaks the consumer protocol, the coordinator assigns for all, and tells the others by the classic
-//! protocol. When no member speaks it any more, the members assign for themselves again.
+//! Online migration of a group between the classic and the consumer protocol, member by member. As soon as one member
+//! uses the consumer protocol, the coordinator assigns for all members and translates for the classic ones. When none
+//! uses it any more, the members compute the assignment again.
 
 mod classic_join;
 mod classic_requests;
@@ -15,19 +15,19 @@ use protocol::consumer_group_member_metadata_value::ClassicMemberMetadata;
 use super::member::Member;
 use crate::group::classic::millis;
 
-/// `group.consumer.migration.policy`: which way a group with members may go. One without members may always go both ways.
+/// `group.consumer.migration.policy`: how a non-empty group may migrate. An empty group may always be converted.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum MigrationPolicy {
     #[default]
     Bidirectional,
-    /// No member of the classic protocol may join a consumer group either.
+    /// Forbids migration in both directions. Classic members may not join a consumer group either.
     Disabled,
     Downgrade,
     Upgrade,
 }
 
 impl MigrationPolicy {
-    /// Finds a policy by its name in upper or lower case, as Kafka does.
+    /// Finds a policy by its name, ignoring case as Kafka does.
     pub fn by_name(name: &str) -> Option<MigrationPolicy> {
         let all = [
             ("bidirectional", MigrationPolicy::Bidirectional),
@@ -48,12 +48,12 @@ impl MigrationPolicy {
 }
 
 impl Member {
-    /// The member's metadata of the classic protocol, if the member speaks it.
+    /// The member's classic protocol metadata, if it uses that protocol.
     pub fn classic(&self) -> Option<&ClassicMemberMetadata> {
         self.metadata.classic_member_metadata.as_ref()
     }
 
-    /// The session timeout. A member of the classic protocol chooses its own.
+    /// The member's session timeout. A classic member sets its own; all others use `default`.
     pub fn session_timeout(&self, default: Duration) -> Duration {
         self.classic().map_or(default, |classic| millis(classic.session_timeout_ms))
     }

@@ -1,5 +1,5 @@
-//! Turns a running classic group into a consumer group when the first member speaks the consumer protocol. The others
-//! keep what they have, and are called to join again once there is a target for them.
+//! Upgrades a non-empty classic group to a consumer group when the first member joins with the consumer protocol. The
+//! classic members keep their assignments, and rejoin once there is a new target assignment.
 
 use machine::Step;
 use metadata::Image;
@@ -18,7 +18,7 @@ use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::modern::{HeartbeatError, MemberState, hash_topics};
 use crate::planted_bugs::{Mutant, has};
 
-// Why a classic group stays one. The error code is always the same, so only the text tells.
+// The reasons for refusing an upgrade. All have the same error code, so only the message distinguishes them.
 const BY_POLICY: &str = "online upgrade is disabled";
 const NOT_CONSUMERS: &str = "the group does not use the consumer embedded protocol";
 const TOO_LARGE: &str = "the group size exceeds the consumer group maximum size";
@@ -27,8 +27,7 @@ const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please 
      default assignor before re-attempting the upgrade";
 
 impl GroupDraft<'_> {
-    /// Makes the group out of a classic one with members. The caller must write that group's tombstone in the same
-    /// step.
+    /// Builds the consumer group from a classic one. The caller must write that group's tombstone in the same batch.
     pub fn upgrade<T>(
         &mut self,
         classic: &mut ClassicGroup<T>,
@@ -45,7 +44,7 @@ impl GroupDraft<'_> {
         if let Some(why) = stays {
             return Err(HeartbeatError::UpgradeRefused(why));
         }
-        // As in Kafka the members join again even if the group turns out to be unreadable. That does no harm.
+        // As in Kafka, pending requests fail even if the upgrade then fails to decode the members. They simply rejoin.
         let waiting = classic.take_waiting(ErrorCode::RebalanceInProgress);
         waiting.into_iter().for_each(|(handle, answer)| step.respond(handle, answer));
         let classic = &*classic;
@@ -60,7 +59,7 @@ impl GroupDraft<'_> {
         for (member_id, (_, assigned)) in &read {
             self.write_target(member_id, assigned);
         }
-        self.write_target_epoch(0); // The next target need not wait.
+        self.write_target_epoch(0); // The next assignment need not wait for the assignment interval.
         for (member_id, (_, assigned)) in &read {
             let epoch = classic.generation;
             let assigned = assigned.iter().map(|partition: &(Uuid, i32)| (*partition, epoch)).collect();
@@ -79,8 +78,7 @@ fn read<T>(
     member: &ClassicMember<T>,
     image: &Image,
 ) -> Result<(ConsumerGroupMemberMetadataValue, Partitions), &'static str> {
-    // A member that has joined since the protocol was chosen need not support it, and in the first rebalance there is
-    // none yet.
+    // A new member may not support the selected protocol, and none is selected during the first rebalance.
     let chosen = classic.protocol_name.as_deref().filter(|name| member.supports(name));
     let protocol = chosen.or_else(|| member.protocols.first().map(|protocol| protocol.name.as_str()));
     let subscription = protocol.and_then(|protocol| Subscription::read(&member.metadata(protocol), image));
@@ -114,7 +112,7 @@ fn read<T>(
     Ok((metadata, assigned))
 }
 
-/// Sorts names of topics, and keeps each once, as for all members.
+/// Sorts and deduplicates subscribed topic names, as they are stored for all members.
 pub(in crate::group::consumer) fn sorted(mut names: Vec<String>) -> Vec<String> {
     names.sort();
     names.dedup();

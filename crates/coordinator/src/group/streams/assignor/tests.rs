@@ -1,6 +1,6 @@
 use super::*;
 
-/// Members as `id/process`, and what each has; subtopologies with state have an odd name.
+/// A test group. Members are given as `id/process`, and subtopologies with an odd number are stateful.
 struct ClassicGroup {
     members: Vec<(&'static str, &'static str)>,
     subtopologies: Vec<(&'static str, i32)>,
@@ -33,7 +33,7 @@ impl ClassicGroup {
         AssignorInput { members, subtopologies, standby_replicas: self.standby_replicas }.assign()
     }
 
-    /// Gives all members their targets.
+    /// Makes the target assignment the members' current assignment.
     fn after(&mut self, targets: &Targets) {
         for (id, _) in &self.members {
             let Some(target) = targets.get(*id) else { continue };
