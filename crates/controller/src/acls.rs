@@ -274,7 +274,11 @@ mod tests {
         let request = DeleteAclsRequest { filters: vec![of_a, filter], ..Default::default() };
         let response = world.execute(delete(&world.state, &request));
         let counts: Vec<usize> = response.filter_results.iter().map(|result| result.matching_acls.len()).collect();
-        assert_eq!((counts, world.written.len()), (vec![1, 2], 2), "each filter is told, and each entry is gone once");
+        assert_eq!(
+            (counts, world.written.len()),
+            (vec![1, 2], 2),
+            "each filter has its matches, and each ACL is removed once"
+        );
         assert!(world.state.image.acls.is_empty());
         world.check_read_back();
     }

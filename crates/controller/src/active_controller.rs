@@ -178,7 +178,7 @@ impl ActiveController {
 
     fn propose(&mut self, draft: ImageDraft) -> Result<(), DecisionError> {
         let mistake = |error: &dyn std::fmt::Display| {
-            tracing::error!(%error, "a decision of the controller contradicts itself, and is not written");
+            tracing::error!(%error, "the controller produced invalid records, and does not write them");
             DecisionError::Code(ErrorCode::UnknownServerError)
         };
         let (records, image) = draft.finish().map_err(|error| mistake(&error))?;
@@ -205,7 +205,7 @@ impl ActiveController {
             false => {
                 let mut beginning = ImageDraft::of(&self.state.image);
                 records.into_iter().take(written).for_each(|record| beginning.push(record));
-                beginning.finish().expect("all records together have fitted").1
+                beginning.finish().expect("a prefix of valid records is valid").1
             }
         };
         if written > 0 {

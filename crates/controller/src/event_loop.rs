@@ -84,7 +84,7 @@ impl Controller {
         self.active.take().into_iter().for_each(ActiveController::end);
         match outcome {
             ExitReason::Closed => self.log.close().await,
-            ExitReason::Failed(error) => tracing::error!(%error, "the metadata cannot be followed any further"),
+            ExitReason::Failed(error) => tracing::error!(%error, "the metadata log cannot be replayed any further"),
             ExitReason::LogEnded => tracing::error!("the metadata log has ended: this node can serve no longer"),
         }
     }

@@ -93,7 +93,7 @@ impl MetadataLoader {
         match self.loader.replay(record) {
             Err(error) if self.stops_on_replay_error => Err(LoadError::DoesNotFit(error)),
             Err(error) => {
-                tracing::error!(%error, offset = offset.value(), "a metadata record does not fit; this broker goes on without it");
+                tracing::error!(%error, offset = offset.value(), "a metadata record cannot be replayed; this broker skips it");
                 Ok(())
             }
             Ok(()) => Ok(()),

@@ -80,7 +80,7 @@ impl PeriodicTasks {
     /// Extends the broker sessions if the controller was stalled, and so could not receive heartbeats.
     pub fn compensate_stall(&self, sessions: &BrokerSessions, late: Duration, now: Instant) {
         if late > sessions.max / 4 {
-            tracing::warn!(late_ms = late.as_millis() as u64, "this controller did not run for a while");
+            tracing::warn!(late_ms = late.as_millis() as u64, "this controller was stalled; extending broker sessions");
             sessions.extend_all(late, now);
         }
     }

@@ -45,7 +45,7 @@ fn a_topic_is_made_served_deleted_and_stays_so_after_a_restart() {
         let created = handle.create_topics(create("flights", 3)).await.topics.remove(0);
         assert_eq!(created.error_code, 0, "{:?}", created.error_message);
         let image = handle.image();
-        let topic = image.topics.by_name("flights").expect("the answer comes after the image");
+        let topic = image.topics.by_name("flights").expect("the image is published before the response");
         assert_eq!(topic.id.0, created.topic_id.0);
         assert_eq!(topic.partitions.len(), 3);
         let partition = topic.partitions.find(2).unwrap();
@@ -73,7 +73,7 @@ fn a_topic_is_made_served_deleted_and_stays_so_after_a_restart() {
         let partition = image.topics.by_name("flights").unwrap().partitions.find(0).unwrap().clone();
         assert_eq!(partition.leader_epoch.value(), 2, "each start begins two leader epochs");
         let updates = updates.lock().unwrap();
-        assert_eq!(updates[0].delta.partitions.len(), 3, "the first update tells of everything");
+        assert_eq!(updates[0].delta.partitions.len(), 3, "the first update has all partitions");
         assert_eq!(updates.last().unwrap().delta.partitions.len(), 3, "the second of the new leader epochs");
     });
 }
@@ -189,7 +189,7 @@ fn a_response_that_depends_on_uncommitted_records_waits_for_them() {
             let second = async {
                 let response = handle.create_topics(create("flights", 1)).await.topics.remove(0);
                 assert_eq!(response.error_code, ErrorCode::TopicAlreadyExists.code());
-                assert!(handle.image().topics.by_name("flights").is_some(), "it was told of, so it is there");
+                assert!(handle.image().topics.by_name("flights").is_some(), "a reported topic is in the image");
             };
             tokio::join!(first, second);
         });
@@ -210,7 +210,7 @@ fn a_disk_that_fails_ends_the_controller_and_nobody_waits_for_ever() {
         assert_eq!(response.topics[0].error_code, ErrorCode::NotController.code());
         handle.ended().await;
         assert_eq!(support::allocate(&handle).await.error_code, ErrorCode::NotController.code());
-        assert!(handle.image().topics.by_name("flights").is_none(), "what nobody can know is not published");
+        assert!(handle.image().topics.by_name("flights").is_none(), "uncommitted records are not published");
     });
 }
 
@@ -242,13 +242,17 @@ fn a_new_controller_lets_a_restarted_broker_take_the_place_of_its_old_process() 
         let (its_own, another) = (support::directory(broker), Uuid([77; 16]));
         let (_, epoch) = register(1, its_own).await;
         assert!(!support::heartbeat(&handle, broker, epoch).await.is_fenced);
-        assert_eq!(register(2, its_own).await.0, ErrorCode::DuplicateBrokerRegistration, "it was heard of just now");
+        assert_eq!(register(2, its_own).await.0, ErrorCode::DuplicateBrokerRegistration, "its session is still live");
 
         quorum.elect(NODE, Uncommitted::Lost);
-        assert_eq!(register(2, another).await.0, ErrorCode::DuplicateBrokerRegistration, "another machine has the id");
+        assert_eq!(register(2, another).await.0, ErrorCode::DuplicateBrokerRegistration, "another host has the id");
         let (error, epoch) = register(2, its_own).await;
-        assert_eq!(error, ErrorCode::None, "who has the directories has their locks");
+        assert_eq!(error, ErrorCode::None, "the same directories prove a restart");
         assert!(!support::heartbeat(&handle, broker, epoch).await.is_fenced);
-        assert_eq!(register(3, its_own).await.0, ErrorCode::DuplicateBrokerRegistration, "the new process is heard of");
+        assert_eq!(
+            register(3, its_own).await.0,
+            ErrorCode::DuplicateBrokerRegistration,
+            "the new process has a session"
+        );
     });
 }

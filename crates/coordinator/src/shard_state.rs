@@ -15,7 +15,7 @@ impl<L, M: StateMachine> ShardState<L, M> {
     pub fn loading(&mut self) -> &mut L {
         match self {
             ShardState::Loading(loading) => loading,
-            ShardState::Active(_) | ShardState::Unloaded => panic!("a record replayed into a partition that is loaded"),
+            ShardState::Active(_) | ShardState::Unloaded => panic!("a record was replayed after the load had ended"),
         }
     }
 
@@ -23,7 +23,7 @@ impl<L, M: StateMachine> ShardState<L, M> {
     pub fn end_loading(&mut self) -> L {
         match std::mem::replace(self, ShardState::Unloaded) {
             ShardState::Loading(loading) => loading,
-            ShardState::Active(_) | ShardState::Unloaded => panic!("a partition loaded twice"),
+            ShardState::Active(_) | ShardState::Unloaded => panic!("the partition was loaded twice"),
         }
     }
 

@@ -117,9 +117,14 @@ impl Scenario {
         for _ in 0..EVENTS_PER_SCENARIO {
             self.event(counts);
             let waiting = self.waiting.len();
-            assert_eq!(self.world.shard.pending_requests(), waiting, "life {}: tickets are lost or made up", self.seed);
+            assert_eq!(
+                self.world.shard.pending_requests(),
+                waiting,
+                "seed {}: the count of pending requests is wrong",
+                self.seed
+            );
             if self.world.shard.is_unloaded() {
-                assert_eq!(waiting, 0, "life {}: a loss answers everyone", self.seed);
+                assert_eq!(waiting, 0, "seed {}: unloading must complete all requests", self.seed);
                 *counts.entry("losses").or_default() += 1;
                 self.restart(counts);
             }
@@ -173,7 +178,7 @@ impl Scenario {
         let unused = TestShard::new(GroupConfig::default()).shard;
         let answers = std::mem::replace(&mut self.world.shard, unused).resign();
         self.take(answers, counts);
-        assert!(self.waiting.is_empty(), "life {}: who resigns answers everyone", self.seed);
+        assert!(self.waiting.is_empty(), "seed {}: resigning must complete all requests", self.seed);
         let answers = self.world.restart();
         assert!(answers.is_empty());
         // A generation is lost in a reload if its assignment was never written.
@@ -190,7 +195,8 @@ impl Scenario {
         }
         for (handle, answer) in answers {
             let asked = self.waiting.remove(&handle);
-            let asked = asked.unwrap_or_else(|| panic!("life {}: {handle} is answered again: {answer:?}", self.seed));
+            let asked =
+                asked.unwrap_or_else(|| panic!("seed {}: {handle} got a second response: {answer:?}", self.seed));
             let Some(client) = asked.client else {
                 if error_code(&answer) == 0 {
                     let ends = matches!(answer, GroupResponse::EndTransaction(_));
@@ -217,10 +223,10 @@ impl Scenario {
                     self.check_acknowledged(&asked);
                     let assignment = String::from_utf8(sync.assignment.to_vec()).expect("ours");
                     if let Some((generation, member_id)) = assignment.split_once('/') {
-                        assert_eq!(generation, asked.generation.to_string(), "life {}", self.seed);
+                        assert_eq!(generation, asked.generation.to_string(), "seed {}", self.seed);
                         let client = &self.clients[client];
                         // A static member inherits the assignment of its previous member id.
-                        assert!(client.instance_id.is_some() || member_id == client.member_id, "life {}", self.seed);
+                        assert!(client.instance_id.is_some() || member_id == client.member_id, "seed {}", self.seed);
                     }
                 }
                 GroupResponse::OffsetCommit(_) => {
@@ -255,21 +261,21 @@ impl Scenario {
         client.synced = false;
         client.leads = join.leader == join.member_id;
         client.members = join.members.iter().map(|member| member.member_id.clone()).collect();
-        assert!(join.members.is_empty() || client.leads, "life {}: only the leader learns who is there", self.seed);
-        assert!(!client.leads || !client.members.is_empty(), "life {}: a leader has to know the members", self.seed);
+        assert!(join.members.is_empty() || client.leads, "seed {}: only the leader learns who is there", self.seed);
+        assert!(!client.leads || !client.members.is_empty(), "seed {}: a leader has to know the members", self.seed);
         assert!(
             !client.leads || client.members.contains(&join.member_id),
-            "life {}: the leader is a member",
+            "seed {}: the leader is a member",
             self.seed
         );
         if is_of_a_former_group {
             return; // The response was computed before the group was deleted, and then deferred.
         }
         let (generation, leader) = self.generations.entry(client.group).or_insert((-1, String::new()));
-        assert!(join.generation_id >= *generation, "life {}: generation {generation}, then {join:?}", self.seed);
+        assert!(join.generation_id >= *generation, "seed {}: generation {generation}, then {join:?}", self.seed);
         let is_static = |member_id: &str| member_id.starts_with('i');
         if join.generation_id == *generation && !leader.is_empty() && !is_static(leader) {
-            assert_eq!(join.leader, *leader, "life {}: a generation has one leader", self.seed);
+            assert_eq!(join.leader, *leader, "seed {}: a generation has one leader", self.seed);
         }
         (*generation, *leader) = (join.generation_id, join.leader);
     }
@@ -291,7 +297,7 @@ impl Scenario {
     /// Asserts that the records of an acknowledged request are below the high watermark.
     fn check_acknowledged(&self, asked: &SentRequest) {
         let (high_watermark, log_end) = (self.world.high_watermark, asked.log_end);
-        assert!(high_watermark >= log_end, "life {}: acknowledged at {high_watermark}, needs {log_end}", self.seed);
+        assert!(high_watermark >= log_end, "seed {}: acknowledged at {high_watermark}, needs {log_end}", self.seed);
     }
 
     /// Asserts that OffsetFetch returns the log's last committed offset, or an error while a transaction is open.
@@ -302,10 +308,10 @@ impl Scenario {
                 let offsets = said.get(&(group.to_owned(), partition)).map(Vec::as_slice).unwrap_or_default();
                 let counting = offsets.iter().rev().find(|(producer_id, _)| producer_id.is_none());
                 let last = counting.map_or(-1, |(_, offset)| *offset);
-                assert_eq!(self.fetch(group, partition, false), (last, 0), "life {}", self.seed);
+                assert_eq!(self.fetch(group, partition, false), (last, 0), "seed {}", self.seed);
                 let is_open = offsets.iter().any(|(producer_id, _)| producer_id.is_some());
                 let stable = if is_open { (-1, ErrorCode::UnstableOffsetCommit.code()) } else { (last, 0) };
-                assert_eq!(self.fetch(group, partition, true), stable, "life {}", self.seed);
+                assert_eq!(self.fetch(group, partition, true), stable, "seed {}", self.seed);
                 *counts.entry("unstable offsets").or_default() += usize::from(is_open);
             }
         }

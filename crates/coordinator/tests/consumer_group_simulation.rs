@@ -281,7 +281,7 @@ impl Scenario {
         *counts.entry("committed").or_default() += 1;
         for (partition, offset) in owned {
             let before = self.committed.insert(partition, offset).unwrap_or(0);
-            assert!(offset >= before, "life {}: {partition:?} goes back from {before} to {offset}", self.seed);
+            assert!(offset >= before, "seed {}: {partition:?} goes back from {before} to {offset}", self.seed);
         }
     }
 
@@ -308,10 +308,10 @@ impl Scenario {
                 ..Default::default()
             };
             let request = GroupRequest::OffsetFetch { group, require_stable: true };
-            let (_, answer) = self.world.request(&caller(9), request, "fetch").pop().expect("answered at once");
+            let (_, answer) = self.world.request(&caller(9), request, "fetch").pop().expect("an immediate response");
             let found = answer.into_offset_fetch(9).topics[0].partitions[0].committed_offset;
             let committed = self.committed.get(partition).copied().unwrap_or(-1);
-            assert_eq!(found, committed, "life {}: an offset is lost", self.seed);
+            assert_eq!(found, committed, "seed {}: an offset is lost", self.seed);
             (*partition, found.max(0))
         };
         partitions.iter().map(position).collect()
@@ -323,7 +323,7 @@ impl Scenario {
         for client in self.clients.iter().filter(|client| self.clock - client.heard_at < SESSION) {
             for partition in client.owned.keys() {
                 let other = owners.insert(*partition, &client.member_id);
-                assert_eq!(other, None, "life {}: {partition:?} is also that of {}", self.seed, client.member_id);
+                assert_eq!(other, None, "seed {}: {partition:?} is also that of {}", self.seed, client.member_id);
             }
         }
     }
@@ -331,7 +331,7 @@ impl Scenario {
     fn note_kind(&mut self, counts: &mut Counts) {
         let described =
             self.world.request(&caller(1), GroupRequest::ConsumerGroupDescribe(vec!["g".to_owned()]), "kind");
-        let (_, described) = described.into_iter().next().expect("answered at once");
+        let (_, described) = described.into_iter().next().expect("an immediate response");
         let described = described.into_consumer_group_describe().remove(0);
         let is_consumer_group = described.error_code == 0;
         if is_consumer_group != self.is_consumer_group && self.is_mixed {
@@ -353,7 +353,7 @@ impl Scenario {
         }
         self.note_kind(counts);
         let speaks_consumer = self.clients.iter().any(|client| !client.speaks_classic);
-        assert_eq!(self.is_consumer_group, speaks_consumer, "life {}: the group has the wrong protocol", self.seed);
+        assert_eq!(self.is_consumer_group, speaks_consumer, "seed {}: the group has the wrong protocol", self.seed);
         let wanted = self
             .partitions
             .iter()
@@ -361,15 +361,15 @@ impl Scenario {
         let wanted: BTreeSet<Partition> =
             wanted.flat_map(|(topic, count)| (0..*count).map(|index| (topic_id(topic), index))).collect();
         let owned: BTreeSet<Partition> = self.clients.iter().flat_map(|client| client.owned.keys().copied()).collect();
-        assert_eq!(owned, wanted, "life {}: not everything has an owner: {:?}", self.seed, self.clients);
+        assert_eq!(owned, wanted, "seed {}: not everything has an owner: {:?}", self.seed, self.clients);
         for client in &self.clients {
             let subscribed = |(id, _): &Partition| client.topics.iter().any(|topic| topic_id(topic) == *id);
-            assert!(client.owned.keys().all(subscribed), "life {}: {client:?}", self.seed);
+            assert!(client.owned.keys().all(subscribed), "seed {}: {client:?}", self.seed);
         }
         if speaks_consumer && self.clients.iter().all(|client| client.topics == self.clients[0].topics) {
             let sizes: Vec<usize> = self.clients.iter().map(|client| client.owned.len()).collect();
             let (least, most) = (sizes.iter().min(), sizes.iter().max());
-            assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1), "life {}: {sizes:?}", self.seed);
+            assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1), "seed {}: {sizes:?}", self.seed);
         }
     }
 

@@ -55,7 +55,7 @@ fn after_a_storage_error_every_request_gets_not_coordinator() {
     let mut log = MemoryLog { refuse_next: Some(AppendError::Storage), ..MemoryLog::default() };
     assert!(shard.loaded(&mut log, record::Offset(0), record::Offset(0), NOW).is_empty());
     let answers = shard.request(&mut log, &caller(9), requests().remove(0), "first".to_owned(), NOW);
-    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
+    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one response");
     assert_eq!(error_code(&answer), ErrorCode::NotCoordinator.code());
     assert!(shard.is_unloaded());
     for request in requests() {
@@ -151,6 +151,6 @@ fn send(shard: &mut GroupShard<String>, request: GroupRequest) -> GroupResponse 
 fn send_at(version: i16, shard: &mut GroupShard<String>, request: GroupRequest) -> GroupResponse {
     let mut log = MemoryLog::default();
     let answers = shard.request(&mut log, &caller(version), request, "t".to_owned(), NOW);
-    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer, at once");
+    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one immediate response");
     answer
 }

@@ -145,7 +145,7 @@ fn records_of_later_kafkas_are_skipped() {
     let group = OffsetFetchRequestGroup { group_id: "grüppe".into(), topics: None, ..Default::default() };
     let fetch = GroupRequest::OffsetFetch { group, require_stable: true };
     let answers = shard.request(&mut log, &support::caller(9), fetch, "f".to_owned(), now);
-    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
+    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one response");
     assert_eq!(answer.into_offset_fetch(9).topics[0].partitions[0].committed_offset, 42);
     let described = shard.request(
         &mut log,
@@ -154,7 +154,7 @@ fn records_of_later_kafkas_are_skipped() {
         "d".to_owned(),
         now,
     );
-    let [(_, answer)] = <[_; 1]>::try_from(described).expect("one answer");
+    let [(_, answer)] = <[_; 1]>::try_from(described).expect("one response");
     let described = answer.into_describe_groups().remove(0);
     assert_eq!((described.group_state.as_str(), described.members.len()), ("Stable", 1));
 }
@@ -237,7 +237,7 @@ fn fetch(world: &mut TestShard) -> (i64, i16) {
     let group = OffsetFetchRequestGroup { group_id: "grüppe".into(), topics: Some(vec![topic]), ..Default::default() };
     let request = GroupRequest::OffsetFetch { group, require_stable: true };
     let answers = world.request(&support::caller(9), request, "f");
-    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
+    let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one response");
     let partition = &answer.into_offset_fetch(9).topics[0].partitions[0];
     (partition.committed_offset, partition.error_code)
 }

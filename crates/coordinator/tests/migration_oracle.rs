@@ -168,7 +168,7 @@ impl Scenario {
 
     fn peek(&mut self, request: GroupRequest) -> GroupResponse {
         let answers = self.pair.ours.request(&caller(5), request, "peek");
-        let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
+        let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one response");
         answer
     }
 

@@ -12,7 +12,7 @@ use crate::support::share_coordinator::{INTERVAL, TOPIC, TestShard, batch, done,
 #[test]
 fn a_new_leader_goes_on_where_the_last_one_has_written() {
     let mut world = TestShard::new(500);
-    assert_eq!(world.read(0), Err(ErrorCode::InvalidRequest), "nobody has said that the group is to have it");
+    assert_eq!(world.read(0), Err(ErrorCode::InvalidRequest), "the state is not initialized");
     assert_eq!(world.write((0, 0), 0, &[]), Err(ErrorCode::InvalidRequest));
     world.initialize(2, -1).unwrap();
     assert_eq!(parts(&world.read(0).unwrap()), (2, None, vec![]));

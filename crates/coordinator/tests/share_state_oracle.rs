@@ -151,7 +151,7 @@ impl Scenario {
 
     fn history(&self) -> String {
         let from = self.events.len().saturating_sub(30);
-        format!("life {}\n{}", self.seed, self.events[from..].join("\n"))
+        format!("seed {}\n{}", self.seed, self.events[from..].join("\n"))
     }
 
     fn below(&mut self, bound: usize) -> usize {
@@ -258,7 +258,7 @@ mod requests {
 
     macro_rules! result {
         ($message:ident, $version:expr, $bytes:expr) => {{
-            let answer = $message::decode($version, $bytes).expect("Kafka's answer can be read");
+            let answer = $message::decode($version, $bytes).expect("Kafka's response can be decoded");
             answer.results[0].partitions[0].clone()
         }};
     }

@@ -166,7 +166,7 @@ impl Scenario {
         }
         let before = self.described();
         assert!(self.world.restart().is_empty());
-        assert_eq!(self.described(), before, "life {}: the log does not say it all", self.seed);
+        assert_eq!(self.described(), before, "seed {}: the log does not restore the whole group", self.seed);
     }
 
     /// Describes the group without the topology, whose partition counts are not persisted.
@@ -209,7 +209,7 @@ impl Scenario {
         }
         client.says_tasks &= !said_tasks;
         client.heard_at = self.clock;
-        assert!(joins || answer.member_epoch >= client.epoch, "life {}: an epoch goes back: {answer:?}", self.seed);
+        assert!(joins || answer.member_epoch >= client.epoch, "seed {}: an epoch goes back: {answer:?}", self.seed);
         client.epoch = answer.member_epoch;
         client.take(&answer, counts);
         self.check_tasks();
@@ -283,7 +283,7 @@ impl Scenario {
         let handle = self.request_count.to_string();
         let mut answers = self.world.request(&caller(1), request, &handle);
         let (answered, answer) = answers.pop().expect("everything is committed at once");
-        assert_eq!((answered, answers.len()), (handle, 0), "life {}", self.seed);
+        assert_eq!((answered, answers.len()), (handle, 0), "seed {}", self.seed);
         answer
     }
 
@@ -293,12 +293,12 @@ impl Scenario {
         for client in self.clients.iter().filter(|client| self.clock - client.heard_at < SESSION) {
             for task in client.runs.iter().chain(&client.stopping[0]) {
                 let other = runners.insert(task, &client.member_id);
-                assert_eq!(other, None, "life {}: {task:?} runs on {} too", self.seed, client.member_id);
+                assert_eq!(other, None, "seed {}: {task:?} runs on {} too", self.seed, client.member_id);
             }
             let stopping = client.stopping.iter().flatten();
             for task in client.runs.iter().chain(&client.keeps).chain(stopping) {
                 let is_first = places.insert((client.process, task));
-                assert!(is_first, "life {}: process {} has {task:?} twice", self.seed, client.process);
+                assert!(is_first, "seed {}: process {} has {task:?} twice", self.seed, client.process);
             }
         }
     }
@@ -313,11 +313,11 @@ impl Scenario {
         }
         let tasks: BTreeSet<Task> = (0..self.partitions).map(|partition| ("0".to_owned(), partition)).collect();
         let running: BTreeSet<Task> = self.clients.iter().flat_map(|client| client.runs.clone()).collect();
-        assert_eq!(running, tasks, "life {}: {:?}", self.seed, self.clients);
+        assert_eq!(running, tasks, "seed {}: {:?}", self.seed, self.clients);
         let replicas = (self.seed % 3) as usize;
         for task in &tasks {
             let copies = self.clients.iter().filter(|client| client.keeps.contains(task)).count();
-            assert_eq!(copies, replicas, "life {}: copies of {task:?}: {:?}", self.seed, self.clients);
+            assert_eq!(copies, replicas, "seed {}: copies of {task:?}: {:?}", self.seed, self.clients);
         }
     }
 

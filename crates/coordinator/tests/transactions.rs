@@ -71,7 +71,7 @@ impl TestShard {
             if self.is_committing {
                 answers.extend(self.commit());
             }
-            let (_, answer) = answers.into_iter().find(|(to, _)| *to == handle).expect("it is answered");
+            let (_, answer) = answers.into_iter().find(|(to, _)| *to == handle).expect("a response");
             if answer != TransactionResponse::NeedsProducerId {
                 return answer;
             }
@@ -289,12 +289,12 @@ fn the_last_epoch_gives_way_to_another_producer_id_also_across_a_move() {
     world.add(who, P0).unwrap();
     let next = world.end(who, true).unwrap();
     assert_eq!((next.0 != who.0, next.1), (true, 0));
-    assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions), "it goes on with the answer at once");
+    assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions), "the transaction is not complete yet");
     assert_eq!(world.init(Some(next)), Err(ErrorCode::ConcurrentTransactions));
     world.fail_over();
     let markers = world.complete();
     assert_eq!(pair(markers[0].producer), (who.0, i16::MAX));
-    assert_eq!(world.end(who, true), Ok(next), "a repetition has the same answer");
+    assert_eq!(world.end(who, true), Ok(next), "a retry gets the same response");
     world.add(next, P0).unwrap();
     assert_eq!(world.end(who, true), Err(ErrorCode::InvalidProducerIdMapping));
 

@@ -63,7 +63,7 @@ fn every_planted_bug_changes_a_transcript() {
         is_told
     };
     let untold: Vec<Mutant> = Mutant::OF_CONSUMER_GROUPS.into_iter().filter(|mutant| !is_told(mutant)).collect();
-    assert!(untold.is_empty(), "no story depends on these rules: {untold:?}");
+    assert!(untold.is_empty(), "no transcript detects these bugs: {untold:?}");
 }
 
 /// Runs the commands of a transcript, and returns it with the actual output.
@@ -257,7 +257,7 @@ impl Transcript {
             let _ = writeln!(outcome, "{}", formatting::record(&record));
         }
         for (handle, answer) in answers {
-            assert!(!self.answered.contains(&handle), "{handle} was answered before");
+            assert!(!self.answered.contains(&handle), "{handle} got a second response");
             let _ = writeln!(outcome, "{}", formatting::response(&handle, &answer));
             self.answered.push(handle);
         }

@@ -104,7 +104,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         now: Now,
         decide: impl FnOnce(&mut M, &mut Step<M>),
     ) -> Responses<M> {
-        assert!(!self.unloaded, "a lost machine decides nothing; load it anew");
+        assert!(!self.unloaded, "an unloaded state machine cannot run operations");
         let mut step = Step::new();
         decide(&mut self.machine, &mut step);
         let mut responses = Vec::new();
@@ -149,7 +149,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
             self.deferred.drain(..).map(|deferred| (deferred.handle, deferred.response)).collect();
         responses.extend(self.machine.drain());
         let responses = self.count_completed(failed::<M>(responses, WriteFailure::Unloaded));
-        assert_eq!(self.pending_requests, 0, "a machine drains all of its tickets");
+        assert_eq!(self.pending_requests, 0, "a state machine must drain all pending requests");
         responses
     }
 
@@ -191,13 +191,13 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         }
         let mut after = Step::new();
         self.machine.append_failed(&step.records, failure, now, &mut after);
-        assert!(after.records.is_empty(), "a machine writes nothing after a refusal");
+        assert!(after.records.is_empty(), "a state machine must not write after a failed append");
         self.defer(after.once_committed, now, responses);
     }
 
     fn count_completed(&mut self, responses: Responses<M>) -> Responses<M> {
         let count_completed = self.pending_requests.checked_sub(responses.len());
-        self.pending_requests = count_completed.expect("no more answers than tickets came in");
+        self.pending_requests = count_completed.expect("there are no more responses than requests");
         responses
     }
 }

@@ -136,7 +136,7 @@ fn pending_requests_are_limited_whether_they_wait_for_the_log_or_for_others() {
     let full =
         fixture.runtime.request(&mut fixture.log, fixture.now, "b", |sum, handle, step| sum.add(1, handle, step));
     assert!(matches!(full, Err(TooManyRequests("b"))));
-    assert_eq!(fixture.log.numbers, [1], "who is refused has written nothing");
+    assert_eq!(fixture.log.numbers, [1], "a rejected request writes nothing");
     assert_eq!(fixture.runtime.committed(Offset(1)), [("a", Outcome(Ok(1)))]);
     assert_eq!(fixture.add(1, "b"), []);
 }
@@ -167,7 +167,7 @@ fn a_rejected_batch_changes_nothing_and_the_state_machine_stays_loaded() {
         assert_eq!(
             fixture.add(3, "a"),
             [("a", Outcome(Err(failure))), ("w", Outcome(Ok(-1)))],
-            "the machine says what follows"
+            "the state machine completes the waiting request"
         );
         assert!(!fixture.runtime.is_unloaded());
     }

@@ -109,7 +109,7 @@ impl LeaderElector<'_> {
     }
 
     fn one(&mut self, id: PartitionId) -> Result<(), ApiError> {
-        let partition = self.draft.image().topics.partition(id).expect("whoever asks has seen it");
+        let partition = self.draft.image().topics.partition(id).expect("the caller has found it");
         let has_leader = match self.election {
             Election::Preferred => partition.leader.is_some() && partition.leader == partition.preferred_leader(),
             _ => partition.leader.is_some(),

@@ -28,18 +28,26 @@ fn check_one(state: &ControllerState, id: PartitionId, partition: &Partition, be
     for list in lists {
         assert!(are_unlike(list) && all(list, &|broker| partition.replicas.contains(broker)), "{}", context());
     }
-    assert!(all(&partition.isr, &|broker| !partition.elr.contains(broker)), "in sync and eligible: {}", context());
+    assert!(all(&partition.isr, &|broker| !partition.elr.contains(broker)), "in both ISR and ELR: {}", context());
     assert_eq!(partition.directories.len(), partition.replicas.len(), "{}", context());
     // Without ELR, the ISR keeps its last member even if that broker is not active.
     let is_last = partition.isr.len() == 1 && partition.leader.is_none();
-    assert!(is_last || all(&partition.isr, &|broker| image.brokers.is_active(*broker)), "not there: {}", context());
+    assert!(
+        is_last || all(&partition.isr, &|broker| image.brokers.is_active(*broker)),
+        "inactive ISR member: {}",
+        context()
+    );
     match partition.leader {
         Some(leader) => {
             assert!(partition.isr.contains(&leader) && can_lead(image, partition, leader), "leads: {}", context());
         }
         None => {
             let complete = if partition.isr.is_empty() { &partition.elr } else { &partition.isr };
-            assert!(all(complete, &|broker| !can_lead(image, partition, *broker)), "nobody leads: {}", context());
+            assert!(
+                all(complete, &|broker| !can_lead(image, partition, *broker)),
+                "no leader despite a candidate: {}",
+                context()
+            );
         }
     }
     let Some(before) = before.filter(|before| *before != partition) else { return };
@@ -48,5 +56,10 @@ fn check_one(state: &ControllerState, id: PartitionId, partition: &Partition, be
     assert!(partition.leader == before.leader || partition.leader_epoch > before.leader_epoch, "{}", context());
     let min_isr = state.topic_rules(id.0).expect("it is there").min_isr.min(partition.replicas.len());
     let is_enough = state.is_elr_enabled() && partition.isr.len() >= min_isr;
-    assert!(!is_enough || partition.elr.is_empty(), "{} of {min_isr} are in sync: {}", partition.isr.len(), context());
+    assert!(
+        !is_enough || partition.elr.is_empty(),
+        "{} of {min_isr} are in the ISR: {}",
+        partition.isr.len(),
+        context()
+    );
 }

@@ -98,7 +98,7 @@ impl Kafka {
     }
 
     fn send(&mut self, bytes: &[u8]) {
-        self.requests.write_all(bytes).expect("Java reads its questions");
+        self.requests.write_all(bytes).expect("Java reads its requests");
     }
 
     fn send_sized(&mut self, bytes: &[u8]) {
@@ -118,7 +118,7 @@ impl Kafka {
         self.send(&self.next_offset.value().to_be_bytes());
         self.send(&(records.len() as u32).to_be_bytes());
         records.iter().for_each(|record| self.send_sized(record));
-        self.requests.flush().expect("Java reads its questions");
+        self.requests.flush().expect("Java reads its requests");
         let fault = text(&mut self.responses);
         let read = || records.iter().map(|value| MetadataRecord::decode(value)).collect::<Vec<_>>();
         assert!(fault.is_empty(), "Kafka cannot replay this: {fault}: {:#?}", read());
@@ -147,7 +147,7 @@ impl Kafka {
     }
 
     fn read_decision(&mut self) {
-        self.requests.flush().expect("Java reads its questions");
+        self.requests.flush().expect("Java reads its requests");
         let code = number(&mut self.responses) as u32 as i32 as i16;
         let response = sized(&mut self.responses);
         let count = number(&mut self.responses);
@@ -159,7 +159,7 @@ impl Kafka {
     /// Compares our result with Kafka's result for the same request.
     pub fn compare<Q: Request>(&mut self, ours: OurDecision<'_, Q>) {
         let OurDecision { request, response, code, before, after } = ours;
-        let decided = self.decided.take().expect("it was asked");
+        let decided = self.decided.take().expect("the request was sent");
         let named = |code: i16| ErrorCode::from_code(code).map_or("?", ErrorCode::name);
         if decided.code == ErrorCode::UnknownServerError.code() {
             // Kafka 4.4 leaves a deleted topic in its directory index if no replica was in the ISR, and throws when
@@ -185,7 +185,7 @@ impl Kafka {
     }
 
     pub fn compare_task(&mut self, name: &str, before: &Image, after: &ControllerState) {
-        let decided = self.decided.take().expect("it was asked");
+        let decided = self.decided.take().expect("the request was sent");
         if self.has_failed {
             return;
         }
@@ -197,7 +197,7 @@ impl Kafka {
     /// Asserts that Kafka has the same image of the whole log.
     pub fn compare_image(&mut self, image: &Image) {
         self.send(b"I");
-        self.requests.flush().expect("Java reads its questions");
+        self.requests.flush().expect("Java reads its requests");
         let count = number(&mut self.responses);
         let theirs: Vec<Bytes> = (0..count).map(|_| sized(&mut self.responses).into()).collect();
         let is_elr_enabled = image.features.level(ELIGIBLE_LEADER_REPLICAS).is_some();
@@ -242,13 +242,13 @@ fn shown(mut record: MetadataRecord, is_elr_enabled: bool) -> String {
 
 fn number(responses: &mut impl Read) -> usize {
     let mut number = [0; 4];
-    responses.read_exact(&mut number).expect("an answer from Java (its stderr is above)");
+    responses.read_exact(&mut number).expect("a response from Java (its stderr is above)");
     u32::from_be_bytes(number) as usize
 }
 
 fn sized(responses: &mut impl Read) -> Vec<u8> {
     let mut bytes = vec![0; number(responses)];
-    responses.read_exact(&mut bytes).expect("an answer from Java (its stderr is above)");
+    responses.read_exact(&mut bytes).expect("a response from Java (its stderr is above)");
     bytes
 }
 

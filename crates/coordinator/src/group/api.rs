@@ -287,6 +287,6 @@ impl GroupResponse {
     }
 
     fn mismatch(self) -> ! {
-        panic!("a ticket got the answer to another request: {self:?}")
+        panic!("the response is of another API than the request: {self:?}")
     }
 }

@@ -111,7 +111,7 @@ impl GroupRecord {
                 key(OFFSET_COMMIT, &OffsetCommitKey { group, topic, partition: *partition, ..Default::default() })
             }
             GroupRecord::Share { group_id, change } => change.key(group_id),
-            GroupRecord::TransactionEnd { .. } => panic!("an end marker has no key of a group: {self:?}"),
+            GroupRecord::TransactionEnd { .. } => panic!("a transaction marker has no group key: {self:?}"),
         }
     }
 
@@ -123,10 +123,10 @@ impl GroupRecord {
             GroupRecord::GroupMetadata { value, .. } => encode_with_version(value.as_ref()?, GROUP_METADATA_VERSION),
             GroupRecord::OffsetCommit { value, .. } => encode_offset(value.as_ref()?),
             GroupRecord::Share { change, .. } => change.value()?,
-            GroupRecord::TransactionEnd { .. } => panic!("an end marker has no value of a group: {self:?}"),
+            GroupRecord::TransactionEnd { .. } => panic!("a transaction marker has no group value: {self:?}"),
             GroupRecord::TransactionalOffsetCommit { value, .. } => encode_offset(value),
         };
-        Some(encoded.expect("every field came in a frame, so it fits in a record"))
+        Some(encoded.expect("every field came in a request, so it fits in a record"))
     }
 
     /// Decodes a record that this broker or Kafka has written.
@@ -190,7 +190,7 @@ fn encode_offset(value: &OffsetCommitValue) -> Result<Vec<u8>, EncodeError> {
 
 pub(crate) fn key<M: Message>(kind: i16, key: &M) -> Vec<u8> {
     let mut out = kind.to_be_bytes().to_vec();
-    key.encode(0, &mut out).expect("every field came in a frame, so it fits in a key");
+    key.encode(0, &mut out).expect("every field came in a request, so it fits in a key");
     out
 }
 

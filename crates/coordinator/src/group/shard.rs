@@ -49,7 +49,7 @@ impl<T> LoadingGroups<T> {
         value: Option<&[u8]>,
     ) -> Result<Option<GroupRecord>, ReplayError> {
         let replayed = GroupRecord::replay(key, value);
-        match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a record of groups cannot be read"))? {
+        match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a group record cannot be decoded"))? {
             Replayed::Record(record) => Ok(Some(record)),
             Replayed::Skipped { kind } => {
                 *self.skipped.entry(kind).or_default() += 1;
@@ -116,7 +116,7 @@ impl<T> GroupShard<T> {
         };
         let LoadingGroups { groups, skipped, deleted } = self.state.end_loading();
         for (kind, records) in skipped {
-            tracing::warn!(kind, records, "ignored records of a kind that this broker does not serve");
+            tracing::warn!(kind, records, "skipped records of an unknown type");
         }
         self.state = ShardState::Active(CoordinatorRuntime::new(groups, log_end, high_watermark, limits));
         self.state.step(log, now, |groups, step| {
@@ -149,9 +149,7 @@ impl<T> GroupShard<T> {
                 return answers;
             }
         }
-        let ShardState::Active(runtime) = &mut self.state else {
-            panic!("a partition that loads refuses every request")
-        };
+        let ShardState::Active(runtime) = &mut self.state else { panic!("only an active shard gets this far") };
         let full = request.overloaded();
         let decided = runtime.request(log, now, handle, |groups, handle, step| {
             groups.decide(caller, request, handle, now, step);

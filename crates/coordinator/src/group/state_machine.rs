@@ -191,7 +191,9 @@ impl<T> Groups<T> {
                 context.extend_session(&member_id);
             }
             if context.group.members.len() > context.config.members_max {
-                context.prepare_rebalance("the loaded group has too many members; all may commit before some must go");
+                context.prepare_rebalance(
+                    "the loaded group exceeds group.max.size; rebalancing lets all members commit first",
+                );
             }
         }
         self.note_changed_topics();
@@ -223,7 +225,7 @@ impl<T> Groups<T> {
             let group = ClassicGroup::new(Arc::from(group_id), now_ms);
             self.groups.insert(group.id.clone(), group);
         }
-        self.groups.get_mut(group_id).expect("it was there, or has been made")
+        self.groups.get_mut(group_id).expect("the group exists by now")
     }
 
     /// Creates a simple classic group for offsets that have no group, as committed by consumers with manual assignment.
@@ -418,7 +420,7 @@ impl<T> Groups<T> {
             // As in Kafka, the new group is written before it has a member.
             step.record(group.to_record(&Default::default()));
         }
-        let mut context = self.context(&group_id, now, step).expect("it was there, or has been made");
+        let mut context = self.context(&group_id, now, step).expect("the group exists by now");
         context.join_group(caller, request, handle);
     }
 

@@ -122,7 +122,7 @@ impl SharePartition {
         }
         let locked_until = self.lock(config, now);
         for key in self.within(offsets) {
-            let batch = self.batches.get_mut(&key).expect("found right before");
+            let batch = self.batches.get_mut(&key).expect("the key is from this map");
             let is_meant = |run: &&RecordRun| run.offsets.start < offsets.end && offsets.start < run.offsets.end;
             batch.runs().iter().filter(is_meant).try_for_each(|run| run.check_owner(member))?;
             let own = batch.offsets();
@@ -215,7 +215,7 @@ impl RecordRun {
     /// Starts a state change that takes effect once it is persisted. If the write fails, the member gets the records
     /// back unless its lock has expired.
     fn begin(&mut self, state: RecordState, cause: Option<DeadLetterCause>, write: &mut StateWrite) {
-        let owner = self.owner.take().expect("only what is acquired changes by a write");
+        let owner = self.owner.take().expect("only acquired records have a pending change");
         self.change = Some(PendingChange { write: write.number, owner });
         self.state = state;
         write.add(self, cause);

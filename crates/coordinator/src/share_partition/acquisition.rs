@@ -79,7 +79,7 @@ impl SharePartition {
             if left <= 0 {
                 break;
             }
-            let mut batch = self.batches.remove(&key).expect("found right before");
+            let mut batch = self.batches.remove(&key).expect("the key is from this map");
             new_from = new_from.max(batch.offsets().end);
             let throttled = batch.is_throttled(&(log_from..end), config);
             if throttled && !acquired.is_empty() {
@@ -135,7 +135,7 @@ impl SharePartition {
         let mut has_passed = false;
         for key in self.within(offsets) {
             if self.batches[&key].is_gap() {
-                let hole = self.batches.remove(&key).expect("found right before").offsets();
+                let hole = self.batches.remove(&key).expect("the key is from this map").offsets();
                 self.insert_gaps([hole.start..offsets.start, offsets.end..hole.end]);
                 has_passed = true;
             }

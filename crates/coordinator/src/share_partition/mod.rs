@@ -107,7 +107,7 @@ impl SharePartition {
     /// Calls `change` on every run of in-flight records within `offsets`.
     fn change(&mut self, offsets: &Range<Offset>, mut change: impl FnMut(&mut RecordRun)) {
         for key in self.within(offsets) {
-            let batch = self.batches.get_mut(&key).expect("found right before");
+            let batch = self.batches.get_mut(&key).expect("the key is from this map");
             if common(&batch.offsets(), offsets) != batch.offsets() {
                 batch.split();
             }

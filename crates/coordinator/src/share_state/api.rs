@@ -177,6 +177,6 @@ impl ShareStateResponse {
     }
 
     fn mismatch(self) -> ! {
-        panic!("a ticket got the answer to another request: {self:?}")
+        panic!("the response is of another API than the request: {self:?}")
     }
 }

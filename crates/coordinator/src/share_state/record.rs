@@ -74,7 +74,7 @@ impl ShareStateRecord {
             StateChange::Snapshot(snapshot) => encode_with_version(&snapshot.to_message(), VERSION),
             StateChange::Update(update) => encode_with_version(&update.to_message(), VERSION),
         };
-        Some(encoded.expect("every field came in a frame, so it fits in a record"))
+        Some(encoded.expect("every field came in a request, so it fits in a record"))
     }
 
     /// Decodes a record. Returns `None` for an unknown record type, which is skipped as in Kafka.

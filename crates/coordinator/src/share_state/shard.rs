@@ -46,7 +46,7 @@ impl<T> ShareStateShard<T> {
                 states.next_offset = offset;
                 machine::StateMachine::apply(states, &record);
             }
-            None => tracing::warn!(%offset, "ignored a record of a kind that this broker does not know"),
+            None => tracing::warn!(%offset, "skipped a record of an unknown type"),
         }
         Ok(())
     }

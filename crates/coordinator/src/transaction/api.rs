@@ -108,6 +108,6 @@ impl TransactionResponse {
     }
 
     fn mismatch(self) -> ! {
-        panic!("a ticket got the answer to another request: {self:?}")
+        panic!("the response is of another API than the request: {self:?}")
     }
 }

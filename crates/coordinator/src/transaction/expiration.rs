@@ -51,7 +51,7 @@ impl<T> Transactions<T> {
                 tracing::info!(
                     transactional_id = &*transactional_id,
                     timeout_ms = transaction.timeout_ms,
-                    "a transaction takes too long: it is being aborted"
+                    "aborting a transaction that has timed out"
                 );
             } else {
                 self.lacks_producer_id = true; // The next scan aborts the transaction.

@@ -34,7 +34,7 @@ pub enum ReplayError {
 impl TransactionRecord {
     pub fn key(&self) -> Vec<u8> {
         let key = TransactionLogKey { transactional_id: self.transactional_id.to_string(), ..Default::default() };
-        encode_with_version(&key, KEY_VERSION).expect("the id came in a frame, so it fits in a key")
+        encode_with_version(&key, KEY_VERSION).expect("the id came in a request, so it fits in a key")
     }
 
     pub fn value(&self) -> Option<Vec<u8>> {
@@ -62,7 +62,7 @@ impl TransactionRecord {
             true => (value, 1),
             false => (without_tags(value), 0),
         };
-        Some(encode_with_version(&value, version).expect("every field came in a frame, so it fits in a record"))
+        Some(encode_with_version(&value, version).expect("every field came in a request, so it fits in a record"))
     }
 
     /// Decodes a record. Returns `None` for an unknown version, which is skipped as in Kafka.

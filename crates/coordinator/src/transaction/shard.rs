@@ -50,7 +50,7 @@ impl<T> TransactionShard<T> {
         let replayed = TransactionRecord::replay(key, value);
         match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a transaction's record cannot be read"))? {
             Some(record) => transactions.apply(&record),
-            None => tracing::warn!(%offset, "ignored a record of a version that this broker does not know"),
+            None => tracing::warn!(%offset, "skipped a record of an unknown version"),
         }
         Ok(())
     }
@@ -88,9 +88,7 @@ impl<T> TransactionShard<T> {
         if let Some(error) = self.refused(&request) {
             return vec![(handle, request.refused(error))];
         }
-        let ShardState::Active(runtime) = &mut self.state else {
-            panic!("a partition that loads refuses every request")
-        };
+        let ShardState::Active(runtime) = &mut self.state else { panic!("only an active shard gets this far") };
         let full = request.refused(ErrorCode::CoordinatorNotAvailable);
         let decided = runtime.request(log, now, handle, |transactions, handle, step| {
             transactions.decide(request, handle, now, step);

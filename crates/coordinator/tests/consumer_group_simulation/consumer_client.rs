@@ -35,7 +35,7 @@ impl Scenario {
         client.says_owned &= !said_owned;
         client.says_topics = false;
         client.heard_at = self.clock;
-        assert!(joins || answer.member_epoch >= client.epoch, "life {}: an epoch goes back: {answer:?}", self.seed);
+        assert!(joins || answer.member_epoch >= client.epoch, "seed {}: an epoch goes back: {answer:?}", self.seed);
         client.epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
             let topics = assignment.topic_partitions.iter();

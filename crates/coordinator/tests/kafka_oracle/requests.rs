@@ -314,7 +314,7 @@ impl Scenario {
     /// Returns the group's member ids, as our coordinator describes them.
     pub fn members(&mut self, group: &str) -> Vec<String> {
         let answers = self.pair.ours.request(&caller(5), GroupRequest::DescribeGroups(vec![group.to_owned()]), "peek");
-        let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
+        let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one response");
         let described = answer.into_describe_groups().remove(0);
         described.members.into_iter().map(|member| member.member_id).collect()
     }

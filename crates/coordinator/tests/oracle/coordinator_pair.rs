@@ -28,7 +28,7 @@ pub struct Coverage {
 impl Coverage {
     /// Prints how often each outcome was compared, and asserts that all `wanted` outcomes occurred.
     pub fn check(&self, wanted: &[(&'static str, &'static str)]) {
-        println!("{} answers, {} records", self.answers.values().sum::<usize>(), self.records);
+        println!("{} responses, {} records", self.answers.values().sum::<usize>(), self.records);
         for ((api, error), count) in &self.answers {
             println!("{count:6} {api} {error}");
         }
@@ -110,13 +110,13 @@ impl CoordinatorPair {
         for (handle, bytes) in theirs.answers {
             let Some((key, version)) = self.open.remove(&handle) else {
                 panic!(
-                    "{}\nKafka alone answers {handle}; we did with {:?}",
+                    "{}\nonly Kafka responds to {handle}; we did with {:?}",
                     self.history(),
                     self.ours_alone.get(&handle)
                 );
             };
             let Some(answer) = ours.remove(&handle) else {
-                panic!("{}\nKafka alone answers {handle}: {bytes:?}", self.history());
+                panic!("{}\nonly Kafka responds to {handle}: {bytes:?}", self.history());
             };
             if key == ApiKey::ConsumerGroupHeartbeat && bytes[4..6] == [0xff; 2] {
                 self.is_over = true;
@@ -132,7 +132,7 @@ impl CoordinatorPair {
             let code = support::error_code(&answer);
             let dropped = [ErrorCode::RebalanceInProgress.code(), ErrorCode::UnknownMemberId.code()].contains(&code)
                 && matches!(answer, GroupResponse::JoinGroup(_) | GroupResponse::SyncGroup(_));
-            assert!(dropped, "{}\nwe alone answer {handle}: {answer:?}", self.history());
+            assert!(dropped, "{}\nonly we respond to {handle}: {answer:?}", self.history());
             self.open.remove(&handle);
             self.ours_alone.insert(handle, code);
         }
@@ -154,7 +154,7 @@ impl CoordinatorPair {
 
     fn history(&self) -> String {
         let from = self.events.len().saturating_sub(40);
-        format!("life {}\n{}", self.seed, self.events[from..].join("\n"))
+        format!("seed {}\n{}", self.seed, self.events[from..].join("\n"))
     }
 }
 

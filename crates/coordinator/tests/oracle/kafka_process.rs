@@ -95,7 +95,7 @@ impl Kafka {
         let mut bytes = vec![command];
         body(&mut bytes);
         self.commands.write_all(&bytes).and_then(|()| self.commands.flush()).expect("Java reads its commands");
-        let answers = (0..self.number()).map(|_| (self.text(), self.bytes().expect("an answer"))).collect();
+        let answers = (0..self.number()).map(|_| (self.text(), self.bytes().expect("a response"))).collect();
         let records = (0..self.number()).map(|_| (self.bytes().expect("a key"), self.bytes())).collect();
         Outcome { answers, records }
     }

@@ -75,7 +75,7 @@ impl TestShard {
         let handle = self.request_count;
         let mut answers = self.shard.request(&mut self.log, request, handle, self.now);
         answers.extend(self.commit());
-        answers.into_iter().find(|(to, _)| *to == handle).expect("it is answered").1
+        answers.into_iter().find(|(to, _)| *to == handle).expect("a response").1
     }
 
     pub fn commit(&mut self) -> Vec<(u32, ShareStateResponse)> {

@@ -224,7 +224,7 @@ impl<T> ClassicGroup<T> {
 
     /// Gives a static member a new member id. Returns the pending JoinGroup and SyncGroup of its previous process.
     pub fn replace_static_member(&mut self, old_id: &str, new_id: Arc<str>) -> (Option<T>, Option<T>) {
-        let mut member = self.members.remove(old_id).expect("the map of static members names members");
+        let mut member = self.members.remove(old_id).expect("a static member id belongs to a member");
         let waiting = (member.awaiting_join.take(), member.awaiting_sync.take());
         member.id = new_id.clone();
         member.is_new = false;

@@ -54,7 +54,7 @@ impl<T> Groups<T> {
     }
 
     pub fn consumer_session_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
-        tracing::info!(group_id, %member_id, "a member was silent for too long, and is removed from its group");
+        tracing::info!(group_id, %member_id, "removing a member whose session has expired");
         self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
     }
 
@@ -62,7 +62,7 @@ impl<T> Groups<T> {
     pub fn consumer_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
         let member = self.consumers.get(group_id).and_then(|group| group.members.get(member_id));
         if member.is_some_and(|member| member.current.state == MemberState::Unrevoked) {
-            tracing::info!(group_id, %member_id, "a member did not give up its partitions in time, and is removed");
+            tracing::info!(group_id, %member_id, "removing a member that did not revoke its partitions in time");
             self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
         }
     }

@@ -51,7 +51,7 @@ impl<M: ModernMember> Members<M> {
         if !self.members.contains_key(&*id) {
             self.members.insert(id.clone(), Arc::default());
         }
-        let member = Arc::make_mut(self.members.get_mut(&*id).expect("the member was there, or came just now"));
+        let member = Arc::make_mut(self.members.get_mut(&*id).expect("the member exists by now"));
         let before: Option<Box<str>> = member.instance_id().map(Box::from);
         change(member);
         let instance_id = member.instance_id();

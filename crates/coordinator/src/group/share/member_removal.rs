@@ -29,7 +29,7 @@ impl<T> Groups<T> {
     }
 
     pub fn share_session_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
-        tracing::info!(group_id, %member_id, "a member was silent for too long, and is removed from its share group");
+        tracing::info!(group_id, %member_id, "removing a share group member whose session has expired");
         self.remove_share_member(group_id, member_id, step);
     }
 

@@ -51,7 +51,7 @@ impl<T> Groups<T> {
     }
 
     pub fn streams_session_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
-        tracing::info!(group_id, %member_id, "a member was silent for too long, and is removed from its group");
+        tracing::info!(group_id, %member_id, "removing a member whose session has expired");
         self.remove_streams_member(group_id, member_id, step);
     }
 
@@ -59,7 +59,7 @@ impl<T> Groups<T> {
     pub fn streams_revocation_timer(&mut self, group_id: &str, member_id: &Arc<str>, step: &mut Step<Self>) {
         let member = self.streams.get(group_id).and_then(|group| group.members.get(member_id));
         if member.is_some_and(|member| member.current.state == MemberState::Unrevoked) {
-            tracing::info!(group_id, %member_id, "a member did not give up its tasks in time, and is removed");
+            tracing::info!(group_id, %member_id, "removing a member that did not revoke its tasks in time");
             self.remove_streams_member(group_id, member_id, step);
         }
     }

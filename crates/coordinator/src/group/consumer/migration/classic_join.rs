@@ -24,7 +24,7 @@ use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::modern::MemberState;
 use crate::group::{Caller, GroupResponse, Groups, Timer};
 
-const STALE_ASSIGNMENT: &str = "the group has become a classic one before it had an assignment for all of its members";
+const STALE_ASSIGNMENT: &str = "the group was downgraded while its target assignment was outdated";
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 enum JoinError {

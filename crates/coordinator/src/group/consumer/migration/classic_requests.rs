@@ -104,7 +104,7 @@ impl<T> Groups<T> {
 
     /// Removes a classic member that did not send JoinGroup or SyncGroup within the rebalance timeout.
     pub fn consumer_rebalance_timer(&mut self, group_id: &str, member_id: &Arc<str>, now: Now, step: &mut Step<Self>) {
-        tracing::info!(group_id, %member_id, "a member of the classic protocol did not follow a rebalance, and is removed");
+        tracing::info!(group_id, %member_id, "removing a classic member that did not join or sync in time");
         self.remove_consumers(group_id, &BTreeSet::from([member_id.clone()]), now, step);
     }
 }

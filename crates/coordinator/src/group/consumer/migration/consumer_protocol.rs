@@ -67,7 +67,7 @@ pub(super) fn write_assignment<'p>(
     let version = subscription.first_chunk().map_or(0, |version| i16::from_be_bytes(*version));
     let versions = ConsumerProtocolAssignment::VERSIONS;
     let version = version.clamp(*versions.start(), *versions.end());
-    encode_with_version(&assignment, version).expect("names and numbers of topics that there are").into()
+    encode_with_version(&assignment, version).expect("existing topics can be encoded").into()
 }
 
 fn by_id<'t>(topics: impl Iterator<Item = (&'t str, BTreeSet<i32>)>, image: &Image) -> Partitions {

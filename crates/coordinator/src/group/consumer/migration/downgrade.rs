@@ -82,7 +82,7 @@ impl<T> Groups<T> {
         now: Now,
         step: &mut Step<Self>,
     ) {
-        tracing::info!(group = &*classic.id, generation = classic.generation, "a consumer group becomes a classic one");
+        tracing::info!(group = &*classic.id, generation = classic.generation, "downgrading the consumer group");
         let (config, rng, timers) = (&self.config, &*self.rng, &mut self.timers);
         let mut context = GroupContext { config, group: &mut classic, now, rng, step, timers };
         for member_id in context.group.members.keys().cloned().collect::<Vec<_>>() {
