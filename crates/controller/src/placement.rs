@@ -201,24 +201,11 @@ fn shuffle<T>(items: &mut [T], rng: &dyn Rng) {
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
-    use std::sync::atomic::{AtomicU64, Ordering};
 
     use metadata::{Brokers, Delta, Image, MetadataVersion};
 
     use super::*;
-
-    struct SeededRng(AtomicU64);
-
-    impl Rng for SeededRng {
-        fn fill(&self, bytes: &mut [u8]) {
-            for part in bytes.chunks_mut(8) {
-                let state = self.0.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
-                let mixed = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-                let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-                part.copy_from_slice(&(mixed ^ mixed >> 31).to_le_bytes()[..part.len()]);
-            }
-        }
-    }
+    use crate::controller_state::tests::SeededRng;
 
     /// Builds brokers from their ids, grouped by rack. A negative id marks a fenced broker.
     fn brokers(racks: &[&[i32]]) -> Brokers {

@@ -165,11 +165,11 @@ impl Client {
             Some((name, _)) => format!("@{name}"),
             None => id.to_string(),
         };
-        let response = |topic: &protocol::delete_topics_response::DeletableTopicResult| {
+        let line = |topic: &protocol::delete_topics_response::DeletableTopicResult| {
             let one = one(topic.name.as_deref(), topic.error_code, topic.error_message.as_deref());
             format!("{one} id={}", shown(topic.topic_id))
         };
-        response.responses.iter().map(response).collect()
+        response.responses.iter().map(line).collect()
     }
 
     async fn grow(&mut self, rest: &str, validate: bool) -> Vec<String> {

@@ -9,7 +9,7 @@ use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
-use crate::support::{self, NODE, Quorum, Uncommitted, options};
+use crate::support::{self, NODE, Quorum, options};
 
 /// Starts a node like `support::start`, with one partition for each topic by default.
 async fn start(env: &env::Env, quorum: &Quorum) -> (ControllerHandle, support::Updates) {
@@ -244,7 +244,7 @@ fn a_new_controller_lets_a_restarted_broker_take_the_place_of_its_old_process() 
         assert!(!support::heartbeat(&handle, broker, epoch).await.is_fenced);
         assert_eq!(register(2, its_own).await.0, ErrorCode::DuplicateBrokerRegistration, "its session is still live");
 
-        quorum.elect(NODE, Uncommitted::Lost);
+        quorum.elect(NODE);
         assert_eq!(register(2, another).await.0, ErrorCode::DuplicateBrokerRegistration, "another host has the id");
         let (error, epoch) = register(2, its_own).await;
         assert_eq!(error, ErrorCode::None, "the same directories prove a restart");

@@ -15,6 +15,7 @@ use protocol::join_group_response::JoinGroupResponse;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use record::Offset;
 
+use crate::support::rng::SplitMix64;
 use crate::support::{TestShard, caller, error_code, log_model};
 
 const SCENARIOS: u64 = 200;
@@ -72,7 +73,7 @@ struct SentRequest {
 
 struct Scenario {
     seed: u64,
-    state: u64,
+    rng: SplitMix64,
     world: TestShard,
     clients: Vec<Client>,
     request_count: usize,
@@ -86,7 +87,7 @@ impl Scenario {
     fn new(seed: u64) -> Scenario {
         let mut scenario = Scenario {
             seed,
-            state: seed,
+            rng: SplitMix64(seed),
             world: TestShard::new(GroupConfig {
                 initial_rebalance_delay: Duration::from_millis(if seed.is_multiple_of(2) { 0 } else { 500 }),
                 members_max: if seed.is_multiple_of(5) { 3 } else { 100 },
@@ -136,16 +137,16 @@ impl Scenario {
     }
 
     fn event(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
-        match self.below(100) {
+        match self.rng.below(100) {
             0..12 => {
-                let span = if self.below(12) == 0 { 12_000 } else { self.below(800) };
+                let span = if self.rng.below(12) == 0 { 12_000 } else { self.rng.below(800) };
                 let answers = self.world.advance(Duration::from_millis(span as u64));
                 self.take(answers, counts);
             }
             12..40 => {
                 let (from, to) = (self.world.high_watermark.0, self.world.log.end().0);
-                let some = from + self.below((to - from + 1) as usize) as i64;
-                let up_to = if self.below(3) == 0 { some } else { to };
+                let some = from + self.rng.below((to - from + 1) as usize) as i64;
+                let up_to = if self.rng.below(3) == 0 { some } else { to };
                 self.commit_up_to(Offset(up_to), counts);
             }
             40 => {
@@ -155,13 +156,13 @@ impl Scenario {
                     AppendError::TooLarge,
                     AppendError::NotLeader,
                 ];
-                self.world.log.refuse_next = Some(errors[self.below(errors.len())]);
+                self.world.log.refuse_next = Some(errors[self.rng.below(errors.len())]);
                 *counts.entry("refusals").or_default() += 1;
             }
-            41 if self.below(8) == 0 => self.restart(counts),
+            41 if self.rng.below(8) == 0 => self.restart(counts),
             42..47 => self.act_in_transaction(counts),
             _ => {
-                let index = self.below(self.clients.len());
+                let index = self.rng.below(self.clients.len());
                 self.act(index, counts);
             }
         }
@@ -327,13 +328,5 @@ impl Scenario {
         let (_, answer) = answers.into_iter().find(|(handle, _)| handle == "check").expect("all is committed");
         let found = &answer.into_offset_fetch(9).topics[0].partitions[0];
         (found.committed_offset, found.error_code)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
     }
 }

@@ -14,6 +14,7 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
 use crate::support::consumer::topic_id;
+use crate::support::rng::SplitMix64;
 use crate::support::{TestShard, caller, error_code};
 
 const EVENTS_PER_SCENARIO: usize = 400;
@@ -98,7 +99,7 @@ struct Client {
 
 struct Scenario {
     seed: u64,
-    state: u64,
+    rng: SplitMix64,
     /// Whether some clients use the classic protocol.
     is_mixed: bool,
     /// Whether the final phase has begun, in which no response is lost.
@@ -124,7 +125,7 @@ impl Scenario {
         let config = GroupConfig { initial_rebalance_delay: Duration::ZERO, ..GroupConfig::default() };
         let mut scenario = Scenario {
             seed,
-            state: seed,
+            rng: SplitMix64(seed),
             is_mixed,
             is_quiet: false,
             world: TestShard::new(config),
@@ -150,11 +151,11 @@ impl Scenario {
     }
 
     fn event(&mut self, counts: &mut Counts) {
-        let index = self.below(CLIENTS);
-        match self.below(100) {
+        let index = self.rng.below(CLIENTS);
+        match self.rng.below(100) {
             0..60 => self.act(index, counts),
             60..85 => {
-                let span = if self.below(10) == 0 { 20_000 } else { self.below(2_000) as u64 };
+                let span = if self.rng.below(10) == 0 { 20_000 } else { self.rng.below(2_000) as u64 };
                 self.pass(Duration::from_millis(span), counts);
             }
             85..88 => self.leave(index, counts),
@@ -164,7 +165,7 @@ impl Scenario {
                 *counts.entry("silent").or_default() += 1;
             }
             91..94 => {
-                let topic = TOPICS[self.below(TOPICS.len())];
+                let topic = TOPICS[self.rng.below(TOPICS.len())];
                 let client = &mut self.clients[index];
                 if !client.topics.remove(topic) {
                     client.topics.insert(topic);
@@ -172,7 +173,7 @@ impl Scenario {
                 client.says_topics = true;
             }
             94..96 => {
-                let topic = TOPICS[self.below(TOPICS.len())];
+                let topic = TOPICS[self.rng.below(TOPICS.len())];
                 *self.partitions.entry(topic).or_default() += 1;
                 self.publish_topics();
                 *counts.entry("topics grown").or_default() += 1;
@@ -190,8 +191,8 @@ impl Scenario {
                 *counts.entry("restarts").or_default() += 1;
             }
         }
-        if self.is_mixed && self.below(25) == 0 {
-            let index = self.below(CLIENTS);
+        if self.is_mixed && self.rng.below(25) == 0 {
+            let index = self.rng.below(CLIENTS);
             self.leave(index, counts);
             let client = &mut self.clients[index];
             client.forget();
@@ -213,7 +214,7 @@ impl Scenario {
             true => self.act_as_classic(index, counts),
             false => self.send_heartbeat(index, counts),
         }
-        if !self.clients[index].owned.is_empty() && self.below(3) == 0 {
+        if !self.clients[index].owned.is_empty() && self.rng.below(3) == 0 {
             self.commit(index, counts);
         }
     }
@@ -371,14 +372,6 @@ impl Scenario {
             let (least, most) = (sizes.iter().min(), sizes.iter().max());
             assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1), "seed {}: {sizes:?}", self.seed);
         }
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
     }
 }
 

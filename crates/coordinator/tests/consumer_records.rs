@@ -12,6 +12,8 @@ use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpre
 use protocol::consumer_group_target_assignment_member_value::{
     ConsumerGroupTargetAssignmentMemberValue, TopicPartition,
 };
+
+use crate::support::formatting::hex;
 use protocol::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 
 /// One record of each type, with its expected key and value in hex.
@@ -126,8 +128,4 @@ fn a_record_without_a_value_takes_something_away() {
         assert_eq!((hex(&record.key()), record.value()), (key.to_owned(), None));
         assert_eq!(GroupRecord::replay(Some(&record.key()), None), Ok(Replayed::Record(record)));
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -17,6 +17,7 @@ use protocol::ErrorCode;
 use crate::coordinator_pair::{CoordinatorPair, Coverage};
 use crate::kafka_process::Kafka;
 use crate::support::caller;
+use crate::support::rng::SplitMix64;
 
 const SCENARIOS: u64 = 40;
 const EVENTS_PER_SCENARIO: usize = 400;
@@ -89,7 +90,7 @@ fn classic_groups_behave_as_in_kafka() {
 }
 
 struct Scenario {
-    rng: Dice,
+    rng: SplitMix64,
     pair: CoordinatorPair,
     /// The member ids that the coordinator has returned, each with its instance id.
     ids: Vec<(String, Option<String>)>,
@@ -98,7 +99,7 @@ struct Scenario {
 
 impl Scenario {
     fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
-        let mut rng = Dice(seed);
+        let mut rng = SplitMix64(seed);
         let config = GroupConfig {
             initial_rebalance_delay: Duration::from_millis(*rng.pick(&[0, 0, 3000])),
             members_max: *rng.pick(&[1, 2, i32::MAX as usize]),
@@ -174,29 +175,5 @@ impl Scenario {
                 }
             }
         }
-    }
-}
-
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
-    }
-
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn pick<'a, V>(&mut self, values: &'a [V]) -> &'a V {
-        &values[self.below(values.len())]
     }
 }

@@ -15,6 +15,7 @@ use crate::coordinator_pair::{CoordinatorPair, Coverage};
 use crate::kafka_process::Kafka;
 use crate::support::caller;
 use crate::support::consumer::topic_id;
+use crate::support::rng::SplitMix64;
 
 const SCENARIOS: u64 = 15;
 const EVENTS_PER_SCENARIO: usize = 400;
@@ -87,7 +88,7 @@ struct Member {
 }
 
 struct Scenario {
-    rng: Dice,
+    rng: SplitMix64,
     pair: CoordinatorPair,
     generations: BTreeMap<String, i32>,
     partitions: i32,
@@ -96,7 +97,7 @@ struct Scenario {
 
 impl Scenario {
     fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
-        let mut rng = Dice(seed);
+        let mut rng = SplitMix64(seed);
         let policies = [
             ("bidirectional", MigrationPolicy::Bidirectional),
             ("bidirectional", MigrationPolicy::Bidirectional),
@@ -203,25 +204,5 @@ impl Scenario {
             owned: requests::partitions_of(&member.member_assignment),
         });
         members.collect()
-    }
-}
-
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
-    }
-
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn pick<'a, V>(&mut self, values: &'a [V]) -> &'a V {
-        &values[self.below(values.len())]
     }
 }

@@ -7,6 +7,7 @@ use machine::AppendError;
 use protocol::ErrorCode;
 use record::Offset;
 
+use crate::support::formatting::hex;
 use crate::support::share_coordinator::{INTERVAL, TOPIC, TestShard, batch, done, parts, request, write};
 
 #[test]
@@ -232,7 +233,3 @@ const UPDATE_KEY: &str = "00010001670000000000000001000000000000000200000003";
 const SNAPSHOT: &str = "0000000000010000000200000003000000000000000a00000000000003e800000000000007d002\
                         000000000000000a000000000000000e0200010001000400000005";
 const UPDATE: &str = "00000000000100000003000000000000000a02000000000000000a000000000000000e0200010000";
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

@@ -10,6 +10,7 @@ use protocol::{ErrorCode, Message, Uuid};
 use record::Offset;
 
 use crate::kafka_process::Kafka;
+use crate::support::rng::SplitMix64;
 use crate::support::share_coordinator::{self, INTERVAL, TestShard, write};
 
 const SCENARIOS: u64 = 60;
@@ -48,7 +49,7 @@ fn share_states_behave_as_in_kafka() {
 
 struct Scenario {
     seed: u64,
-    dice: u64,
+    rng: SplitMix64,
     ours: TestShard,
     compared: usize,
     events: Vec<String>,
@@ -58,11 +59,17 @@ impl Scenario {
     fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
         let updates_per_snapshot = [0, 1, 3, 500][seed as usize % 4];
         kafka.begin(&format!("share.coordinator.snapshot.update.records.per.snapshot={updates_per_snapshot}\n"));
-        Scenario { seed, dice: seed, ours: TestShard::new(updates_per_snapshot), compared: 0, events: Vec::new() }
+        Scenario {
+            seed,
+            rng: SplitMix64(seed),
+            ours: TestShard::new(updates_per_snapshot),
+            compared: 0,
+            events: Vec::new(),
+        }
     }
 
     fn event(&mut self, kafka: &mut Kafka, coverage: &mut BTreeMap<(&'static str, &'static str), usize>) {
-        match self.below(40) {
+        match self.rng.below(40) {
             0 => {
                 self.events.push("restart".to_owned());
                 self.ours.fail_over();
@@ -91,9 +98,9 @@ impl Scenario {
 
     fn request(&mut self, kafka: &mut Kafka, coverage: &mut BTreeMap<(&'static str, &'static str), usize>) {
         let share = ShareKey {
-            group_id: GROUPS[self.below(2)].into(),
+            group_id: GROUPS[self.rng.below(2)].into(),
             topic_id: self.topic(),
-            partition: if self.below(20) == 0 { self.below(4) as i32 - 1 } else { self.below(2) as i32 },
+            partition: if self.rng.below(20) == 0 { self.rng.below(4) as i32 - 1 } else { self.rng.below(2) as i32 },
         };
         let is_known = share.topic_id.0[0] < 8 && share.partition < 2;
         let (name, operation) = self.operation();
@@ -111,25 +118,25 @@ impl Scenario {
     }
 
     fn operation(&mut self) -> (&'static str, StateOperation) {
-        let epoch = |scenario: &mut Scenario| scenario.below(9) as i32 / 2 - i32::from(scenario.below(30) == 0);
-        match self.below(20) {
+        let epoch = |scenario: &mut Scenario| scenario.rng.below(9) as i32 / 2 - i32::from(scenario.rng.below(30) == 0);
+        match self.rng.below(20) {
             0..3 => {
-                let start_offset = Some(Offset(self.below(9) as i64 - 1));
+                let start_offset = Some(Offset(self.rng.below(9) as i64 - 1));
                 ("Initialize", StateOperation::Initialize { state_epoch: epoch(self), start_offset })
             }
             3..6 => ("Read", StateOperation::Read { leader_epoch: epoch(self) }),
             6..8 => ("ReadSummary", StateOperation::ReadSummary),
             8 => ("Delete", StateOperation::Delete),
             _ => {
-                let count = self.below(4);
+                let count = self.rng.below(4);
                 let batches: Vec<_> = (0..count)
                     .map(|_| {
-                        let first = self.below(30) as i64;
-                        let last = first + self.below(8) as i64;
-                        (first, last, [0, 2, 4][self.below(3)], 1 + self.below(3) as i16)
+                        let first = self.rng.below(30) as i64;
+                        let last = first + self.rng.below(8) as i64;
+                        (first, last, [0, 2, 4][self.rng.below(3)], 1 + self.rng.below(3) as i16)
                     })
                     .collect();
-                let (start, complete) = (self.below(20) as i64 - 1, self.below(6) as i32 - 1);
+                let (start, complete) = (self.rng.below(20) as i64 - 1, self.rng.below(6) as i32 - 1);
                 let epochs = (epoch(self) + 1, epoch(self) + 1);
                 ("Write", StateOperation::Write(write(epochs, start, complete, &batches)))
             }
@@ -138,7 +145,7 @@ impl Scenario {
 
     /// Picks one of two existing topics, or rarely an unknown one.
     fn topic(&mut self) -> Uuid {
-        Uuid([[1, 2, 9][if self.below(12) == 0 { 2 } else { self.below(2) }]; 16])
+        Uuid([[1, 2, 9][if self.rng.below(12) == 0 { 2 } else { self.rng.below(2) }]; 16])
     }
 
     fn compare_records(&mut self, theirs: Vec<(Vec<u8>, Option<Vec<u8>>)>) {
@@ -152,14 +159,6 @@ impl Scenario {
     fn history(&self) -> String {
         let from = self.events.len().saturating_sub(30);
         format!("seed {}\n{}", self.seed, self.events[from..].join("\n"))
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.dice;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
     }
 }
 

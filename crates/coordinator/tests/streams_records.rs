@@ -9,6 +9,8 @@ use protocol::streams_group_target_assignment_member_value::{
     StreamsGroupTargetAssignmentMemberValue, TaskIds as TargetIds,
 };
 use protocol::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
+
+use crate::support::formatting::hex;
 use protocol::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
@@ -144,8 +146,4 @@ fn a_record_without_a_value_takes_something_away() {
         assert_eq!((hex(&record.key()), record.value()), (key.to_owned(), None));
         assert_eq!(GroupRecord::replay(Some(&record.key()), None), Ok(Replayed::Record(record)));
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,5 +1,4 @@
 //! Test helpers that start controllers and send them brokers' requests.
-#![allow(dead_code)] // Not every test uses every helper.
 
 mod quorum;
 
@@ -13,15 +12,15 @@ use controller::{
 use env::Env;
 use metadata::Update;
 use metadata::configs::BrokerConfigs;
+use protocol::Uuid;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature, Listener};
-use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
-pub use self::quorum::{Quorum, Uncommitted};
+pub use self::quorum::Quorum;
 
 pub const NODE: BrokerId = BrokerId(1);
 pub const CLUSTER: &str = "Ottla-test-cluster-ids";
@@ -65,7 +64,7 @@ pub fn follow(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (Contro
 /// Starts the controller of a single-node cluster, and registers and unfences its broker.
 pub async fn start(env: &Env, quorum: &Quorum, options: ControllerOptions) -> (ControllerHandle, Updates) {
     let (handle, updates) = follow(env, quorum, options);
-    quorum.elect(NODE, Uncommitted::Lost);
+    quorum.elect(NODE);
     let mut incarnation = [0; 16];
     env.rng.fill(&mut incarnation);
     // The broker restarts on the same host, so its old process has certainly ended.
@@ -110,14 +109,6 @@ pub fn registration(broker: BrokerId, incarnation: [u8; 16], previous_broker_epo
 
 pub fn directory(broker: BrokerId) -> Uuid {
     Uuid([6 + broker.value() as u8; 16])
-}
-
-/// Registers a broker, and returns its epoch.
-pub async fn register(handle: &ControllerHandle, broker: BrokerId, incarnation: [u8; 16], previous: i64) -> i64 {
-    let request = registration(broker, incarnation, previous);
-    let response = handle.register_broker(request, OldProcess::MaybeAlive).await;
-    assert_eq!(ErrorCode::from_code(response.error_code), Some(ErrorCode::None));
-    response.broker_epoch
 }
 
 /// Sends the heartbeat of a broker that has caught up with the metadata log and wants to be unfenced.

@@ -31,13 +31,6 @@ struct QuorumState {
     is_paused: bool,
 }
 
-/// What happens to uncommitted proposals when the leader changes.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Uncommitted {
-    Kept,
-    Lost,
-}
-
 impl Quorum {
     fn state(&self) -> MutexGuard<'_, QuorumState> {
         self.0.lock().unwrap()
@@ -61,17 +54,16 @@ impl Quorum {
         (Arc::new(Node { quorum: self.clone(), env: env.clone(), id: node }), Box::new(Receiver(receiver)))
     }
 
-    /// Makes a node the leader in a new epoch.
-    pub fn elect(&self, node: BrokerId, uncommitted: Uncommitted) {
+    /// Makes a node the leader in a new epoch. Uncommitted proposals are lost.
+    pub fn elect(&self, node: BrokerId) {
         let mut state = self.state();
         let epoch = LeaderEpoch(state.epoch);
         if let Some(before) = state.leader.take() {
             state.notify(before, Event::Resigned { epoch });
         }
-        if uncommitted == Uncommitted::Lost {
-            let committed = state.committed;
-            state.log.truncate(committed);
-        }
+
+        let committed = state.committed;
+        state.log.truncate(committed);
         state.epoch += 1;
         state.leader = Some(node);
         // A new leader first appends a control batch.
@@ -88,11 +80,6 @@ impl Quorum {
         state.commit_all();
     }
 
-    /// Appends a Raft control record, which takes an offset.
-    pub fn write_own_record(&self) {
-        self.state().append(Vec::new());
-    }
-
     /// Simulates a fatal failure of this node's metadata log.
     pub fn fail(&self, node: BrokerId) {
         let mut state = self.state();
@@ -102,13 +89,6 @@ impl Quorum {
 
     pub fn snapshot(&self) -> Option<OffsetAndEpoch> {
         self.state().snapshot.as_ref().map(|(id, _)| *id)
-    }
-
-    /// All committed records, with their offsets.
-    pub fn records(&self) -> Vec<(Offset, Bytes)> {
-        let state = self.state();
-        let batches = state.log[..state.committed].iter();
-        batches.flat_map(|(end, records)| (base(*end, records).0..).map(Offset).zip(records.iter().cloned())).collect()
     }
 }
 

@@ -131,47 +131,35 @@ pub enum GroupResponse {
     TxnOffsetCommit(TxnOffsetCommitResponse),
 }
 
+/// Defines methods that unwrap one variant of a response, and panic on any other.
+macro_rules! unwrappers {
+    ($($name:ident: $variant:ident($body:ty),)*) => {$(
+        pub fn $name(self) -> $body {
+            match self {
+                GroupResponse::$variant(body) => body,
+                other => other.mismatch(),
+            }
+        }
+    )*};
+}
+
 impl GroupResponse {
-    pub fn into_consumer_group_describe(self) -> Vec<DescribedConsumerGroup> {
-        match self {
-            GroupResponse::ConsumerGroupDescribe(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_consumer_group_heartbeat(self) -> ConsumerGroupHeartbeatResponse {
-        match self {
-            GroupResponse::ConsumerGroupHeartbeat(heartbeat) => heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_delete_groups(self) -> Vec<DeletableGroupResult> {
-        match self {
-            GroupResponse::DeleteGroups(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_describe_groups(self) -> Vec<DescribedGroup> {
-        match self {
-            GroupResponse::DescribeGroups(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_end_transaction(self) -> ErrorCode {
-        match self {
-            GroupResponse::EndTransaction(error) => error,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_heartbeat(self) -> HeartbeatResponse {
-        match self {
-            GroupResponse::Heartbeat(heartbeat) => heartbeat,
-            other => other.mismatch(),
-        }
+    unwrappers! {
+        into_consumer_group_describe: ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
+        into_consumer_group_heartbeat: ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+        into_delete_groups: DeleteGroups(Vec<DeletableGroupResult>),
+        into_describe_groups: DescribeGroups(Vec<DescribedGroup>),
+        into_end_transaction: EndTransaction(ErrorCode),
+        into_heartbeat: Heartbeat(HeartbeatResponse),
+        into_list_groups: ListGroups(ListGroupsResponse),
+        into_offset_commit: OffsetCommit(OffsetCommitResponse),
+        into_offset_delete: OffsetDelete(OffsetDeleteResponse),
+        into_share_group: ShareGroup(ShareGroupResponse),
+        into_streams_group_describe: StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
+        into_share_group_describe: ShareGroupDescribe(Vec<DescribedShareGroup>),
+        into_share_group_heartbeat: ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+        into_sync_group: SyncGroup(SyncGroupResponse),
+        into_txn_offset_commit: TxnOffsetCommit(TxnOffsetCommitResponse),
     }
 
     /// Adapts a JoinGroup response: the protocol name cannot be null before version 7, and is never empty from then on.
@@ -201,27 +189,6 @@ impl GroupResponse {
         }
     }
 
-    pub fn into_list_groups(self) -> ListGroupsResponse {
-        match self {
-            GroupResponse::ListGroups(list) => list,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_offset_commit(self) -> OffsetCommitResponse {
-        match self {
-            GroupResponse::OffsetCommit(commit) => commit,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_offset_delete(self) -> OffsetDeleteResponse {
-        match self {
-            GroupResponse::OffsetDelete(delete) => delete,
-            other => other.mismatch(),
-        }
-    }
-
     /// Adapts an OffsetFetch response: a group error is top-level from version 2 on, and per partition before.
     pub fn into_offset_fetch(self, version: i16) -> OffsetFetchResponseGroup {
         match self {
@@ -237,51 +204,9 @@ impl GroupResponse {
         }
     }
 
-    pub fn into_share_group(self) -> ShareGroupResponse {
-        match self {
-            GroupResponse::ShareGroup(answer) => answer,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_streams_group_describe(self) -> Vec<DescribedStreamsGroup> {
-        match self {
-            GroupResponse::StreamsGroupDescribe(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_share_group_describe(self) -> Vec<DescribedShareGroup> {
-        match self {
-            GroupResponse::ShareGroupDescribe(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_share_group_heartbeat(self) -> ShareGroupHeartbeatResponse {
-        match self {
-            GroupResponse::ShareGroupHeartbeat(heartbeat) => heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
     pub fn into_streams_group_heartbeat(self) -> StreamsHeartbeat {
         match self {
             GroupResponse::StreamsGroupHeartbeat(heartbeat) => *heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_sync_group(self) -> SyncGroupResponse {
-        match self {
-            GroupResponse::SyncGroup(sync) => sync,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_txn_offset_commit(self) -> TxnOffsetCommitResponse {
-        match self {
-            GroupResponse::TxnOffsetCommit(commit) => commit,
             other => other.mismatch(),
         }
     }

@@ -206,3 +206,7 @@ pub(crate) fn read<'a, V: View<'a>>(kind: i16, value: Option<&'a [u8]>) -> Resul
     }
     V::decode(version, body).map(Some).map_err(ReplayError::BadValue)
 }
+
+pub(crate) fn read_value<M: Message>(kind: i16, value: Option<&[u8]>) -> Result<Option<M>, ReplayError> {
+    Ok(read::<M::View<'_>>(kind, value)?.map(|value| value.to_message()))
+}

@@ -21,7 +21,7 @@ impl Scenario {
     pub fn act(&mut self, index: usize, counts: &mut BTreeMap<&'static str, usize>) {
         let client = self.clients[index].clone();
         let (group_id, group_instance_id) = (client.group.to_owned(), client.instance_id.clone());
-        let dies = client.handle.is_some() && self.below(6) == 0;
+        let dies = client.handle.is_some() && self.rng.below(6) == 0;
         if dies {
             // The client's process crashes and restarts.
             self.clients[index] =
@@ -37,9 +37,9 @@ impl Scenario {
         let usual = match (joined, client.synced) {
             (false, _) => 11,
             (true, false) => 0,
-            (true, true) => 3 + self.below(6),
+            (true, true) => 3 + self.rng.below(6),
         };
-        let request = match if self.below(8) == 0 { self.below(12) } else { usual } {
+        let request = match if self.rng.below(8) == 0 { self.rng.below(12) } else { usual } {
             0..3 if joined => {
                 let assignments = client.members.iter().map(|member_id| SyncGroupRequestAssignment {
                     member_id: member_id.clone(),
@@ -68,9 +68,9 @@ impl Scenario {
                     ..Default::default()
                 })
             }
-            6..9 if joined || self.below(3) == 0 => {
+            6..9 if joined || self.rng.below(3) == 0 => {
                 let partition = OffsetCommitRequestPartition {
-                    partition_index: self.below(2) as i32,
+                    partition_index: self.rng.below(2) as i32,
                     committed_offset: self.request_count as i64,
                     ..Default::default()
                 };
@@ -89,19 +89,19 @@ impl Scenario {
                     ..Default::default()
                 })
             }
-            9 if joined && self.below(4) == 0 => {
+            9 if joined && self.rng.below(4) == 0 => {
                 let member = MemberIdentity { member_id, group_instance_id, ..Default::default() };
                 GroupRequest::LeaveGroup(LeaveGroupRequest { group_id, members: vec![member], ..Default::default() })
             }
             _ => {
                 // Sometimes the client loses its member id, as in a restart.
-                let member_id = if self.below(5) == 0 { String::new() } else { member_id };
-                let metadata = vec![self.below(2) as u8].into();
+                let member_id = if self.rng.below(5) == 0 { String::new() } else { member_id };
+                let metadata = vec![self.rng.below(2) as u8].into();
                 let protocols =
                     vec![JoinGroupRequestProtocol { name: "range".to_owned(), metadata, ..Default::default() }];
                 GroupRequest::JoinGroup(JoinGroupRequest {
                     group_id,
-                    session_timeout_ms: 6000 + self.below(4000) as i32,
+                    session_timeout_ms: 6000 + self.rng.below(4000) as i32,
                     rebalance_timeout_ms: 2000,
                     member_id,
                     group_instance_id,
@@ -118,17 +118,17 @@ impl Scenario {
 
     /// Lets one of three producers send TxnOffsetCommit, with or without a member id, or end its transaction.
     pub fn act_in_transaction(&mut self, counts: &mut BTreeMap<&'static str, usize>) {
-        let producer_id = self.below(3) as i64;
-        let request = if self.below(4) == 0 {
+        let producer_id = self.rng.below(3) as i64;
+        let request = if self.rng.below(4) == 0 {
             GroupRequest::EndTransaction {
                 producer_id: producer_id.into(),
                 producer_epoch: 0.into(),
                 coordinator_epoch: 0,
-                committed: self.below(2) == 0,
+                committed: self.rng.below(2) == 0,
                 version: 0,
             }
         } else {
-            let index = self.below(self.clients.len());
+            let index = self.rng.below(self.clients.len());
             let member = self.clients[index].clone();
             let mut request = TxnOffsetCommitRequest {
                 group_id: member.group.to_owned(),
@@ -136,7 +136,7 @@ impl Scenario {
                 topics: vec![TxnOffsetCommitRequestTopic {
                     name: "t".to_owned(),
                     partitions: vec![TxnOffsetCommitRequestPartition {
-                        partition_index: self.below(2) as i32,
+                        partition_index: self.rng.below(2) as i32,
                         committed_offset: self.request_count as i64,
                         ..Default::default()
                     }],
@@ -144,7 +144,7 @@ impl Scenario {
                 }],
                 ..Default::default()
             };
-            if self.below(2) == 0 {
+            if self.rng.below(2) == 0 {
                 request.generation_id_or_member_epoch = member.generation;
                 request.member_id = member.member_id;
                 request.group_instance_id = member.instance_id;

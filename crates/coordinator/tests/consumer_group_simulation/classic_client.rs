@@ -120,7 +120,7 @@ impl Scenario {
     }
 
     fn answered(&mut self, index: usize, answer: GroupResponse, counts: &mut Counts) {
-        let (clock, loses_answer) = (self.clock, self.below(20) == 0 && !self.is_quiet);
+        let (clock, loses_answer) = (self.clock, self.rng.below(20) == 0 && !self.is_quiet);
         let client = &mut self.clients[index];
         let code = error_code(&answer);
         if loses_answer {

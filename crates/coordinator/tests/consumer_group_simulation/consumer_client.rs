@@ -10,7 +10,7 @@ use super::{Counts, Partition, Scenario};
 
 impl Scenario {
     pub fn send_heartbeat(&mut self, index: usize, counts: &mut Counts) {
-        let loses_answer = self.below(12) == 0;
+        let loses_answer = self.rng.below(12) == 0;
         let request = self.heartbeat(index);
         let (joins, said_owned) = (request.member_epoch == 0, request.topic_partitions.is_some());
         let answer = self.send_sync(1, GroupRequest::ConsumerGroupHeartbeat(request), counts);

@@ -231,3 +231,7 @@ fn assigned(bytes: &[u8]) -> String {
 fn short(text: &str) -> String {
     if text.len() > 20 { format!("{}... {} bytes", &text[..3], text.len()) } else { text.to_owned() }
 }
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -26,4 +26,5 @@ pub use record::ConsumerChange;
 pub use regex_subscription::{PatternMatches, UnresolvedPatterns};
 
 pub(crate) use group::{ConsumerGroup, ConsumerGroupState};
+pub(crate) use member::by_topic;
 pub(crate) use member_removal::cancel_timers;

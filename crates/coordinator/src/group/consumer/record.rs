@@ -1,40 +1,20 @@
 //! Encodes and decodes the records of consumer groups (`GroupCoordinatorRecordHelpers`). Each has only version 0.
 
-use protocol::consumer_group_current_member_assignment_key::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentKeyView,
-};
-use protocol::consumer_group_current_member_assignment_value::{
-    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupCurrentMemberAssignmentValueView,
-};
-use protocol::consumer_group_member_metadata_key::{
-    ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataKeyView,
-};
-use protocol::consumer_group_member_metadata_value::{
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMemberMetadataValueView,
-};
-use protocol::consumer_group_metadata_key::{ConsumerGroupMetadataKey, ConsumerGroupMetadataKeyView};
-use protocol::consumer_group_metadata_value::{ConsumerGroupMetadataValue, ConsumerGroupMetadataValueView};
-use protocol::consumer_group_regular_expression_key::{
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionKeyView,
-};
-use protocol::consumer_group_regular_expression_value::{
-    ConsumerGroupRegularExpressionValue, ConsumerGroupRegularExpressionValueView,
-};
-use protocol::consumer_group_target_assignment_member_key::{
-    ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberKeyView,
-};
-use protocol::consumer_group_target_assignment_member_value::{
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMemberValueView,
-};
-use protocol::consumer_group_target_assignment_metadata_key::{
-    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataKeyView,
-};
-use protocol::consumer_group_target_assignment_metadata_value::{
-    ConsumerGroupTargetAssignmentMetadataValue, ConsumerGroupTargetAssignmentMetadataValueView,
-};
-use protocol::{EncodeError, View, encode_with_version};
+use protocol::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
+use protocol::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
+use protocol::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
+use protocol::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
+use protocol::consumer_group_metadata_key::ConsumerGroupMetadataKey;
+use protocol::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+use protocol::consumer_group_regular_expression_key::ConsumerGroupRegularExpressionKey;
+use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
+use protocol::consumer_group_target_assignment_member_key::ConsumerGroupTargetAssignmentMemberKey;
+use protocol::consumer_group_target_assignment_member_value::ConsumerGroupTargetAssignmentMemberValue;
+use protocol::consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssignmentMetadataKey;
+use protocol::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
+use protocol::{EncodeError, Message, encode_with_version};
 
-use crate::group::record::{ReplayError, key, read};
+use crate::group::record::{ReplayError, key, read_value};
 
 const GROUP: i16 = 3;
 const MEMBER: i16 = 5;
@@ -129,44 +109,38 @@ impl ConsumerChange {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<(String, ConsumerChange)>, ReplayError> {
-        let change = match kind {
+        Ok(Some(match kind {
             GROUP => {
-                let key = ConsumerGroupMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ConsumerChange::Group(value.map(|value| value.to_message())))
+                let key = ConsumerGroupMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Group(read_value(kind, value)?))
             }
             MEMBER => {
-                let key = ConsumerGroupMemberMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupMemberMetadataValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Member { member_id, value })
+                let key = ConsumerGroupMemberMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Member { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET_EPOCH => {
-                let key = ConsumerGroupTargetAssignmentMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupTargetAssignmentMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ConsumerChange::TargetEpoch(value.map(|value| value.to_message())))
+                let key = ConsumerGroupTargetAssignmentMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::TargetEpoch(read_value(kind, value)?))
             }
             TARGET => {
-                let key = ConsumerGroupTargetAssignmentMemberKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupTargetAssignmentMemberValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Target { member_id, value })
+                let key = ConsumerGroupTargetAssignmentMemberKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ConsumerChange::Target { member_id: key.member_id, value: read_value(kind, value)? })
             }
             CURRENT_ASSIGNMENT => {
-                let key = ConsumerGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::CurrentAssignment { member_id, value })
+                let key = ConsumerGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (
+                    key.group_id,
+                    ConsumerChange::CurrentAssignment { member_id: key.member_id, value: read_value(kind, value)? },
+                )
             }
             PATTERN => {
-                let key = ConsumerGroupRegularExpressionKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ConsumerGroupRegularExpressionValueView<'_>>(kind, value)?;
-                let (pattern, value) = (key.regular_expression.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ConsumerChange::Pattern { pattern, value })
+                let key = ConsumerGroupRegularExpressionKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (
+                    key.group_id,
+                    ConsumerChange::Pattern { pattern: key.regular_expression, value: read_value(kind, value)? },
+                )
             }
             _ => return Ok(None),
-        };
-        let (group_id, change) = change;
-        Ok(Some((group_id.to_owned(), change)))
+        }))
     }
 }

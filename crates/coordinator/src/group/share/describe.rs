@@ -7,8 +7,8 @@ use record::TopicId;
 
 use super::assignor;
 use super::group::Member;
-use super::record_helpers::by_topic;
 use crate::group::Groups;
+use crate::group::consumer::by_topic;
 
 impl<T> Groups<T> {
     pub fn describe_share_group(&self, group_id: &str) -> DescribedGroup {

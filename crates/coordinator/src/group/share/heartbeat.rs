@@ -15,7 +15,8 @@ use super::assignor::{Subscriber, assign};
 use super::group::{Member, Partitions};
 use super::heartbeat_validation::{check, refused};
 use super::record::ShareChange;
-use super::record_helpers::{GroupDraft, by_topic};
+use super::record_helpers::GroupDraft;
+use crate::group::consumer::by_topic;
 use crate::group::modern::{HeartbeatError, JOIN_EPOCH, LEAVE_EPOCH, hash_topics, is_time_for_target};
 use crate::group::{Caller, GroupResponse, Groups, Timer};
 

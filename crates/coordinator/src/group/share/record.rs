@@ -1,36 +1,20 @@
 //! Encodes and decodes the records of share groups (`GroupCoordinatorRecordHelpers`). Each has only version 0.
 
-use protocol::share_group_current_member_assignment_key::{
-    ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentKeyView,
-};
-use protocol::share_group_current_member_assignment_value::{
-    ShareGroupCurrentMemberAssignmentValue, ShareGroupCurrentMemberAssignmentValueView,
-};
-use protocol::share_group_member_metadata_key::{ShareGroupMemberMetadataKey, ShareGroupMemberMetadataKeyView};
-use protocol::share_group_member_metadata_value::{ShareGroupMemberMetadataValue, ShareGroupMemberMetadataValueView};
-use protocol::share_group_metadata_key::{ShareGroupMetadataKey, ShareGroupMetadataKeyView};
-use protocol::share_group_metadata_value::{ShareGroupMetadataValue, ShareGroupMetadataValueView};
-use protocol::share_group_state_partition_metadata_key::{
-    ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataKeyView,
-};
-use protocol::share_group_state_partition_metadata_value::{
-    ShareGroupStatePartitionMetadataValue, ShareGroupStatePartitionMetadataValueView,
-};
-use protocol::share_group_target_assignment_member_key::{
-    ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberKeyView,
-};
-use protocol::share_group_target_assignment_member_value::{
-    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMemberValueView,
-};
-use protocol::share_group_target_assignment_metadata_key::{
-    ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataKeyView,
-};
-use protocol::share_group_target_assignment_metadata_value::{
-    ShareGroupTargetAssignmentMetadataValue, ShareGroupTargetAssignmentMetadataValueView,
-};
-use protocol::{EncodeError, View, encode_with_version};
+use protocol::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey;
+use protocol::share_group_current_member_assignment_value::ShareGroupCurrentMemberAssignmentValue;
+use protocol::share_group_member_metadata_key::ShareGroupMemberMetadataKey;
+use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use protocol::share_group_metadata_key::ShareGroupMetadataKey;
+use protocol::share_group_metadata_value::ShareGroupMetadataValue;
+use protocol::share_group_state_partition_metadata_key::ShareGroupStatePartitionMetadataKey;
+use protocol::share_group_state_partition_metadata_value::ShareGroupStatePartitionMetadataValue;
+use protocol::share_group_target_assignment_member_key::ShareGroupTargetAssignmentMemberKey;
+use protocol::share_group_target_assignment_member_value::ShareGroupTargetAssignmentMemberValue;
+use protocol::share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey;
+use protocol::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+use protocol::{EncodeError, Message, encode_with_version};
 
-use crate::group::record::{ReplayError, key, read};
+use crate::group::record::{ReplayError, key, read_value};
 
 const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
@@ -121,42 +105,35 @@ impl ShareChange {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<(String, ShareChange)>, ReplayError> {
-        let (group_id, change) = match kind {
+        Ok(Some(match kind {
             GROUP => {
-                let key = ShareGroupMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ShareChange::Group(value.map(|value| value.to_message())))
+                let key = ShareGroupMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Group(read_value(kind, value)?))
             }
             MEMBER => {
-                let key = ShareGroupMemberMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupMemberMetadataValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::Member { member_id, value })
+                let key = ShareGroupMemberMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Member { member_id: key.member_id, value: read_value(kind, value)? })
             }
             CURRENT_ASSIGNMENT => {
-                let key = ShareGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::CurrentAssignment { member_id, value })
+                let key = ShareGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (
+                    key.group_id,
+                    ShareChange::CurrentAssignment { member_id: key.member_id, value: read_value(kind, value)? },
+                )
             }
             TARGET => {
-                let key = ShareGroupTargetAssignmentMemberKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupTargetAssignmentMemberValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, ShareChange::Target { member_id, value })
+                let key = ShareGroupTargetAssignmentMemberKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Target { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET_EPOCH => {
-                let key = ShareGroupTargetAssignmentMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupTargetAssignmentMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ShareChange::TargetEpoch(value.map(|value| value.to_message())))
+                let key = ShareGroupTargetAssignmentMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::TargetEpoch(read_value(kind, value)?))
             }
             TOPICS => {
-                let key = ShareGroupStatePartitionMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<ShareGroupStatePartitionMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, ShareChange::Topics(value.map(|value| value.to_message())))
+                let key = ShareGroupStatePartitionMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, ShareChange::Topics(read_value(kind, value)?))
             }
             _ => return Ok(None),
-        };
-        Ok(Some((group_id.to_owned(), change)))
+        }))
     }
 }

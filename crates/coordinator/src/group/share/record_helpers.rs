@@ -1,6 +1,5 @@
 //! Helpers that write the records of a share group.
 
-use protocol::Uuid;
 use protocol::share_group_current_member_assignment_value::{
     ShareGroupCurrentMemberAssignmentValue, TopicPartitions as CurrentTopic,
 };
@@ -12,6 +11,7 @@ use super::ShareGroup;
 use super::group::{Member, Partitions};
 use super::record::ShareChange;
 use super::state_partition_metadata::ShareTopics;
+use crate::group::consumer::by_topic;
 use crate::group::modern;
 
 pub(super) type GroupDraft<'a> = modern::GroupDraft<'a, ShareGroup>;
@@ -60,15 +60,4 @@ impl GroupDraft<'_> {
         self.write(ShareChange::Target { member_id: member_id.clone(), value: None });
         self.write(ShareChange::Member { member_id, value: None });
     }
-}
-
-pub(super) fn by_topic(partitions: &Partitions) -> Vec<(Uuid, Vec<i32>)> {
-    let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
-    for &(topic_id, index) in partitions {
-        match topics.last_mut() {
-            Some((last, indexes)) if *last == topic_id => indexes.push(index),
-            _ => topics.push((topic_id, vec![index])),
-        }
-    }
-    topics
 }

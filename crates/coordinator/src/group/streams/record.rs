@@ -1,34 +1,20 @@
 //! Encodes and decodes the records of streams groups (`StreamsCoordinatorRecordHelpers`). Each has only version 0.
 
-use protocol::streams_group_current_member_assignment_key::{
-    StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentKeyView,
-};
-use protocol::streams_group_current_member_assignment_value::{
-    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupCurrentMemberAssignmentValueView,
-};
-use protocol::streams_group_member_metadata_key::{StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataKeyView};
-use protocol::streams_group_member_metadata_value::{
-    StreamsGroupMemberMetadataValue, StreamsGroupMemberMetadataValueView,
-};
-use protocol::streams_group_metadata_key::{StreamsGroupMetadataKey, StreamsGroupMetadataKeyView};
-use protocol::streams_group_metadata_value::{StreamsGroupMetadataValue, StreamsGroupMetadataValueView};
-use protocol::streams_group_target_assignment_member_key::{
-    StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberKeyView,
-};
-use protocol::streams_group_target_assignment_member_value::{
-    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMemberValueView,
-};
-use protocol::streams_group_target_assignment_metadata_key::{
-    StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataKeyView,
-};
-use protocol::streams_group_target_assignment_metadata_value::{
-    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTargetAssignmentMetadataValueView,
-};
-use protocol::streams_group_topology_key::{StreamsGroupTopologyKey, StreamsGroupTopologyKeyView};
-use protocol::streams_group_topology_value::{StreamsGroupTopologyValue, StreamsGroupTopologyValueView};
-use protocol::{EncodeError, View, encode_with_version};
+use protocol::streams_group_current_member_assignment_key::StreamsGroupCurrentMemberAssignmentKey;
+use protocol::streams_group_current_member_assignment_value::StreamsGroupCurrentMemberAssignmentValue;
+use protocol::streams_group_member_metadata_key::StreamsGroupMemberMetadataKey;
+use protocol::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
+use protocol::streams_group_metadata_key::StreamsGroupMetadataKey;
+use protocol::streams_group_metadata_value::StreamsGroupMetadataValue;
+use protocol::streams_group_target_assignment_member_key::StreamsGroupTargetAssignmentMemberKey;
+use protocol::streams_group_target_assignment_member_value::StreamsGroupTargetAssignmentMemberValue;
+use protocol::streams_group_target_assignment_metadata_key::StreamsGroupTargetAssignmentMetadataKey;
+use protocol::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
+use protocol::streams_group_topology_key::StreamsGroupTopologyKey;
+use protocol::streams_group_topology_value::StreamsGroupTopologyValue;
+use protocol::{EncodeError, Message, encode_with_version};
 
-use crate::group::record::{ReplayError, key, read};
+use crate::group::record::{ReplayError, key, read_value};
 
 const GROUP: i16 = 17;
 const MEMBER: i16 = 19;
@@ -107,43 +93,35 @@ impl StreamsChange {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Option<(String, StreamsChange)>, ReplayError> {
-        let change = match kind {
+        Ok(Some(match kind {
             GROUP => {
-                let key = StreamsGroupMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<StreamsGroupMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, StreamsChange::Group(value.map(|value| value.to_message())))
+                let key = StreamsGroupMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, StreamsChange::Group(read_value(kind, value)?))
             }
             MEMBER => {
-                let key = StreamsGroupMemberMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<StreamsGroupMemberMetadataValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, StreamsChange::Member { member_id, value })
+                let key = StreamsGroupMemberMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, StreamsChange::Member { member_id: key.member_id, value: read_value(kind, value)? })
             }
             TARGET_EPOCH => {
-                let key = StreamsGroupTargetAssignmentMetadataKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<StreamsGroupTargetAssignmentMetadataValueView<'_>>(kind, value)?;
-                (key.group_id, StreamsChange::TargetEpoch(value.map(|value| value.to_message())))
+                let key = StreamsGroupTargetAssignmentMetadataKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, StreamsChange::TargetEpoch(read_value(kind, value)?))
             }
             TARGET => {
-                let key = StreamsGroupTargetAssignmentMemberKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<StreamsGroupTargetAssignmentMemberValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, StreamsChange::Target { member_id, value })
+                let key = StreamsGroupTargetAssignmentMemberKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, StreamsChange::Target { member_id: key.member_id, value: read_value(kind, value)? })
             }
             CURRENT_ASSIGNMENT => {
-                let key = StreamsGroupCurrentMemberAssignmentKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<StreamsGroupCurrentMemberAssignmentValueView<'_>>(kind, value)?;
-                let (member_id, value) = (key.member_id.to_owned(), value.map(|value| value.to_message()));
-                (key.group_id, StreamsChange::CurrentAssignment { member_id, value })
+                let key = StreamsGroupCurrentMemberAssignmentKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (
+                    key.group_id,
+                    StreamsChange::CurrentAssignment { member_id: key.member_id, value: read_value(kind, value)? },
+                )
             }
             TOPOLOGY => {
-                let key = StreamsGroupTopologyKeyView::decode(0, key).map_err(ReplayError::BadKey)?;
-                let value = read::<StreamsGroupTopologyValueView<'_>>(kind, value)?;
-                (key.group_id, StreamsChange::Topology(value.map(|value| value.to_message())))
+                let key = StreamsGroupTopologyKey::decode(0, key).map_err(ReplayError::BadKey)?;
+                (key.group_id, StreamsChange::Topology(read_value(kind, value)?))
             }
             _ => return Ok(None),
-        };
-        let (group_id, change) = change;
-        Ok(Some((group_id.to_owned(), change)))
+        }))
     }
 }
