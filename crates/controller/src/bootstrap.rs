@@ -1,5 +1,5 @@
-//! The first records of a controller (`ActivationRecordsGenerator`). They give an empty log the levels of its features,
-//! and abort a transaction that an earlier controller has left open.
+//! The records that a controller writes on activation (`ActivationRecordsGenerator`). They bootstrap the feature levels
+//! of an empty log, and abort a metadata transaction that an earlier controller left open.
 
 use metadata::{MetadataVersion, Resource};
 use protocol::MetadataRecord;
@@ -9,12 +9,12 @@ use protocol::config_record::ConfigRecord;
 use protocol::end_transaction_record::EndTransactionRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 
-use crate::decision::Draft;
-use crate::decoy_secret;
+use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
+use crate::decision::ImageDraft;
 use crate::features::MIN_ISR;
-use crate::machine::{ELIGIBLE_LEADER_REPLICAS, Machine};
+use crate::scram_decoy_secret;
 
-/// The levels that a new cluster finalizes if the operator has chosen none.
+/// The feature levels that a new cluster finalizes if the operator has chosen none.
 const FEATURES: [(&str, i16); 6] = [
     (MetadataVersion::FEATURE, MetadataVersion::NEWEST.level()),
     (ELIGIBLE_LEADER_REPLICAS, 1),
@@ -24,18 +24,18 @@ const FEATURES: [(&str, i16); 6] = [
     ("transaction.version", 2),
 ];
 
-pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
-    let mut draft = Draft::of(&machine.image);
+pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -> ImageDraft {
+    let mut draft = ImageDraft::of(&state.image);
     if has_open_transaction {
         let reason = Some("Controller failover".to_owned());
         draft.push(AbortTransactionRecord { reason, ..Default::default() });
     }
-    if machine.image.features.level(MetadataVersion::FEATURE).is_some() {
-        // The credentials may be from a controller of Kafka, or of an older release.
-        decoy_secret::add_if_missing(machine, &mut draft);
+    if state.image.features.level(MetadataVersion::FEATURE).is_some() {
+        // A Kafka controller or an older release may have written SCRAM credentials without the decoy secret.
+        scram_decoy_secret::add_if_missing(state, &mut draft);
         return draft;
     }
-    let mut first = machine.options.first_records.clone();
+    let mut first = state.options.bootstrap_records.clone();
     if first.is_empty() {
         let level = |(name, feature_level): (&str, i16)| FeatureLevelRecord {
             name: name.to_owned(),
@@ -49,24 +49,24 @@ pub fn first_records(machine: &Machine, has_open_transaction: bool) -> Draft {
         draft.push(BeginTransactionRecord { name: Some("Bootstrap records".to_owned()), ..Default::default() });
     }
     first.into_iter().for_each(|record| draft.push(record));
-    // Which replicas are eligible to lead depends on min.insync.replicas, so all nodes must have the same value.
+    // The ELR depends on `min.insync.replicas`, so all nodes must use the same value.
     if draft.image().features.level(ELIGIBLE_LEADER_REPLICAS).is_some() {
         draft.push(ConfigRecord {
             resource_type: Resource::BROKER_TYPE,
             resource_name: String::new(),
             name: MIN_ISR.to_owned(),
-            value: Some(machine.options.min_isr()),
+            value: Some(state.options.min_isr()),
             ..Default::default()
         });
     }
-    decoy_secret::add_if_missing(machine, &mut draft);
+    scram_decoy_secret::add_if_missing(state, &mut draft);
     if is_whole {
         draft.push(EndTransactionRecord::default());
     }
     draft
 }
 
-/// Whether these records set a level of `metadata.version` that knows transactions.
+/// Whether these records set a `metadata.version` that supports metadata transactions.
 fn has_transactions(first: &[MetadataRecord]) -> bool {
     let level = first.iter().find_map(|record| match record {
         MetadataRecord::FeatureLevel(record) if record.name == MetadataVersion::FEATURE => Some(record.feature_level),

@@ -1,5 +1,5 @@
-//! The rest of the node speaks to the controller with a method for each request. The answer is always complete: if this
-//! node's controller cannot decide, the answer comes at once, and every part of it has the reason.
+//! The handle through which the rest of the node calls the controller, with one method per API. Every call returns a
+//! complete response: if this node is not the active controller, each part of it carries the error.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,63 +63,62 @@ use security::Principal;
 use tally::{Counter, Histogram};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::allowance::Allowance;
+use crate::broker_sessions::BrokerSessions;
 use crate::brokers::{self, OldProcess};
-use crate::configs::Sender;
-use crate::configs::at_broker::AskedBroker;
+use crate::configs::RequestOrigin;
+use crate::configs::broker_validation::BrokerValidator;
+use crate::controller_state::ControllerState;
 use crate::decision::Decision;
-use crate::machine::Machine;
-use crate::message::{Message, PendingQuestion};
-use crate::options::Options;
-use crate::sessions::Sessions;
+use crate::mutation_quota::MutationQuota;
+use crate::options::ControllerOptions;
+use crate::pending_request::{Message, PendingRequest};
 use crate::{
     acls, client_quotas, configs, controllers, delegation_tokens, features, partitions, producer_ids, scram, topics,
 };
 
-/// A heartbeat that waits for longer counts as a sign of life, but changes nothing.
+/// A heartbeat that is queued for longer than this still renews the session, but is not processed.
 const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct Handle {
+pub struct ControllerHandle {
     pub(crate) messages: mpsc::Sender<Message>,
     pub(crate) image: Arc<ArcSwap<Image>>,
     pub(crate) clock: Arc<dyn Clock>,
     /// This semaphore is closed when the controller's task has ended.
     pub(crate) ended: Arc<Semaphore>,
-    /// How many partitions the client may create or delete.
-    pub(crate) allowance: Allowance,
-    /// The error that answers every request, if the client may not ask for decisions.
+    /// The client's quota for creating and deleting partitions.
+    pub(crate) quota: MutationQuota,
+    /// The error that every request fails with, if the client is not authorized.
     pub(crate) refusal: Option<ErrorCode>,
-    pub(crate) counts: Arc<Counts>,
-    pub(crate) options: Arc<Options>,
-    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) counts: Arc<ControllerMetrics>,
+    pub(crate) options: Arc<ControllerOptions>,
+    pub(crate) sessions: Arc<BrokerSessions>,
 }
 
-/// Counts of the controller's work since this node started.
+/// The controller's metrics since this node started.
 #[derive(Debug, Default)]
-pub struct Counts {
-    /// Records that this node has proposed.
+pub struct ControllerMetrics {
+    /// The number of metadata records that this node has proposed.
     pub records: Counter,
-    /// The time from each proposal until its answers may leave.
+    /// The time from each proposal until its records are committed and published.
     pub commits: Histogram,
-    /// Elections of leaders that may lack acknowledged records, as far as this node has followed the log.
+    /// The number of unclean leader elections that this node has replayed from the log.
     pub unclean_elections: Counter,
 }
 
-impl Handle {
-    pub fn counts(&self) -> &Counts {
+impl ControllerHandle {
+    pub fn counts(&self) -> &ControllerMetrics {
         &self.counts
     }
 
-    /// A handle for a client that may change only so many partitions.
-    pub fn within(&self, allowance: Allowance) -> Handle {
-        Handle { allowance, ..self.clone() }
+    /// Returns a handle that applies a client's mutation quota.
+    pub fn with_quota(&self, quota: MutationQuota) -> ControllerHandle {
+        ControllerHandle { quota, ..self.clone() }
     }
 
-    /// A handle for a client that may not ask: each of its requests is answered with this error, in the form of the
-    /// request's answer.
-    pub fn refusing(&self, error: ErrorCode) -> Handle {
-        Handle { refusal: Some(error), ..self.clone() }
+    /// Returns a handle for an unauthorized client, which fails every request with `error`.
+    pub fn refusing(&self, error: ErrorCode) -> ControllerHandle {
+        ControllerHandle { refusal: Some(error), ..self.clone() }
     }
 
     /// `delete.topic.enable`
@@ -127,7 +126,7 @@ impl Handle {
         self.options.defaults.delete_enabled
     }
 
-    /// The configuration that this node was started with.
+    /// The static configuration that this node was started with.
     pub fn broker_configs(&self) -> &metadata::configs::BrokerConfigs {
         &self.options.broker_configs
     }
@@ -137,7 +136,7 @@ impl Handle {
         self.options.tokens.key.as_ref()
     }
 
-    /// The newest image that is published here.
+    /// The latest metadata image that this node has published.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
@@ -151,51 +150,51 @@ impl Handle {
     }
 
     pub async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
-        let (deadline, allowance) = (self.deadline(request.timeout_ms), self.allowance.clone());
-        let decide = move |machine: &Machine, request: &_| topics::create(machine, request, &allowance);
+        let (deadline, quota) = (self.deadline(request.timeout_ms), self.quota.clone());
+        let decide = move |state: &ControllerState, request: &_| topics::create(state, request, &quota);
         self.decide(deadline, request, decide, topics::create_refused).await
     }
 
     pub async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-        let (deadline, allowance) = (self.deadline(request.timeout_ms), self.allowance.clone());
-        let decide = move |machine: &Machine, request: &_| topics::delete(machine, request, &allowance);
+        let (deadline, quota) = (self.deadline(request.timeout_ms), self.quota.clone());
+        let decide = move |state: &ControllerState, request: &_| topics::delete(state, request, &quota);
         self.decide(deadline, request, decide, topics::delete_refused).await
     }
 
     pub async fn create_partitions(&self, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-        let (deadline, allowance) = (self.deadline(request.timeout_ms), self.allowance.clone());
-        let decide = move |machine: &Machine, request: &_| topics::create_partitions(machine, request, &allowance);
+        let (deadline, quota) = (self.deadline(request.timeout_ms), self.quota.clone());
+        let decide = move |state: &ControllerState, request: &_| topics::create_partitions(state, request, &quota);
         self.decide(deadline, request, decide, topics::create_partitions_refused).await
     }
 
-    /// This node in the role of the broker that is asked to alter configs: it removes from a request the parts that the
-    /// controller need not see.
-    pub fn as_asked_broker<T>(&self, check: impl FnOnce(AskedBroker<'_>) -> T) -> T {
+    /// Runs the broker-side validation of a config request, before it goes to the controller.
+    pub fn validate_as_broker<T>(&self, check: impl FnOnce(BrokerValidator<'_>) -> T) -> T {
         let (image, check_broker) = (self.image(), &*self.options.check_broker);
-        check(AskedBroker { node_id: self.options.node_id, image: &image, check_broker })
+        check(BrokerValidator { node_id: self.options.node_id, image: &image, check_broker })
     }
 
-    pub async fn alter_configs(&self, request: AlterConfigsRequest, sender: Sender) -> AlterConfigsResponse {
-        let decide = move |machine: &Machine, request: &_| configs::alter_legacy(machine, request, sender);
+    pub async fn alter_configs(&self, request: AlterConfigsRequest, sender: RequestOrigin) -> AlterConfigsResponse {
+        let decide = move |state: &ControllerState, request: &_| configs::alter_legacy(state, request, sender);
         self.decide(Instant::NEVER, request, decide, configs::alter_refused).await
     }
 
     pub async fn incremental_alter_configs(
         &self,
         request: IncrementalAlterConfigsRequest,
-        sender: Sender,
+        sender: RequestOrigin,
     ) -> IncrementalAlterConfigsResponse {
-        let decide = move |machine: &Machine, request: &_| configs::alter_incrementally(machine, request, sender);
+        let decide = move |state: &ControllerState, request: &_| configs::alter_incrementally(state, request, sender);
         self.decide(Instant::NEVER, request, decide, configs::alter_incrementally_refused).await
     }
 
-    /// `unresolved` has the addresses of the request that are the name of no host. The controller itself looks up no names.
+    /// Alters quotas. `unresolved` holds the request's IP entities that the caller could not resolve, since the
+    /// controller does no DNS lookups.
     pub async fn alter_client_quotas(
         &self,
         request: AlterClientQuotasRequest,
         unresolved: BTreeSet<String>,
     ) -> AlterClientQuotasResponse {
-        let decide = move |machine: &Machine, request: &_| client_quotas::alter(machine, request, &unresolved);
+        let decide = move |state: &ControllerState, request: &_| client_quotas::alter(state, request, &unresolved);
         self.decide(Instant::NEVER, request, decide, client_quotas::alter_refused).await
     }
 
@@ -211,7 +210,7 @@ impl Handle {
         request: CreateDelegationTokenRequest,
         requester: Arc<Principal>,
     ) -> CreateDelegationTokenResponse {
-        let decide = move |machine: &Machine, request: &_| delegation_tokens::create(machine, request, &requester);
+        let decide = move |state: &ControllerState, request: &_| delegation_tokens::create(state, request, &requester);
         self.decide(Instant::NEVER, request, decide, |_, error| delegation_tokens::create_refused(error)).await
     }
 
@@ -220,7 +219,7 @@ impl Handle {
         request: RenewDelegationTokenRequest,
         principal: Arc<Principal>,
     ) -> RenewDelegationTokenResponse {
-        let decide = move |machine: &Machine, request: &_| delegation_tokens::renew(machine, request, &principal);
+        let decide = move |state: &ControllerState, request: &_| delegation_tokens::renew(state, request, &principal);
         self.decide(Instant::NEVER, request, decide, |_, error| delegation_tokens::renew_refused(error)).await
     }
 
@@ -229,7 +228,7 @@ impl Handle {
         request: ExpireDelegationTokenRequest,
         principal: Arc<Principal>,
     ) -> ExpireDelegationTokenResponse {
-        let decide = move |machine: &Machine, request: &_| delegation_tokens::expire(machine, request, &principal);
+        let decide = move |state: &ControllerState, request: &_| delegation_tokens::expire(state, request, &principal);
         self.decide(Instant::NEVER, request, decide, |_, error| delegation_tokens::expire_refused(error)).await
     }
 
@@ -255,24 +254,24 @@ impl Handle {
         self.decide(Instant::NEVER, request, decide, refused).await
     }
 
-    /// `version` is that of the request: it changes what the request may say, and what the answer has. Kafka ignores the timeout.
+    /// Updates feature levels. `version` is the request's API version. As in Kafka, the request's timeout is ignored.
     pub async fn update_features(&self, request: UpdateFeaturesRequest, version: i16) -> UpdateFeaturesResponse {
-        let decide = move |machine: &Machine, request: &_| features::update(machine, request, version);
+        let decide = move |state: &ControllerState, request: &_| features::update(state, request, version);
         self.decide(Instant::NEVER, request, decide, |_, error| features::update_refused(error)).await
     }
 
-    /// Allocates a block of ids that nobody else gets, not even after a crash.
+    /// Allocates a block of producer ids that is never given out again, not even after a crash.
     pub async fn allocate_producer_ids(&self, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
         self.decide(Instant::NEVER, request, producer_ids::allocate, producer_ids::allocate_refused).await
     }
 
-    /// Registers a broker, once at each of its starts and before it serves.
+    /// Registers a broker, which does so at every start before it serves clients.
     pub async fn register_broker(
         &self,
         request: BrokerRegistrationRequest,
         old: OldProcess,
     ) -> BrokerRegistrationResponse {
-        let decide = move |machine: &Machine, request: &_| brokers::register(machine, request, old);
+        let decide = move |state: &ControllerState, request: &_| brokers::register(state, request, old);
         self.decide(Instant::NEVER, request, decide, brokers::register_refused).await
     }
 
@@ -281,19 +280,19 @@ impl Handle {
             return brokers::heartbeat_refused(&request, error);
         }
         let (broker, now) = (BrokerId(request.broker_id), self.clock.now());
-        if !self.sessions.heard(broker, request.broker_epoch, &self.image.load(), now) {
+        if !self.sessions.on_heartbeat(broker, request.broker_epoch, &self.image.load(), now) {
             return brokers::heartbeat_refused(&request, ErrorCode::NotController);
         }
         let disks = DiskReport::from_fields(&request.unknown_tagged_fields);
-        self.sessions.disks.heard(broker, request.broker_epoch, disks, &self.image.load(), now);
+        self.sessions.disks.on_heartbeat(broker, request.broker_epoch, disks, &self.image.load(), now);
         self.decide(now + HEARTBEAT_WAIT_MAX, request, brokers::heartbeat, brokers::heartbeat_refused).await
     }
 
-    /// Fences a broker whose process is gone, without waiting for its session to end. The sign is that its address
-    /// refuses connections, and had accepted one from here since the registration of this epoch.
+    /// Fences a broker whose process has died, without waiting for its session timeout. The evidence is that its
+    /// address now refuses connections, after it accepted one from this node in this broker epoch.
     pub async fn suspect(&self, broker: BrokerId, epoch: i64) {
-        // A controller that does not lead cannot fence. The node that leads gets the same report.
-        let _ = self.ask(Instant::NEVER, move |machine| brokers::suspect(machine, broker, epoch)).await;
+        // Ignore NOT_CONTROLLER: the node of the active controller detects the same failure.
+        let _ = self.send(Instant::NEVER, move |state| brokers::suspect(state, broker, epoch)).await;
     }
 
     pub async fn unregister_broker(&self, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
@@ -308,25 +307,25 @@ impl Handle {
         self.decide(Instant::NEVER, request, controllers::unregister, controllers::unregister_refused).await
     }
 
-    /// Changes the in-sync set of partitions, as their leader asks.
+    /// Changes the ISR of partitions at their leader's request.
     pub async fn alter_partition(&self, request: AlterPartitionRequest) -> AlterPartitionResponse {
         self.decide(Instant::NEVER, request, partitions::alter, partitions::alter_refused).await
     }
 
-    /// Notes in which log directories a broker has its replicas.
+    /// Records which log directory holds each replica of a broker.
     pub async fn assign_replicas_to_dirs(&self, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
         self.decide(Instant::NEVER, request, partitions::assign, partitions::assign_refused).await
     }
 
     /// Stops taking requests, waits for proposals to be committed, and closes the log.
     pub async fn close(&self) {
-        // A controller that has ended is closed.
+        // Sending fails only if the controller has already stopped.
         let _ = self.messages.send(Message::Close).await;
         self.ended().await;
     }
 
-    /// Waits until the controller's task has ended: after `close`, or because its log has failed. A broker cannot go on
-    /// without it.
+    /// Waits until the controller's task has ended, after `close` or because the metadata log has failed. A broker
+    /// cannot continue without it.
     pub async fn ended(&self) {
         let closed = self.ended.acquire().await;
         assert!(closed.is_err(), "nobody adds permits to this semaphore");
@@ -341,12 +340,12 @@ impl Handle {
         self.clock.now() + Duration::from_millis(timeout_ms.max(0) as u64)
     }
 
-    /// Has the controller decide on a request. If it cannot, `refused` makes the answer.
+    /// Passes a request to the active controller. If that fails, `refused` builds the error response.
     async fn decide<Q: Send + Sync + 'static, A: Send + 'static>(
         &self,
         deadline: Instant,
         request: Q,
-        decide: impl Fn(&Machine, &Q) -> Decision<A> + Send + 'static,
+        decide: impl Fn(&ControllerState, &Q) -> Decision<A> + Send + 'static,
         refused: impl FnOnce(&Q, ErrorCode) -> A,
     ) -> A {
         if let Some(error) = self.refusal {
@@ -354,18 +353,18 @@ impl Handle {
         }
         let request = Arc::new(request);
         let asked = request.clone();
-        let answer = self.ask(deadline, move |machine| decide(machine, &asked)).await;
-        answer.unwrap_or_else(|error| refused(&request, error))
+        let response = self.send(deadline, move |state| decide(state, &asked)).await;
+        response.unwrap_or_else(|error| refused(&request, error))
     }
 
-    async fn ask<A: Send + 'static>(
+    async fn send<A: Send + 'static>(
         &self,
         deadline: Instant,
-        decide: impl Fn(&Machine) -> Decision<A> + Send + 'static,
+        decide: impl Fn(&ControllerState) -> Decision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
         let (reply, replied) = oneshot::channel();
-        let question = Box::new(PendingQuestion { deadline, decide, decided: None, reply });
-        let asked = self.messages.send(Message::Ask(question)).await;
+        let request = Box::new(PendingRequest { deadline, decide, decided: None, reply });
+        let asked = self.messages.send(Message::Request(request)).await;
         asked.map_err(|_| ErrorCode::NotController)?;
         replied.await.unwrap_or(Err(ErrorCode::NotController))
     }

@@ -1,17 +1,17 @@
-//! The coordinators of a broker: machines whose hard state is a partition of an internal topic. Here are groups, transactions,
-//! and what share groups have done with their records. Knows no socket, no log, no task and no clock: the server brings
-//! requests, the log and the time, and sends the answers.
+//! The group, transaction and share coordinators, and share partitions. Each coordinator is a state machine whose
+//! persistent state is a partition of an internal topic. The crate does no I/O: the server provides requests, the log
+//! and the time, and sends the responses.
 
 pub mod group;
-mod mutant;
+mod planted_bugs;
+mod shard_state;
 pub mod share_partition;
 pub mod share_state;
-mod stage;
 pub mod transaction;
 
 pub use group::{
-    Answers, Caller, DeletedTopic, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard, ReplayError,
+    Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, ReplayError, Responses,
     TransactionalProducer, partition_for,
 };
 #[cfg(feature = "mutants")]
-pub use mutant::{Mutant, plant};
+pub use planted_bugs::{Mutant, plant};

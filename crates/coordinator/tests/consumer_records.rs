@@ -1,4 +1,4 @@
-//! The bytes of the records of consumer groups, as Kafka 4.4.0's own classes wrote them.
+//! Compares the encoding of consumer group records with bytes that Kafka 4.4.0 wrote.
 
 use coordinator::GroupRecord;
 use coordinator::group::{ConsumerChange, Replayed};
@@ -12,9 +12,11 @@ use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpre
 use protocol::consumer_group_target_assignment_member_value::{
     ConsumerGroupTargetAssignmentMemberValue, TopicPartition,
 };
+
+use crate::support::formatting::hex;
 use protocol::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 
-/// Each change with its key and its value.
+/// One record of each type, with its expected key and value in hex.
 fn records() -> Vec<(ConsumerChange, &'static str, &'static str)> {
     let topic_id = Uuid((1u128 << 64 | 2).to_be_bytes());
     let member_id = || "m".to_owned();
@@ -71,7 +73,7 @@ fn records() -> Vec<(ConsumerChange, &'static str, &'static str)> {
             "000002000000000000000100000000000000020300000000000000010000",
         ),
         (
-            ConsumerChange::Progress {
+            ConsumerChange::CurrentAssignment {
                 member_id: member_id(),
                 value: Some(ConsumerGroupCurrentMemberAssignmentValue {
                     member_epoch: 5,
@@ -118,7 +120,7 @@ fn a_record_without_a_value_takes_something_away() {
         ConsumerChange::Member { member_id: "m".to_owned(), value: None },
         ConsumerChange::TargetEpoch(None),
         ConsumerChange::Target { member_id: "m".to_owned(), value: None },
-        ConsumerChange::Progress { member_id: "m".to_owned(), value: None },
+        ConsumerChange::CurrentAssignment { member_id: "m".to_owned(), value: None },
         ConsumerChange::Pattern { pattern: "t.*".to_owned(), value: None },
     ];
     for (change, (_, key, _)) in tombstones.into_iter().zip(records()) {
@@ -126,8 +128,4 @@ fn a_record_without_a_value_takes_something_away() {
         assert_eq!((hex(&record.key()), record.value()), (key.to_owned(), None));
         assert_eq!(GroupRecord::replay(Some(&record.key()), None), Ok(Replayed::Record(record)));
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,46 +1,50 @@
-//! Groups that change between the protocols while they run, in Kafka's own coordinator and in ours: the same answers and the same
-//! records, whoever joins, leaves, falls silent or comes back in the other protocol. Needs what `kafka_oracle.rs` needs.
+//! Differential tests of online migration between the classic and consumer protocols: Kafka's coordinator and ours must
+//! return the same responses and write the same records. The requirements are those of `kafka_oracle.rs`.
 //!
-//! The assignor is `range`, whose outcome hangs on no hash map, and a classic group has two members at most.
+//! To avoid Kafka's hash map order, the assignor is `range`, and a classic group has at most two members.
 
-#[path = "oracle/mixed.rs"]
-mod mixed;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator::group::{Assignor, MigrationPolicy};
-use coordinator::{GroupAnswer, GroupConfig, GroupRequest};
+use coordinator::{GroupConfig, GroupRequest, GroupResponse};
 
-use crate::both::{Both, Seen};
-use crate::java::Kafka;
+use crate::coordinator_pair::{CoordinatorPair, Coverage};
+use crate::kafka_process::Kafka;
 use crate::support::caller;
 use crate::support::consumer::topic_id;
+use crate::support::rng::SplitMix64;
 
-const LIVES: u64 = 15;
-const EVENTS_PER_LIFE: usize = 400;
+const SCENARIOS: u64 = 15;
+const EVENTS_PER_SCENARIO: usize = 400;
 const GROUP: &str = "g";
 
 #[test]
 fn groups_change_their_protocol_as_in_kafka() {
     let Some(mut kafka) = Kafka::start("KafkaGroups.java") else { return };
-    let (mut seen, mut changes) = (Seen::default(), BTreeMap::new());
-    for seed in 0..LIVES {
-        let mut life = Life::begin(seed, &mut kafka);
-        for _ in 0..EVENTS_PER_LIFE {
-            let before = life.kind();
-            life.event(&mut kafka, &mut seen);
-            *changes.entry((before, life.kind())).or_insert(0) += 1;
-            if life.both.is_over {
+    let (mut coverage, mut changes) = (Coverage::default(), BTreeMap::new());
+    for seed in 0..SCENARIOS {
+        let mut scenario = Scenario::begin(seed, &mut kafka);
+        for _ in 0..EVENTS_PER_SCENARIO {
+            let before = scenario.kind();
+            scenario.event(&mut kafka, &mut coverage);
+            *changes.entry((before, scenario.kind())).or_insert(0) += 1;
+            if scenario.pair.is_over {
                 break;
             }
         }
     }
     println!("{changes:?}");
-    for change in [(Kind::Classic, Kind::Mixed), (Kind::Mixed, Kind::Classic), (Kind::Mixed, Kind::Consumer)] {
+    for change in [
+        (GroupKind::Classic, GroupKind::Mixed),
+        (GroupKind::Mixed, GroupKind::Classic),
+        (GroupKind::Mixed, GroupKind::Consumer),
+    ] {
         assert!(changes.get(&change).is_some_and(|count| *count >= 20), "hardly any {change:?}: {changes:?}");
     }
-    seen.check(&[
+    coverage.check(&[
         ("ConsumerGroupHeartbeat", "NONE"),
         ("ConsumerGroupHeartbeat", "FENCED_MEMBER_EPOCH"),
         ("ConsumerGroupHeartbeat", "GROUP_ID_NOT_FOUND"),
@@ -64,36 +68,36 @@ fn groups_change_their_protocol_as_in_kafka() {
 }
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-enum Kind {
+enum GroupKind {
     Classic,
-    /// All members speak the consumer protocol.
+    /// All members use the consumer protocol.
     Consumer,
     Mixed,
     Empty,
 }
 
-/// What our coordinator says of a member.
+/// A member as our coordinator describes it.
 #[derive(Clone, Debug)]
 struct Member {
     id: String,
     instance_id: Option<String>,
     is_classic: bool,
-    /// The member epoch, or in a classic group the generation that the member was told last.
+    /// The member epoch, or in a classic group the last generation that the member received.
     epoch: i32,
     owned: Vec<i32>,
 }
 
-struct Life {
-    rng: Dice,
-    both: Both,
+struct Scenario {
+    rng: SplitMix64,
+    pair: CoordinatorPair,
     generations: BTreeMap<String, i32>,
     partitions: i32,
     ids: usize,
 }
 
-impl Life {
-    fn begin(seed: u64, kafka: &mut Kafka) -> Life {
-        let mut rng = Dice(seed);
+impl Scenario {
+    fn begin(seed: u64, kafka: &mut Kafka) -> Scenario {
+        let mut rng = SplitMix64(seed);
         let policies = [
             ("bidirectional", MigrationPolicy::Bidirectional),
             ("bidirectional", MigrationPolicy::Bidirectional),
@@ -111,35 +115,34 @@ impl Life {
             "group.initial.rebalance.delay.ms=0\ngroup.consumer.assignors=range\n\
              group.consumer.migration.policy={policy}\ngroup.consumer.assignment.interval.ms={interval}\n"
         );
-        let mut both = Both::begin(seed, config, &properties, kafka);
-        both.any_leader = true;
-        let mut life = Life { rng, both, generations: BTreeMap::new(), partitions: 4, ids: 0 };
-        life.tell_topics(kafka);
-        life
+        let mut pair = CoordinatorPair::begin(seed, config, &properties, kafka);
+        pair.any_leader = true;
+        let mut scenario = Scenario { rng, pair, generations: BTreeMap::new(), partitions: 4, ids: 0 };
+        scenario.publish_topics(kafka);
+        scenario
     }
 
-    fn event(&mut self, kafka: &mut Kafka, seen: &mut Seen) {
+    fn event(&mut self, kafka: &mut Kafka, coverage: &mut Coverage) {
         let answers = match self.rng.below(100) {
             0..12 => {
-                // Odd, so that hardly two deadlines fall together.
+                // Use odd durations, so that two deadlines rarely coincide.
                 let milliseconds = if self.rng.one_in(12) { 46_001 } else { 1 + self.rng.below(4001) as i64 };
-                self.both.advance(milliseconds, kafka, seen)
+                self.pair.advance(milliseconds, kafka, coverage)
             }
-            // The two logs name different leaders for a classic group that was a consumer group, so such a group is not
-            // loaded again.
-            12 if self.kind() != Kind::Classic => self.both.restart(kafka, seen),
+            // Kafka and we pick different leaders for a downgraded group, so a classic group is never reloaded.
+            12 if self.kind() != GroupKind::Classic => self.pair.restart(kafka, coverage),
             13 if self.partitions < 9 => {
                 self.partitions += 1;
-                return self.tell_topics(kafka);
+                return self.publish_topics(kafka);
             }
             die => match self.request(die) {
-                Some(asked) => self.both.request(asked, kafka, seen),
+                Some(asked) => self.pair.request(asked, kafka, coverage),
                 None => return,
             },
         };
         for answer in answers {
             match answer {
-                GroupAnswer::JoinGroup(join) if join.error_code == 0 => {
+                GroupResponse::JoinGroup(join) if join.error_code == 0 => {
                     self.generations.insert(join.member_id, join.generation_id);
                 }
                 _ => {}
@@ -147,26 +150,26 @@ impl Life {
         }
     }
 
-    fn tell_topics(&mut self, kafka: &mut Kafka) {
+    fn publish_topics(&mut self, kafka: &mut Kafka) {
         let topics = [("t", self.partitions), ("u", 2)];
-        self.both.tell(format!("topics {topics:?}"));
-        self.both.ours.set_topics(&topics);
+        self.pair.log_event(format!("topics {topics:?}"));
+        self.pair.ours.set_topics(&topics);
         kafka.set_topics(&topics.map(|(name, partitions)| (name, topic_id(name).0, partitions)));
     }
 
-    fn kind(&mut self) -> Kind {
+    fn kind(&mut self) -> GroupKind {
         let members = self.members();
         match members.iter().filter(|member| member.is_classic).count() {
-            _ if members.is_empty() => Kind::Empty,
-            0 => Kind::Consumer,
-            _ if self.is_consumer_group() => Kind::Mixed,
-            _ => Kind::Classic,
+            _ if members.is_empty() => GroupKind::Empty,
+            0 => GroupKind::Consumer,
+            _ if self.is_consumer_group() => GroupKind::Mixed,
+            _ => GroupKind::Classic,
         }
     }
 
-    fn peek(&mut self, request: GroupRequest) -> GroupAnswer {
-        let answers = self.both.ours.request(&caller(5), request, "peek");
-        let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one answer");
+    fn peek(&mut self, request: GroupRequest) -> GroupResponse {
+        let answers = self.pair.ours.request(&caller(5), request, "peek");
+        let [(_, answer)] = <[_; 1]>::try_from(answers).expect("one response");
         answer
     }
 
@@ -198,29 +201,8 @@ impl Life {
             id: member.member_id,
             instance_id: member.group_instance_id,
             is_classic: true,
-            owned: mixed::partitions_of(&member.member_assignment),
+            owned: requests::partitions_of(&member.member_assignment),
         });
         members.collect()
-    }
-}
-
-/// splitmix64: the same seed, the same life.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound as u64) as usize
-    }
-
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
-    }
-
-    fn pick<'a, V>(&mut self, values: &'a [V]) -> &'a V {
-        &values[self.below(values.len())]
     }
 }

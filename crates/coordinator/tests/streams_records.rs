@@ -1,4 +1,4 @@
-//! The bytes of the records of streams groups, as Kafka 4.4.0's own classes wrote them.
+//! Compares the encoding of streams group records with bytes that Kafka 4.4.0 wrote.
 
 use coordinator::GroupRecord;
 use coordinator::group::{Replayed, StreamsChange};
@@ -9,11 +9,13 @@ use protocol::streams_group_target_assignment_member_value::{
     StreamsGroupTargetAssignmentMemberValue, TaskIds as TargetIds,
 };
 use protocol::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
+
+use crate::support::formatting::hex;
 use protocol::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
 
-/// Each change with its key and its value.
+/// One record of each type, with its expected key and value in hex.
 fn records() -> Vec<(StreamsChange, &'static str, &'static str)> {
     let member_id = || "m".to_owned();
     let text = |text: &str| text.to_owned();
@@ -92,7 +94,7 @@ fn records() -> Vec<(StreamsChange, &'static str, &'static str)> {
             "0000020230030000000000000001000202310200000002000100",
         ),
         (
-            StreamsChange::Progress {
+            StreamsChange::CurrentAssignment {
                 member_id: member_id(),
                 value: Some(StreamsGroupCurrentMemberAssignmentValue {
                     member_epoch: 5,
@@ -136,7 +138,7 @@ fn a_record_without_a_value_takes_something_away() {
         StreamsChange::Member { member_id: "m".to_owned(), value: None },
         StreamsChange::TargetEpoch(None),
         StreamsChange::Target { member_id: "m".to_owned(), value: None },
-        StreamsChange::Progress { member_id: "m".to_owned(), value: None },
+        StreamsChange::CurrentAssignment { member_id: "m".to_owned(), value: None },
         StreamsChange::Topology(None),
     ];
     for (change, (_, key, _)) in tombstones.into_iter().zip(records()) {
@@ -144,8 +146,4 @@ fn a_record_without_a_value_takes_something_away() {
         assert_eq!((hex(&record.key()), record.value()), (key.to_owned(), None));
         assert_eq!(GroupRecord::replay(Some(&record.key()), None), Ok(Replayed::Record(record)));
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

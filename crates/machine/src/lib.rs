@@ -1,16 +1,17 @@
-//! The one shape of the coordinators: *decide* (reads state, yields records and answers) -> *append* to the log ->
-//! *apply* -> hold each answer until the records that it may depend on are committed. Knows no group, no transaction,
-//! no clock, no task and no log format: the caller brings the machine, the log and the time, and sends the answers that
-//! come back.
+//! The runtime that all coordinators share, like Kafka's `CoordinatorRuntime`. An operation reads the state and yields
+//! records and responses. The runtime appends the records, applies them, and defers each response until the records
+//! that it may depend on are committed.
+//!
+//! The crate does no I/O: the caller provides the state machine, the log and the time, and sends the responses.
 
-mod log;
-mod now;
-mod runner;
-mod step;
+mod partition_writer;
+mod runtime;
+mod state_machine;
+mod time;
 mod timers;
 
-pub use log::{AppendError, MachineLog};
-pub use now::Now;
-pub use runner::{Full, Limits, Runner};
-pub use step::{Answer, Answers, Failure, Machine, Step};
+pub use partition_writer::{AppendError, PartitionWriter};
+pub use runtime::{CoordinatorRuntime, RuntimeLimits, TooManyRequests};
+pub use state_machine::{Response, Responses, StateMachine, Step, WriteFailure};
+pub use time::Now;
 pub use timers::Timers;

@@ -1,70 +1,70 @@
-//! All decisions on existing partitions: who leads, who is in sync, which brokers have a replica, and in which
-//! directory. The rules are those of Kafka's `ReplicationControlManager`.
+//! All changes of existing partitions: leaders, ISRs, replica assignments and log directories. The rules are those of
+//! Kafka's `ReplicationControlManager`.
 
-mod alter;
-mod assign;
-mod change;
-mod compare;
-mod demote;
-mod elect;
-mod leaderless;
-mod leave;
-mod reassign;
+mod alter_partition;
+mod change_builder;
+mod disk_demotion;
+mod leader_and_isr_updates;
+mod leader_election;
+mod log_comparison;
+mod reassignment;
+mod replica_directories;
+mod replica_log_reports;
 
 use metadata::{Image, Partition, PartitionId, Replicas, directory_id};
 use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
-pub use self::alter::{alter, alter_refused, attempt, set_attempt};
-pub use self::assign::{assign, assign_refused};
-use self::change::{Change, Election, Rules};
-pub use self::demote::demote;
-pub use self::elect::{elect, elect_refused, elect_uncleanly, lead_as_preferred};
-pub use self::leaderless::{Leaderless, take_reports};
-pub use self::leave::{Leaving, elect_leaderless, leave};
-pub use self::reassign::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
-use crate::decision::Draft;
-use crate::machine::{Machine, RulesOnce, TopicRules};
+pub use self::alter_partition::{alter, alter_refused, attempt, set_attempt};
+use self::change_builder::{ChangeBuilder, ChangeRules, Election};
+pub use self::disk_demotion::demote;
+pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
+pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
+pub use self::reassignment::{list_reassignments, list_reassignments_refused, reassign, reassign_refused};
+pub use self::replica_directories::{assign, assign_refused};
+pub use self::replica_log_reports::{LeaderlessPartitions, take_reports};
+use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
+use crate::decision::ImageDraft;
 
-/// Changes partitions one after the other, and writes the records into a draft.
-struct Changing<'m> {
-    machine: &'m Machine,
-    rules: RulesOnce,
-    /// This broker leads nothing from now on, whatever the image still says of it.
+/// Applies changes to partitions one by one, and collects their records.
+struct PartitionUpdater<'m> {
+    state: &'m ControllerState,
+    rules: TopicRulesCache,
+    /// A broker that must not be elected, even though the image still shows it as active.
     gone: Option<BrokerId>,
-    /// These replicas of the next partition are not elected, since a better one can be.
+    /// Replicas that are skipped in the next election, because a healthier one is available.
     passed_over: Replicas,
 }
 
-impl<'m> Changing<'m> {
-    fn new(machine: &'m Machine, gone: Option<BrokerId>) -> Self {
-        Self { machine, rules: RulesOnce::default(), gone, passed_over: Replicas::new() }
+impl<'m> PartitionUpdater<'m> {
+    fn new(state: &'m ControllerState, gone: Option<BrokerId>) -> Self {
+        Self { state, rules: TopicRulesCache::default(), gone, passed_over: Replicas::new() }
     }
 
-    /// Makes the change that `want` asks for, with all that follows from it. Returns the record, which is in the draft
-    /// already, or `None` if nothing changes.
+    /// Applies the change that `want` describes, including any resulting election. Returns the record, which is already
+    /// added to `draft`, or `None` if nothing changes.
     fn change(
         &mut self,
-        draft: &mut Draft,
+        draft: &mut ImageDraft,
         id: PartitionId,
-        want: impl FnOnce(&mut Change<'_>, TopicRules),
+        want: impl FnOnce(&mut ChangeBuilder<'_>, TopicRules),
     ) -> Option<PartitionChangeRecord> {
         let partition = draft.image().topics.partition(id)?.clone();
-        let topic = self.rules.of(self.machine, id)?;
+        let topic = self.rules.of(self.state, id)?;
         let image = draft.image();
-        let leaderless = self.machine.leaderless.borrow();
-        let rules = Rules {
-            comparison: &|| leaderless.comparison(self.machine, image, id, &partition, self.gone),
-            version: self.machine.image.metadata_version(),
-            keeps_eligible: self.machine.keeps_eligible(),
+        let leaderless = self.state.leaderless.borrow();
+        let rules = ChangeRules {
+            comparison: &|| leaderless.comparison(self.state, image, id, &partition, self.gone),
+            version: self.state.image.metadata_version(),
+            is_elr_enabled: self.state.is_elr_enabled(),
             min_isr: topic.min_isr,
             can_lead: &|broker| {
                 self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
             },
             default_directory: &|broker| default_directory(image, broker),
         };
-        let mut change = Change::of(&partition);
+        let mut change = ChangeBuilder::of(&partition);
         want(&mut change, topic);
         let record = change.into_record(id, &rules)?;
         draft.push(record.clone());
@@ -72,14 +72,13 @@ impl<'m> Changing<'m> {
     }
 }
 
-/// Whether this broker's replica could lead: the broker serves, and so does the replica's directory.
+/// Whether this broker's replica could lead: the broker is active, and the replica's log directory is online.
 pub fn can_lead(image: &Image, partition: &Partition, broker: BrokerId) -> bool {
     let serves = image.brokers.find(broker).filter(|broker| broker.is_active());
     serves.is_some_and(|serves| partition.directory_of(broker).is_some_and(|directory| serves.has_online(directory)))
 }
 
-/// The directory of a new replica (`ClusterControlManager.defaultDir`). A broker with several directories chooses one
-/// itself.
+/// The log directory of a new replica (`ClusterControlManager.defaultDir`). A broker with several picks one itself.
 pub fn default_directory(image: &Image, broker: BrokerId) -> Uuid {
     match image.brokers.find(broker).map(|broker| &broker.directories[..]) {
         Some([]) => directory_id::MIGRATING,

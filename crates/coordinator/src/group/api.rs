@@ -1,4 +1,4 @@
-//! The requests and answers of a partition of groups: the bodies of Kafka's own messages, owned.
+//! The requests and responses of a group coordinator shard. They wrap the owned bodies of Kafka's messages.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,38 +34,38 @@ use protocol::txn_offset_commit_request::TxnOffsetCommitRequest;
 use protocol::txn_offset_commit_response::TxnOffsetCommitResponse;
 use record::{ProducerEpoch, ProducerId};
 
-use super::{ShareGroupAnswer, ShareGroupRequest, StreamsHeartbeat};
+use super::{ShareGroupRequest, ShareGroupResponse, StreamsHeartbeat};
 
-/// The topics that a client may see; its patterns match no others. By default a client may see all.
+/// The topics that a client is authorized to see, which limits its regex subscriptions. The default allows all.
 #[derive(Clone, Default)]
-pub struct Sight(Option<Arc<MaySee>>);
+pub struct VisibleTopics(Option<Arc<TopicFilter>>);
 
-type MaySee = dyn Fn(&str) -> bool + Send + Sync;
+type TopicFilter = dyn Fn(&str) -> bool + Send + Sync;
 
-impl Sight {
+impl VisibleTopics {
     pub fn of(may_see: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(may_see)))
     }
 
-    pub fn has(&self, topic: &str) -> bool {
+    pub fn contains(&self, topic: &str) -> bool {
         self.0.as_ref().is_none_or(|may_see| may_see(topic))
     }
 }
 
-impl fmt::Debug for Sight {
+impl fmt::Debug for VisibleTopics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "some topics" } else { "all topics" })
     }
 }
 
-/// The sender of a request, as the header and the connection name it.
+/// The sender of a request, as known from the request header and the connection.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
     pub version: i16,
     pub client_id: String,
-    /// The address, as Java writes one without a host name: `/127.0.0.1`.
+    /// The client's address in Java's format without a host name: `/127.0.0.1`.
     pub host: String,
-    pub sight: Sight,
+    pub visible_topics: VisibleTopics,
 }
 
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ pub enum GroupRequest {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     DeleteGroups(Vec<String>),
     DescribeGroups(Vec<String>),
-    /// Writes an end marker into this partition, whether or not offsets are pending or their groups still exist.
+    /// Writes a transaction marker to this partition, whether or not offsets are pending or their groups still exist.
     EndTransaction {
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
@@ -86,10 +86,10 @@ pub enum GroupRequest {
     JoinGroup(JoinGroupRequest),
     LeaveGroup(LeaveGroupRequest),
     ListGroups(ListGroupsRequest),
-    /// All topics exist. Each has its name and, where it is known, its id, whatever the version.
+    /// The caller has checked that all topics exist. In every version, each topic has its name and, if known, its id.
     OffsetCommit(OffsetCommitRequest),
     OffsetDelete(OffsetDeleteRequest),
-    /// The request has the shape of version 8 and later; no topics means all.
+    /// The request has the layout of version 8 and later. A null topic list means all topics.
     OffsetFetch {
         group: OffsetFetchRequestGroup,
         require_stable: bool,
@@ -100,16 +100,16 @@ pub enum GroupRequest {
     StreamsGroupDescribe(Vec<String>),
     StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
     SyncGroup(SyncGroupRequest),
-    /// Topics are as in OffsetCommit. The producer is known to be allowed to write; `guard` proves that to the log.
+    /// Topics are resolved as for OffsetCommit. `guard` is the log's verification guard for the transaction.
     TxnOffsetCommit {
         request: TxnOffsetCommitRequest,
         guard: u64,
     },
 }
 
-/// The answer to a [`Request`]. The server fills in the throttle time.
+/// The response to a [`GroupRequest`]. The server fills in the throttle time.
 #[derive(Clone, Debug, PartialEq)]
-pub enum GroupAnswer {
+pub enum GroupResponse {
     ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     DeleteGroups(Vec<DeletableGroupResult>),
@@ -122,7 +122,7 @@ pub enum GroupAnswer {
     OffsetCommit(OffsetCommitResponse),
     OffsetDelete(OffsetDeleteResponse),
     OffsetFetch(OffsetFetchResponseGroup),
-    ShareGroup(ShareGroupAnswer),
+    ShareGroup(ShareGroupResponse),
     ShareGroupDescribe(Vec<DescribedShareGroup>),
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
     StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
@@ -131,53 +131,41 @@ pub enum GroupAnswer {
     TxnOffsetCommit(TxnOffsetCommitResponse),
 }
 
-impl GroupAnswer {
-    pub fn into_consumer_group_describe(self) -> Vec<DescribedConsumerGroup> {
-        match self {
-            GroupAnswer::ConsumerGroupDescribe(groups) => groups,
-            other => other.mismatch(),
+/// Defines methods that unwrap one variant of a response, and panic on any other.
+macro_rules! unwrappers {
+    ($($name:ident: $variant:ident($body:ty),)*) => {$(
+        pub fn $name(self) -> $body {
+            match self {
+                GroupResponse::$variant(body) => body,
+                other => other.mismatch(),
+            }
         }
+    )*};
+}
+
+impl GroupResponse {
+    unwrappers! {
+        into_consumer_group_describe: ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
+        into_consumer_group_heartbeat: ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+        into_delete_groups: DeleteGroups(Vec<DeletableGroupResult>),
+        into_describe_groups: DescribeGroups(Vec<DescribedGroup>),
+        into_end_transaction: EndTransaction(ErrorCode),
+        into_heartbeat: Heartbeat(HeartbeatResponse),
+        into_list_groups: ListGroups(ListGroupsResponse),
+        into_offset_commit: OffsetCommit(OffsetCommitResponse),
+        into_offset_delete: OffsetDelete(OffsetDeleteResponse),
+        into_share_group: ShareGroup(ShareGroupResponse),
+        into_streams_group_describe: StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
+        into_share_group_describe: ShareGroupDescribe(Vec<DescribedShareGroup>),
+        into_share_group_heartbeat: ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+        into_sync_group: SyncGroup(SyncGroupResponse),
+        into_txn_offset_commit: TxnOffsetCommit(TxnOffsetCommitResponse),
     }
 
-    pub fn into_consumer_group_heartbeat(self) -> ConsumerGroupHeartbeatResponse {
-        match self {
-            GroupAnswer::ConsumerGroupHeartbeat(heartbeat) => heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_delete_groups(self) -> Vec<DeletableGroupResult> {
-        match self {
-            GroupAnswer::DeleteGroups(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_describe_groups(self) -> Vec<DescribedGroup> {
-        match self {
-            GroupAnswer::DescribeGroups(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_end_transaction(self) -> ErrorCode {
-        match self {
-            GroupAnswer::EndTransaction(error) => error,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_heartbeat(self) -> HeartbeatResponse {
-        match self {
-            GroupAnswer::Heartbeat(heartbeat) => heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
-    /// Before version 7 the protocol's name cannot be null; from then on it is never empty.
+    /// Adapts a JoinGroup response: the protocol name cannot be null before version 7, and is never empty from then on.
     pub fn into_join_group(self, version: i16) -> JoinGroupResponse {
         match self {
-            GroupAnswer::JoinGroup(mut join) => {
+            GroupResponse::JoinGroup(mut join) => {
                 let name = join.protocol_name.take().unwrap_or_default();
                 join.protocol_name = Some(name).filter(|name| version < 7 || !name.is_empty());
                 join
@@ -186,10 +174,10 @@ impl GroupAnswer {
         }
     }
 
-    /// Before version 3 one member leaves, and its error is the answer's.
+    /// Adapts a LeaveGroup response: before version 3 only one member leaves, and its error is the top-level error.
     pub fn into_leave_group(self, version: i16) -> LeaveGroupResponse {
         match self {
-            GroupAnswer::LeaveGroup(mut leave) => {
+            GroupResponse::LeaveGroup(mut leave) => {
                 if version < 3 {
                     let of_member = leave.members.first().map_or(0, |member| member.error_code);
                     leave.error_code = if leave.error_code == 0 { of_member } else { leave.error_code };
@@ -201,31 +189,10 @@ impl GroupAnswer {
         }
     }
 
-    pub fn into_list_groups(self) -> ListGroupsResponse {
-        match self {
-            GroupAnswer::ListGroups(list) => list,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_offset_commit(self) -> OffsetCommitResponse {
-        match self {
-            GroupAnswer::OffsetCommit(commit) => commit,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_offset_delete(self) -> OffsetDeleteResponse {
-        match self {
-            GroupAnswer::OffsetDelete(delete) => delete,
-            other => other.mismatch(),
-        }
-    }
-
-    /// From version 2 on an error of the group stands alone; before, it stands at every partition.
+    /// Adapts an OffsetFetch response: a group error is top-level from version 2 on, and per partition before.
     pub fn into_offset_fetch(self, version: i16) -> OffsetFetchResponseGroup {
         match self {
-            GroupAnswer::OffsetFetch(mut fetch) => {
+            GroupResponse::OffsetFetch(mut fetch) => {
                 if version < 2 {
                     fetch.error_code = 0;
                 } else if fetch.error_code != 0 {
@@ -237,56 +204,14 @@ impl GroupAnswer {
         }
     }
 
-    pub fn into_share_group(self) -> ShareGroupAnswer {
-        match self {
-            GroupAnswer::ShareGroup(answer) => answer,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_streams_group_describe(self) -> Vec<DescribedStreamsGroup> {
-        match self {
-            GroupAnswer::StreamsGroupDescribe(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_share_group_describe(self) -> Vec<DescribedShareGroup> {
-        match self {
-            GroupAnswer::ShareGroupDescribe(groups) => groups,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_share_group_heartbeat(self) -> ShareGroupHeartbeatResponse {
-        match self {
-            GroupAnswer::ShareGroupHeartbeat(heartbeat) => heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
     pub fn into_streams_group_heartbeat(self) -> StreamsHeartbeat {
         match self {
-            GroupAnswer::StreamsGroupHeartbeat(heartbeat) => *heartbeat,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_sync_group(self) -> SyncGroupResponse {
-        match self {
-            GroupAnswer::SyncGroup(sync) => sync,
-            other => other.mismatch(),
-        }
-    }
-
-    pub fn into_txn_offset_commit(self) -> TxnOffsetCommitResponse {
-        match self {
-            GroupAnswer::TxnOffsetCommit(commit) => commit,
+            GroupResponse::StreamsGroupHeartbeat(heartbeat) => *heartbeat,
             other => other.mismatch(),
         }
     }
 
     fn mismatch(self) -> ! {
-        panic!("a ticket got the answer to another request: {self:?}")
+        panic!("the response is of another API than the request: {self:?}")
     }
 }

@@ -1,19 +1,21 @@
-//! How far share groups are with the records of each partition (KIP-932), as Kafka 4.4's share coordinator keeps it for the
-//! leaders of these partitions. One [`ShareStateShard`] is one partition of `__share_group_state`. Knows no group and no member:
-//! only who may write.
+//! The share coordinator of Kafka 4.4 (KIP-932), which persists the delivery state of share partitions for their
+//! leaders. One [`ShareStateShard`] serves one partition of `__share_group_state`. It fences writers by epoch, and does
+//! not track group members.
 mod api;
-mod batches;
+mod batch_combiner;
 mod config;
-mod decide;
 mod key;
+mod periodic_tasks;
 mod record;
+mod request_handlers;
 mod shard;
-mod states;
-mod sweeps;
+mod state_machine;
 
-pub use api::{Operation, ReadState, ShareStateAnswer, ShareStateError, ShareStateRequest, Summary, WriteState};
-pub use batches::StateBatch;
+pub use api::{
+    ReadState, ShareStateError, ShareStateRequest, ShareStateResponse, StateOperation, StateSummary, WriteState,
+};
+pub use batch_combiner::StateBatch;
 pub use config::ShareStateConfig;
 pub use key::ShareKey;
 pub use record::{ShareStateRecord, Snapshot, StateChange, Update};
-pub use shard::{Answers, ShareStateShard};
+pub use shard::{Responses, ShareStateShard};

@@ -1,6 +1,5 @@
-//! The requests and answers of a partition of transactions. The server translates all versions of Kafka's requests into
-//! these.
-use machine::Failure;
+//! The requests and responses of a transaction coordinator shard, independent of API versions.
+use machine::WriteFailure;
 use protocol::ErrorCode;
 
 use super::{Partitions, Producer};
@@ -11,7 +10,7 @@ pub enum TransactionRequest {
         transactional_id: String,
         producer: Producer,
         partitions: Partitions,
-        /// `transaction.version`, as the version of the request implies it.
+        /// The `transaction.version` that the request's API version implies.
         version: i16,
     },
     EndTransaction {
@@ -23,10 +22,10 @@ pub enum TransactionRequest {
     InitProducerId {
         transactional_id: String,
         timeout_ms: i32,
-        /// The producer that the client was until now (KIP-360).
+        /// The producer id and epoch that the client had before (KIP-360).
         known: Option<Producer>,
     },
-    /// Asks whether these partitions belong to the transaction.
+    /// Checks whether these partitions are in the transaction, without adding them.
     VerifyPartitions {
         transactional_id: String,
         producer: Producer,
@@ -35,12 +34,12 @@ pub enum TransactionRequest {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum TransactionAnswer {
-    /// The answer to AddPartitions.
+pub enum TransactionResponse {
+    /// The response to AddPartitions.
     Added(Result<(), ErrorCode>),
-    /// A new producer id is needed first: give one to the shard, and ask again.
+    /// The shard needs a new producer id: the caller must provide one and retry the request.
     NeedsProducerId,
-    /// The producer of the transactional id from now on. Answers EndTransaction and InitProducerId.
+    /// The response to EndTransaction and InitProducerId: the producer id and epoch to use from now on.
     Producer(Result<Producer, ErrorCode>),
     /// The partitions that do not belong to the transaction.
     Verified(Result<Partitions, ErrorCode>),
@@ -56,57 +55,59 @@ impl TransactionRequest {
         }
     }
 
-    pub fn refused(&self, error: ErrorCode) -> TransactionAnswer {
+    pub fn refused(&self, error: ErrorCode) -> TransactionResponse {
         match self {
-            TransactionRequest::AddPartitions { .. } => TransactionAnswer::Added(Err(error)),
+            TransactionRequest::AddPartitions { .. } => TransactionResponse::Added(Err(error)),
             TransactionRequest::EndTransaction { .. } | TransactionRequest::InitProducerId { .. } => {
-                TransactionAnswer::Producer(Err(error))
+                TransactionResponse::Producer(Err(error))
             }
-            TransactionRequest::VerifyPartitions { .. } => TransactionAnswer::Verified(Err(error)),
+            TransactionRequest::VerifyPartitions { .. } => TransactionResponse::Verified(Err(error)),
         }
     }
 }
 
-impl machine::Answer for TransactionAnswer {
-    /// As Kafka's `TransactionStateManager.appendTransactionToLog`.
-    fn fail(&mut self, failure: Failure) {
+impl machine::Response for TransactionResponse {
+    /// Maps a write failure to an error code, like Kafka's `TransactionStateManager.appendTransactionToLog`.
+    fn fail(&mut self, failure: WriteFailure) {
         let error = match failure {
-            Failure::Lost => ErrorCode::NotCoordinator,
-            Failure::NotEnoughReplicas | Failure::TimedOut => ErrorCode::CoordinatorNotAvailable,
-            Failure::NotInTransaction | Failure::ProducerRefused | Failure::TooLarge => ErrorCode::UnknownServerError,
+            WriteFailure::Unloaded => ErrorCode::NotCoordinator,
+            WriteFailure::NotEnoughReplicas | WriteFailure::TimedOut => ErrorCode::CoordinatorNotAvailable,
+            WriteFailure::NotInTransaction | WriteFailure::ProducerFenced | WriteFailure::TooLarge => {
+                ErrorCode::UnknownServerError
+            }
         };
         match self {
-            TransactionAnswer::Added(added) => *added = Err(error),
-            TransactionAnswer::NeedsProducerId => {}
-            TransactionAnswer::Producer(producer) => *producer = Err(error),
-            TransactionAnswer::Verified(verified) => *verified = Err(error),
+            TransactionResponse::Added(added) => *added = Err(error),
+            TransactionResponse::NeedsProducerId => {}
+            TransactionResponse::Producer(producer) => *producer = Err(error),
+            TransactionResponse::Verified(verified) => *verified = Err(error),
         }
     }
 }
 
-impl TransactionAnswer {
+impl TransactionResponse {
     pub fn into_added(self) -> Result<(), ErrorCode> {
         match self {
-            TransactionAnswer::Added(added) => added,
+            TransactionResponse::Added(added) => added,
             other => other.mismatch(),
         }
     }
 
     pub fn into_producer(self) -> Result<Producer, ErrorCode> {
         match self {
-            TransactionAnswer::Producer(producer) => producer,
+            TransactionResponse::Producer(producer) => producer,
             other => other.mismatch(),
         }
     }
 
     pub fn into_verified(self) -> Result<Partitions, ErrorCode> {
         match self {
-            TransactionAnswer::Verified(verified) => verified,
+            TransactionResponse::Verified(verified) => verified,
             other => other.mismatch(),
         }
     }
 
     fn mismatch(self) -> ! {
-        panic!("a ticket got the answer to another request: {self:?}")
+        panic!("the response is of another API than the request: {self:?}")
     }
 }

@@ -1,18 +1,17 @@
-//! Transactions, as Kafka 4.4's transaction coordinator serves them: which producer speaks for a transactional id,
-//! which partitions its transaction has written to, and whether it was committed. One [`TransactionShard`] is one
-//! partition of `__transaction_state`. The server gets the outcome as [`Markers`], and writes them to the partitions.
+//! The transaction coordinator of Kafka 4.4. One [`TransactionShard`] serves one partition of `__transaction_state`. It
+//! returns the result of each transaction as [`TxnMarkers`], which the server writes to the transaction's partitions.
 mod api;
 mod config;
-mod decide;
-mod ending;
-mod entry;
-mod expiring;
+mod end_txn;
+mod expiration;
 mod record;
+mod request_handlers;
 mod shard;
-mod transactions;
+mod state_machine;
+mod transaction_metadata;
 
-pub use api::{TransactionAnswer, TransactionRequest};
+pub use api::{TransactionRequest, TransactionResponse};
 pub use config::TransactionConfig;
-pub use entry::{Partitions, Producer, Transaction, TransactionState};
 pub use record::{ReplayError, TransactionRecord};
-pub use shard::{Answers, Markers, TransactionShard};
+pub use shard::{Responses, TransactionShard, TxnMarkers};
+pub use transaction_metadata::{Partitions, Producer, Transaction, TransactionState};

@@ -1,5 +1,4 @@
-//! The state of one group, and what follows from that state alone. Knows no timer and no log; [`super::Turn`] changes
-//! it.
+//! The state of one classic group. Timers and the log are handled by [`super::GroupContext`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,63 +14,63 @@ use protocol::sync_group_response::SyncGroupResponse;
 use protocol::{ErrorCode, HashOrder, View};
 
 use super::member::{Member, Protocol, millis};
-use crate::group::{GroupAnswer, GroupRecord, Timer};
+use crate::group::{GroupRecord, GroupResponse, Timer};
 
-/// The protocol type of members that consume topics. The coordinator reads the metadata of this type only.
+/// The protocol type of members that consume topics. The coordinator decodes member metadata only for this type.
 pub(crate) const CONSUMER: &str = "consumer";
 
 #[derive(Debug)]
-pub(crate) struct Group<T> {
+pub(crate) struct ClassicGroup<T> {
     pub id: Arc<str>,
-    /// Runs ahead of the log: members learn of the next generation when they have joined, the log when they have synced.
+    /// The generation id. Members learn it from JoinGroup, before it is written to the log at SyncGroup.
     pub generation: i32,
     pub protocol_type: Option<String>,
     pub protocol_name: Option<String>,
     pub leader: Option<Arc<str>>,
-    pub phase: Phase,
-    /// When the phase began, in wall-clock time. Offsets of an empty group expire from then on.
-    pub phase_since_ms: Option<i64>,
+    pub state: ClassicState,
+    /// The wall-clock time of the last state change. The retention of an empty group's offsets starts at this time.
+    pub state_since_ms: Option<i64>,
     pub members: BTreeMap<Arc<str>, Member<T>>,
-    // Instance id -> id of a member in `members`.
+    // Maps the group instance id of each static member to its id in `members`.
     static_members: BTreeMap<String, Arc<str>>,
-    /// Ids given out (KIP-394) to clients that have not come back with them yet.
+    /// Member ids that were returned with MEMBER_ID_REQUIRED (KIP-394) to clients that have not rejoined yet.
     pub pending_joins: BTreeSet<Arc<str>>,
-    /// Another member has come during the initial delay. As in Kafka the flag may outlive the generation, and then
-    /// prolongs the next delay.
+    /// Whether a member has joined during the initial rebalance delay. As in Kafka, the flag may outlive the
+    /// generation, and then extends the next delay.
     pub member_added: bool,
-    /// The members that have not asked for their assignment in this generation. Subset of `members`.
+    /// The members that have not sent SyncGroup in this generation. A subset of `members`.
     pub unsynced: BTreeSet<Arc<str>>,
     /// The topics that this generation subscribes to; `None` if they are unknown.
     subscribed_topics: Option<BTreeSet<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Phase {
-    /// The group has no members. It lives as long as its offsets.
+pub(crate) enum ClassicState {
+    /// The group has no members. It exists until its offsets expire.
     Empty,
-    /// Members join until all are there, or time is up.
+    /// The group waits until all members have joined or the rebalance timeout expires.
     PreparingRebalance {
-        /// The group was empty: the time to join runs in full, even when all members are there.
+        /// Whether the group was empty before. Then the join phase runs to its end, even if all members have joined.
         from_empty: bool,
         initial: Option<InitialDelay>,
     },
-    /// The leader computes the assignment; the others wait for it.
+    /// The leader computes the assignment, and the other members wait for it.
     CompletingRebalance,
-    /// Members have their assignment.
+    /// All members can get their assignment.
     Stable,
 }
 
-/// How long a new group waits for members. The wait is prolonged while they keep coming.
+/// The initial rebalance delay of a new group. It is extended as long as new members keep joining.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct InitialDelay {
     pub delay: Duration,
     pub remaining: Duration,
 }
 
-/// Why a request does not come from a member.
+/// The reason why the sender of a request is not accepted as a member.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum MemberError {
-    /// Another process has taken over this static member.
+    /// Another process has taken over this static member's instance id.
     FencedInstanceId,
     UnknownMemberId,
 }
@@ -85,31 +84,31 @@ impl MemberError {
     }
 }
 
-impl Phase {
+impl ClassicState {
     pub fn name(self) -> &'static str {
         match self {
-            Phase::Empty => "Empty",
-            Phase::PreparingRebalance { .. } => "PreparingRebalance",
-            Phase::CompletingRebalance => "CompletingRebalance",
-            Phase::Stable => "Stable",
+            ClassicState::Empty => "Empty",
+            ClassicState::PreparingRebalance { .. } => "PreparingRebalance",
+            ClassicState::CompletingRebalance => "CompletingRebalance",
+            ClassicState::Stable => "Stable",
         }
     }
 
     pub fn is_preparing(self) -> bool {
-        matches!(self, Phase::PreparingRebalance { .. })
+        matches!(self, ClassicState::PreparingRebalance { .. })
     }
 }
 
-impl<T> Group<T> {
-    pub fn new(id: Arc<str>, now_ms: i64) -> Group<T> {
-        Group {
+impl<T> ClassicGroup<T> {
+    pub fn new(id: Arc<str>, now_ms: i64) -> ClassicGroup<T> {
+        ClassicGroup {
             id,
             generation: 0,
             protocol_type: None,
             protocol_name: None,
             leader: None,
-            phase: Phase::Empty,
-            phase_since_ms: Some(now_ms),
+            state: ClassicState::Empty,
+            state_since_ms: Some(now_ms),
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             pending_joins: BTreeSet::new(),
@@ -119,15 +118,15 @@ impl<T> Group<T> {
         }
     }
 
-    /// Rebuilds the group from its newest record, which has only the chosen protocol of each member.
-    pub fn from_record(id: Arc<str>, value: &GroupMetadataValue) -> Group<T> {
-        let mut group = Group::new(id, 0);
+    /// Rebuilds a group from its latest record, which holds only the selected protocol of each member.
+    pub fn from_record(id: Arc<str>, value: &GroupMetadataValue) -> ClassicGroup<T> {
+        let mut group = ClassicGroup::new(id, 0);
         group.generation = value.generation;
         group.protocol_type = Some(value.protocol_type.clone()).filter(|protocol_type| !protocol_type.is_empty());
         group.protocol_name.clone_from(&value.protocol);
         group.leader = value.leader.as_deref().map(Arc::from);
-        group.phase = if value.members.is_empty() { Phase::Empty } else { Phase::Stable };
-        group.phase_since_ms = Some(value.current_state_timestamp).filter(|&since| since != -1);
+        group.state = if value.members.is_empty() { ClassicState::Empty } else { ClassicState::Stable };
+        group.state_since_ms = Some(value.current_state_timestamp).filter(|&since| since != -1);
         for member in &value.members {
             group.insert(member_from_record(member, value.protocol.as_deref()));
         }
@@ -138,18 +137,18 @@ impl<T> Group<T> {
         group
     }
 
-    /// Makes a classic group from members of a consumer group. They have a protocol in common.
-    pub fn of_consumers(id: Arc<str>, generation: i32, members: Vec<Member<T>>, now_ms: i64) -> Group<T> {
-        let mut group = Group::new(id, now_ms);
+    /// Creates a classic group from the members of a downgraded consumer group. They must have a protocol in common.
+    pub fn of_consumers(id: Arc<str>, generation: i32, members: Vec<Member<T>>, now_ms: i64) -> ClassicGroup<T> {
+        let mut group = ClassicGroup::new(id, now_ms);
         group.generation = generation;
         members.into_iter().for_each(|member| group.add(member, CONSUMER));
         group.protocol_name = group.select_protocol();
         group.find_subscribed_topics();
-        group.phase = Phase::Stable;
+        group.state = ClassicState::Stable;
         group
     }
 
-    /// The record of the whole group. `assignments` are by member.
+    /// Builds the group's metadata record. `assignments` is keyed by member id.
     pub fn to_record(&self, assignments: &BTreeMap<Arc<str>, Bytes>) -> GroupRecord {
         let protocol = self.protocol_name.as_deref();
         let members = self.members.values().map(|member| MemberMetadata {
@@ -168,16 +167,16 @@ impl<T> Group<T> {
             generation: self.generation,
             protocol: self.protocol_name.clone(),
             leader: self.leader.as_deref().map(str::to_owned),
-            current_state_timestamp: self.phase_since_ms.unwrap_or(-1),
+            current_state_timestamp: self.state_since_ms.unwrap_or(-1),
             members: members.collect(),
             ..Default::default()
         };
         GroupRecord::GroupMetadata { group_id: self.id.to_string(), value: Some(value) }
     }
 
-    pub fn enter(&mut self, phase: Phase, now_ms: i64) {
-        self.phase = phase;
-        self.phase_since_ms = Some(now_ms);
+    pub fn enter(&mut self, state: ClassicState, now_ms: i64) {
+        self.state = state;
+        self.state_since_ms = Some(now_ms);
     }
 
     pub fn is_leader(&self, member_id: &str) -> bool {
@@ -188,7 +187,7 @@ impl<T> Group<T> {
         self.static_members.get(instance_id)
     }
 
-    /// Checks that a request comes from the member that it names.
+    /// Checks that the member exists, and that the instance id, if any, belongs to it.
     pub fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), MemberError> {
         if let Some(instance_id) = instance_id {
             let known = self.static_member(instance_id).ok_or(MemberError::UnknownMemberId)?;
@@ -199,7 +198,7 @@ impl<T> Group<T> {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(MemberError::UnknownMemberId) }
     }
 
-    /// The first member brings the protocol type and leads.
+    /// Adds a member. The first member sets the group's protocol type and becomes the leader.
     pub fn add(&mut self, member: Member<T>, protocol_type: &str) {
         if self.members.is_empty() {
             self.protocol_type = Some(protocol_type.to_owned());
@@ -209,7 +208,7 @@ impl<T> Group<T> {
         self.insert(member);
     }
 
-    /// Removes a member. If it led the group, any other member leads. The caller answers its waiting requests.
+    /// Removes a member, and picks a new leader if needed. The caller must complete the member's pending requests.
     pub fn remove(&mut self, member_id: &str) -> Option<Member<T>> {
         let removed = self.members.remove(member_id);
         if let Some(instance_id) = removed.as_ref().and_then(|member| member.instance_id.as_ref()) {
@@ -223,9 +222,9 @@ impl<T> Group<T> {
         removed
     }
 
-    /// Gives a static member a new id. Returns the join and the sync that its previous process waits for.
+    /// Gives a static member a new member id. Returns the pending JoinGroup and SyncGroup of its previous process.
     pub fn replace_static_member(&mut self, old_id: &str, new_id: Arc<str>) -> (Option<T>, Option<T>) {
-        let mut member = self.members.remove(old_id).expect("the map of static members names members");
+        let mut member = self.members.remove(old_id).expect("a static member id belongs to a member");
         let waiting = (member.awaiting_join.take(), member.awaiting_sync.take());
         member.id = new_id.clone();
         member.is_new = false;
@@ -239,8 +238,8 @@ impl<T> Group<T> {
         waiting
     }
 
-    /// Cancels the timers of a group that is gone, or no longer classic.
-    pub fn forget_timers(&self, timers: &mut Timers<Timer>) {
+    /// Cancels the timers of a group that was deleted or is no longer a classic group.
+    pub fn cancel_timers(&self, timers: &mut Timers<Timer>) {
         timers.cancel(&Timer::Join(self.id.clone()));
         timers.cancel(&Timer::Sync(self.id.clone()));
         for member_id in self.members.keys().chain(&self.pending_joins) {
@@ -248,17 +247,18 @@ impl<T> Group<T> {
         }
     }
 
-    /// Takes all requests that wait for the group, each with an answer of `error`.
-    pub fn take_waiting(&mut self, error: ErrorCode) -> Vec<(T, GroupAnswer)> {
+    /// Removes all pending JoinGroup and SyncGroup requests, each with a response that carries `error`.
+    pub fn take_waiting(&mut self, error: ErrorCode) -> Vec<(T, GroupResponse)> {
         let (error_code, mut waiting) = (error.code(), Vec::new());
         for member in self.members.values_mut() {
-            if let Some(ticket) = member.awaiting_join.take() {
+            if let Some(handle) = member.awaiting_join.take() {
                 let member_id = member.id.to_string();
                 let answer = JoinGroupResponse { error_code, member_id, ..Default::default() };
-                waiting.push((ticket, GroupAnswer::JoinGroup(answer)));
+                waiting.push((handle, GroupResponse::JoinGroup(answer)));
             }
-            if let Some(ticket) = member.awaiting_sync.take() {
-                waiting.push((ticket, GroupAnswer::SyncGroup(SyncGroupResponse { error_code, ..Default::default() })));
+            if let Some(handle) = member.awaiting_sync.take() {
+                waiting
+                    .push((handle, GroupResponse::SyncGroup(SyncGroupResponse { error_code, ..Default::default() })));
             }
         }
         waiting
@@ -272,22 +272,23 @@ impl<T> Group<T> {
         self.pending_joins.is_empty() && self.members.values().all(|member| member.awaiting_join.is_some())
     }
 
-    /// The longest time that a member may take to join again.
+    /// The group's rebalance timeout, which is the largest one of its members.
     pub fn rebalance_timeout(&self) -> Duration {
         millis(self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0))
     }
 
-    /// Whether a member with these protocols fits into the group. An empty group takes anyone who has a protocol.
+    /// Whether a member with these protocols may join. An empty group accepts any member that has a protocol.
     pub fn supports_protocols(&self, protocol_type: &str, protocols: &[JoinGroupRequestProtocol]) -> bool {
-        if self.phase == Phase::Empty {
+        if self.state == ClassicState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
             && protocols.iter().any(|protocol| self.members.values().all(|member| member.supports(&protocol.name)))
     }
 
-    /// Each member votes for the first of its protocols that all support. A tie goes to the protocol that comes first
-    /// in Kafka's hash map of the votes, and within a bucket to the one that the leader prefers.
+    /// Selects the protocol: each member votes for the first of its protocols that all support. A tie goes to the
+    /// protocol that comes first in Kafka's hash map of the votes, and within a bucket to the one that the leader
+    /// prefers.
     pub fn select_protocol(&self) -> Option<String> {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         let first = leader.or_else(|| self.members.values().next())?;
@@ -314,8 +315,8 @@ impl<T> Group<T> {
         self.protocol_name = self.select_protocol();
         self.find_subscribed_topics();
         self.unsynced.clear();
-        let phase = if self.members.is_empty() { Phase::Empty } else { Phase::CompletingRebalance };
-        self.enter(phase, now_ms);
+        let state = if self.members.is_empty() { ClassicState::Empty } else { ClassicState::CompletingRebalance };
+        self.enter(state, now_ms);
     }
 
     pub fn uses_consumer_protocol(&self) -> bool {
@@ -326,7 +327,7 @@ impl<T> Group<T> {
         self.subscribed_topics.is_some()
     }
 
-    /// A consumer group whose subscriptions cannot be read may be subscribed to anything.
+    /// Whether the group subscribes to a topic. If subscriptions cannot be decoded, all topics count as subscribed.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         self.subscribed_topics.as_ref().map_or(self.uses_consumer_protocol(), |topics| topics.contains(topic))
     }
@@ -351,7 +352,7 @@ impl<T> Group<T> {
     }
 }
 
-/// Reads the fields of the first version, with which every version begins.
+/// Decodes the topics of a subscription as version 0, which is a prefix of every later version.
 fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
     let (_version, body) = metadata.split_first_chunk::<2>()?;
     let subscription = ConsumerProtocolSubscriptionView::decode(0, body).ok()?;

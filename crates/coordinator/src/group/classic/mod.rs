@@ -1,21 +1,21 @@
-//! Groups whose members agree among themselves: the coordinator gathers who is there, names a leader, carries its
-//! assignment to the others, and notices who is gone. Kafka's `ClassicGroup` and the part of `GroupMetadataManager` that
-//! moves it.
+//! Classic groups, whose members compute the assignment themselves. The coordinator tracks membership, picks a leader
+//! and passes its assignment on to the others. This is Kafka's `ClassicGroup` and the related part of
+//! `GroupMetadataManager`.
 
 mod group;
+mod group_context;
 mod heartbeat;
-mod join;
-mod leave;
+mod join_group;
+mod leave_group;
 mod member;
 mod rebalance;
 mod replay;
-mod sync;
-mod turn;
+mod sync_group;
 
-pub(crate) use group::{CONSUMER, Group, MemberError, Phase};
+pub(crate) use group::{CONSUMER, ClassicGroup, ClassicState, MemberError};
+pub(crate) use group_context::GroupContext;
 pub(crate) use heartbeat::HeartbeatError;
-pub(crate) use join::{MEMBER_ID_REQUIRED_VERSION, random_uuid};
-pub(crate) use leave::left;
+pub(crate) use join_group::{MEMBER_ID_REQUIRED_VERSION, random_uuid};
+pub(crate) use leave_group::left;
 pub(crate) use member::{Member, Protocol, millis};
-pub(crate) use sync::{SyncError, contradicts};
-pub(crate) use turn::Turn;
+pub(crate) use sync_group::{SyncError, contradicts};

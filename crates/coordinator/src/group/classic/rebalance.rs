@@ -1,5 +1,5 @@
-//! Brings a group from one generation to the next: calls the members to join, removes those that did not, and tells the
-//! others who leads. Also says what happens when time is up.
+//! The rebalance of a classic group: starts the join phase, removes members that do not rejoin, and begins the next
+//! generation. Also handles the join, sync and session timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,30 +8,30 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 
-use super::Turn;
-use super::group::{Group, InitialDelay, Phase};
-use crate::group::{GroupAnswer, Timer};
+use super::GroupContext;
+use super::group::{ClassicGroup, ClassicState, InitialDelay};
+use crate::group::{GroupResponse, Timer};
 
-impl<T> Turn<'_, T> {
-    /// A member has come, gone or changed.
+impl<T> GroupContext<'_, T> {
+    /// Starts a rebalance, or tries to complete the running join phase, after a member was added, removed or changed.
     pub fn rebalance_or_complete_join(&mut self, reason: &str) {
-        if self.group.phase.is_preparing() {
-            self.complete_join_if_all_are_there();
+        if self.group.state.is_preparing() {
+            self.try_complete_join();
         } else {
             self.prepare_rebalance(reason);
         }
     }
 
-    pub fn complete_join_if_all_are_there(&mut self) {
-        let waits = matches!(self.group.phase, Phase::PreparingRebalance { from_empty: false, .. });
+    pub fn try_complete_join(&mut self) {
+        let waits = matches!(self.group.state, ClassicState::PreparingRebalance { from_empty: false, .. });
         if waits && self.group.has_all_members_joined() {
             self.complete_join();
         }
     }
 
-    /// Calls all members to join again.
+    /// Moves the group to PreparingRebalance, so that all members must rejoin.
     pub fn prepare_rebalance(&mut self, reason: &str) {
-        if self.group.phase == Phase::CompletingRebalance {
+        if self.group.state == ClassicState::CompletingRebalance {
             self.discard_assignment();
         }
         self.group.unsynced.clear();
@@ -39,16 +39,16 @@ impl<T> Turn<'_, T> {
         tracing::info!(
             group = &*self.group.id,
             generation = self.group.generation,
-            phase = self.group.phase.name(),
+            phase = self.group.state.name(),
             "preparing to rebalance: {reason}"
         );
-        if self.group.phase == Phase::Empty {
+        if self.group.state == ClassicState::Empty {
             let delay = self.config.initial_rebalance_delay;
             let remaining = self.group.rebalance_timeout().saturating_sub(delay);
             self.set_join_timer(delay);
             self.await_first_members(delay, remaining);
         } else {
-            self.enter(Phase::PreparingRebalance { from_empty: false, initial: None });
+            self.enter(ClassicState::PreparingRebalance { from_empty: false, initial: None });
             if self.group.has_all_members_joined() {
                 self.complete_join();
             } else {
@@ -57,18 +57,18 @@ impl<T> Turn<'_, T> {
         }
     }
 
-    /// The time to join is up.
+    /// Handles the timeout of the join phase.
     pub fn join_timer(&mut self) {
-        match self.group.phase {
-            Phase::PreparingRebalance { initial: Some(initial), .. } => self.initial_delay_passed(initial),
-            Phase::PreparingRebalance { initial: None, .. } => self.complete_join(),
-            Phase::Empty | Phase::CompletingRebalance | Phase::Stable => {}
+        match self.group.state {
+            ClassicState::PreparingRebalance { initial: Some(initial), .. } => self.initial_delay_passed(initial),
+            ClassicState::PreparingRebalance { initial: None, .. } => self.complete_join(),
+            ClassicState::Empty | ClassicState::CompletingRebalance | ClassicState::Stable => {}
         }
     }
 
-    /// The time to ask for an assignment is up: members that have not asked are removed.
+    /// Handles the timeout of the sync phase: removes the members that have not sent SyncGroup.
     pub fn sync_timer(&mut self) {
-        let asked_for = matches!(self.group.phase, Phase::CompletingRebalance | Phase::Stable);
+        let asked_for = matches!(self.group.state, ClassicState::CompletingRebalance | ClassicState::Stable);
         if !asked_for || self.group.unsynced.is_empty() {
             return;
         }
@@ -80,7 +80,7 @@ impl<T> Turn<'_, T> {
         self.prepare_rebalance(&format!("removing {late:?} on pending sync request expiration"));
     }
 
-    /// A member was not heard of for the length of its session.
+    /// Handles the session timeout of a member.
     pub fn session_timer(&mut self, member_id: &str) {
         if self.group.pending_joins.contains(member_id) {
             self.group.remove(member_id);
@@ -89,27 +89,27 @@ impl<T> Turn<'_, T> {
         }
         let Some(member) = self.group.members.get(member_id) else { return };
         if member.has_satisfied_heartbeat() {
-            return; // The member waits for an answer, which begins its session anew.
+            return; // The member waits for a response, which will restart its session.
         }
         tracing::info!(group = &*self.group.id, member = member_id, "the member's session has expired");
         self.remove_member(member_id);
-        if matches!(self.group.phase, Phase::Stable | Phase::CompletingRebalance) {
+        if matches!(self.group.state, ClassicState::Stable | ClassicState::CompletingRebalance) {
             self.prepare_rebalance(&format!("removing member {member_id} on heartbeat expiration."));
         } else {
             self.complete_join_if_last_was_missing();
         }
     }
 
-    /// Ends the join if only the removed member was missing. Kafka does not spare a new group's initial delay here.
+    /// Completes the join phase if only the removed member was missing, even during the initial delay, as in Kafka.
     fn complete_join_if_last_was_missing(&mut self) {
-        if self.group.phase.is_preparing() && self.group.has_all_members_joined() {
+        if self.group.state.is_preparing() && self.group.has_all_members_joined() {
             self.complete_join();
         }
     }
 
-    /// The log has refused the assignment. Members that waited for it got an error, and join again.
+    /// Starts another rebalance after the assignment could not be written. The waiting members already got an error.
     pub fn assignment_refused(&mut self) {
-        if self.group.phase == Phase::CompletingRebalance {
+        if self.group.state == ClassicState::CompletingRebalance {
             self.prepare_rebalance("the assignment could not be stored");
         }
     }
@@ -126,30 +126,30 @@ impl<T> Turn<'_, T> {
 
     fn await_first_members(&mut self, delay: Duration, remaining: Duration) {
         let initial = InitialDelay { delay, remaining };
-        self.enter(Phase::PreparingRebalance { from_empty: true, initial: Some(initial) });
+        self.enter(ClassicState::PreparingRebalance { from_empty: true, initial: Some(initial) });
     }
 
     fn complete_join(&mut self) {
         self.timers.cancel(&Timer::Join(self.group.id.clone()));
         self.remove_dynamic_members_that_did_not_join();
         if !self.group.members.is_empty() && !self.elect_leader_of_the_joined() {
-            // Only static members are left, and none has joined. They may still come.
+            // Only static members are left, and none has rejoined. Keep waiting for them.
             tracing::warn!(group = &*self.group.id, "could not complete the rebalance because no member joined again");
             let timeout = self.group.rebalance_timeout();
             self.set_join_timer(timeout);
-            if let Phase::PreparingRebalance { initial, .. } = &mut self.group.phase {
+            if let ClassicState::PreparingRebalance { initial, .. } = &mut self.group.state {
                 *initial = None;
             }
             return;
         }
         self.group.begin_generation(self.now.wall_ms);
         let (group, generation) = (&*self.group.id, self.group.generation);
-        if self.group.phase == Phase::Empty {
+        if self.group.state == ClassicState::Empty {
             tracing::info!(group, generation, "the group is empty");
             self.step.record(self.group.to_record(&Default::default()));
         } else {
             tracing::info!(group, generation, members = self.group.members.len(), "stabilized the group");
-            self.answer_joins();
+            self.respond_to_joins();
             let timeout = self.group.rebalance_timeout();
             self.timers.set(Timer::Sync(self.group.id.clone()), self.now.at + timeout);
         }
@@ -165,8 +165,7 @@ impl<T> Turn<'_, T> {
         }
     }
 
-    /// If the leader, a static member, has not joined, another member that has joined leads. False if nobody has
-    /// joined.
+    /// Picks a new leader if the current one, a static member, has not rejoined. Returns false if no member has.
     fn elect_leader_of_the_joined(&mut self) -> bool {
         let group = &mut *self.group;
         let leader = group.leader.as_ref().and_then(|leader| group.members.get(leader));
@@ -178,15 +177,15 @@ impl<T> Turn<'_, T> {
         true
     }
 
-    /// Answers all joins with the generation. Only the leader is told who is in it.
-    fn answer_joins(&mut self) {
+    /// Completes all pending JoinGroup requests. Only the leader's response lists the members.
+    fn respond_to_joins(&mut self) {
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let is_leader = self.group.is_leader(&member_id);
             let answer = self.group.joined(&member_id, is_leader);
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
             member.is_new = false;
-            if let Some(ticket) = member.awaiting_join.take() {
-                self.step.answer(ticket, GroupAnswer::JoinGroup(answer));
+            if let Some(handle) = member.awaiting_join.take() {
+                self.step.respond(handle, GroupResponse::JoinGroup(answer));
             }
             self.extend_session(&member_id);
             self.group.unsynced.insert(member_id);
@@ -198,15 +197,15 @@ impl<T> Turn<'_, T> {
         for member_id in self.group.members.keys().cloned().collect::<Vec<_>>() {
             let member = self.group.members.get_mut(&member_id).expect("the key is from this map");
             member.assignment = Bytes::new();
-            if let Some(ticket) = member.awaiting_sync.take() {
-                self.answer_sync_error(ticket, ErrorCode::RebalanceInProgress);
+            if let Some(handle) = member.awaiting_sync.take() {
+                self.fail_sync(handle, ErrorCode::RebalanceInProgress);
                 self.extend_session(&member_id);
             }
         }
     }
 
-    fn enter(&mut self, phase: Phase) {
-        self.group.enter(phase, self.now.wall_ms);
+    fn enter(&mut self, state: ClassicState) {
+        self.group.enter(state, self.now.wall_ms);
     }
 
     fn set_join_timer(&mut self, timeout: Duration) {
@@ -214,8 +213,8 @@ impl<T> Turn<'_, T> {
     }
 }
 
-impl<T> Group<T> {
-    /// The answer to a member of this generation.
+impl<T> ClassicGroup<T> {
+    /// Builds the JoinGroup response for a member of the current generation.
     pub fn joined(&self, member_id: &str, with_members: bool) -> JoinGroupResponse {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let members = self.members.values().filter(|_| with_members).map(|member| JoinGroupResponseMember {

@@ -1,29 +1,30 @@
-//! Groups whose coordinator decides who consumes what (KIP-848): members say what they want and what they own, and learn
-//! step by step what they are to own. Kafka's `ConsumerGroup` and the part of `GroupMetadataManager` that moves it.
+//! Consumer groups (KIP-848): the coordinator computes the assignment, and members converge on it through heartbeats.
+//! This is Kafka's `ConsumerGroup` and the related part of `GroupMetadataManager`.
 
 mod assignor;
 mod config;
-mod delete;
+mod deletion;
 mod describe;
-mod draft;
 mod group;
 mod heartbeat;
-mod leave;
+mod heartbeat_validation;
 mod member;
+mod member_removal;
 mod migration;
-mod offsets;
-mod pattern;
-mod reconcile;
+mod offset_validation;
+mod reconciliation;
 mod record;
-mod request;
+mod record_helpers;
+mod regex_subscription;
 mod subscription;
-mod target;
+mod target_assignment;
 
 pub use assignor::Assignor;
 pub use config::ConsumerGroupConfig;
 pub use migration::MigrationPolicy;
-pub use pattern::{Matched, Unmatched};
 pub use record::ConsumerChange;
+pub use regex_subscription::{PatternMatches, UnresolvedPatterns};
 
-pub(crate) use group::{ConsumerGroup, ConsumerPhase};
-pub(crate) use leave::forget_timers;
+pub(crate) use group::{ConsumerGroup, ConsumerGroupState};
+pub(crate) use member::by_topic;
+pub(crate) use member_removal::cancel_timers;

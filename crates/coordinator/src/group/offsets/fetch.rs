@@ -1,4 +1,4 @@
-//! OffsetFetch: where a group goes on reading. Nothing committed is not an error.
+//! Handles OffsetFetch. A partition without a committed offset is not an error.
 
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::offset_fetch_response::{
@@ -6,9 +6,9 @@ use protocol::offset_fetch_response::{
 };
 use protocol::{ErrorCode, Uuid};
 
-use super::{Committed, Offsets};
+use super::{OffsetAndMetadata, Offsets};
 use crate::group::Groups;
-use crate::group::refusal::{fetch_refused, no_offset};
+use crate::group::error_responses::{fetch_refused, no_offset};
 
 impl<T> Groups<T> {
     pub fn fetch_offsets(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
@@ -26,7 +26,7 @@ impl<T> Groups<T> {
 }
 
 impl Offsets {
-    /// An offset is stable while none is pending that may take its place.
+    /// Fetches a group's offsets. With `require_stable`, a pending transactional offset gives UNSTABLE_OFFSET_COMMIT.
     pub fn fetch(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             Some(topics) => {
@@ -50,7 +50,7 @@ impl Offsets {
             }
             let committed = found.and_then(|found| found.committed.as_ref());
             match committed.filter(|committed| !committed.is_of_another_topic(topic.topic_id)) {
-                Some(committed) => committed.answer(index),
+                Some(committed) => committed.response(index),
                 None => no_offset(index, ErrorCode::None),
             }
         });
@@ -63,13 +63,17 @@ impl Offsets {
         }
     }
 
-    /// A partition of which nothing is committed yet is not listed, as in Kafka, not even as unstable.
+    /// Fetches all offsets of a group. As in Kafka, a partition with only pending offsets is not listed at all.
     fn fetch_all(&self, group_id: &str, require_stable: bool) -> Vec<OffsetFetchResponseTopics> {
         let topics = self.of_group(group_id).into_iter().flatten().map(|(topic, partitions)| {
             let partitions = partitions.iter().filter_map(|(&index, found)| {
                 let committed = found.committed.as_ref()?;
                 let unstable = require_stable && !found.pending.is_empty();
-                Some(if unstable { no_offset(index, ErrorCode::UnstableOffsetCommit) } else { committed.answer(index) })
+                Some(if unstable {
+                    no_offset(index, ErrorCode::UnstableOffsetCommit)
+                } else {
+                    committed.response(index)
+                })
             });
             let (name, partitions) = (topic.to_string(), partitions.collect());
             OffsetFetchResponseTopics { name, partitions, ..Default::default() }
@@ -78,13 +82,13 @@ impl Offsets {
     }
 }
 
-impl Committed {
-    /// Whether the offset is of a deleted topic of the same name. A client that names no id gets any offset.
+impl OffsetAndMetadata {
+    /// Whether the offset belongs to a deleted topic with the same name. A zero topic id matches any offset.
     fn is_of_another_topic(&self, expected: Uuid) -> bool {
         !self.topic_id.is_zero() && !expected.is_zero() && self.topic_id != expected
     }
 
-    fn answer(&self, partition_index: i32) -> OffsetFetchResponsePartitions {
+    fn response(&self, partition_index: i32) -> OffsetFetchResponsePartitions {
         OffsetFetchResponsePartitions {
             partition_index,
             committed_offset: self.offset,

@@ -1,4 +1,4 @@
-//! Deletes a share group in two steps: first its share coordinators forget its partitions, then the group itself goes.
+//! Deletes a share group in two steps: first its state at the share coordinators, then the group's own records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,16 @@ use machine::Step;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
-use super::draft::Draft;
 use super::initialization::topic_name;
 use super::record::ShareChange;
-use super::topics::ShareTopics;
+use super::record_helpers::GroupDraft;
+use super::state_partition_metadata::ShareTopics;
 use super::{ShareGroup, SharePartitions};
-use crate::group::modern::Recorded;
+use crate::group::modern::ModernGroup;
 use crate::group::{DeletedTopic, GroupRecord, Groups};
 
 impl<T> Groups<T> {
-    /// Begins to delete groups. Returns the partitions to forget, also those of a deletion that was given up half-way.
+    /// Starts to delete groups. Returns the partitions whose share state must go, also from an unfinished deletion.
     pub(super) fn begin_deletion(
         &self,
         groups: &[String],
@@ -31,7 +31,7 @@ impl<T> Groups<T> {
             let Some(topics) = group.topics.as_deref().filter(|_| !begun.contains_key(group_id)) else { continue };
             let partitions = self.all_partitions(topics);
             let deleting = partitions.keys().map(|topic_id| (*topic_id, topic_name(&self.image, *topic_id)));
-            let mut draft = Draft::of(group_id, Some(group));
+            let mut draft = GroupDraft::of(group_id, Some(group));
             draft.write_topics(&ShareTopics { deleting: deleting.collect(), ..ShareTopics::default() });
             draft.commit(step);
             begun.insert(group_id.clone(), Ok(partitions));
@@ -52,18 +52,18 @@ impl<T> Groups<T> {
         partitions
     }
 
-    /// All partitions of a topic. None if the topic is gone.
+    /// The partition indexes of a topic, or `None` if it was deleted.
     pub(super) fn indexes_of(&self, topic_id: Uuid) -> Option<std::ops::Range<i32>> {
         Some(0..self.image.topics.by_id(TopicId(topic_id.0))?.partitions.len() as i32)
     }
 
-    /// Forgets topics that are gone. Their share coordinators find out for themselves.
-    pub fn forget_topics_of_shares(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
+    /// Removes deleted topics from all share groups. The share coordinators clean up their own state independently.
+    pub fn remove_share_topics(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
         let deleted: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
         for (group_id, group) in self.shares.iter() {
             let Some(mut topics) = group.topics.as_deref().cloned() else { continue };
             if topics.forget(&deleted) {
-                let mut draft = Draft::of(group_id, Some(group));
+                let mut draft = GroupDraft::of(group_id, Some(group));
                 draft.write_topics(&topics);
                 draft.commit(step);
             }

@@ -1,6 +1,5 @@
-//! Initializes partitions that are new to a share group: their share coordinators learn first where the group begins,
-//! and only then are the partitions given to members. That takes longer than a step, so the machine hands out the work,
-//! takes back the outcome, and writes it.
+//! Initializes the share state of partitions that are new to a share group. A partition is assigned only after its
+//! share coordinator has confirmed that. The server makes these calls asynchronously, and reports their results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,22 +9,22 @@ use metadata::Image;
 use protocol::Uuid;
 use record::{Offset, TopicId};
 
-use super::draft::Draft;
 use super::group::Partitions;
-use super::topics::OfTopic;
+use super::record_helpers::GroupDraft;
+use super::state_partition_metadata::PartitionSet;
 use super::{ShareGroup, SharePartitions};
 use crate::group::Groups;
 
-/// New partitions that share coordinators are to be told of.
+/// A request to initialize the state of share partitions at their share coordinators.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Initialization {
+pub struct ShareInitialization {
     pub group_id: Arc<str>,
     pub state_epoch: i32,
-    /// The offset where the group begins in each partition. `None`: the leader of the partition finds out.
+    /// The start offset of each partition. With `None`, the partition leader determines it.
     pub partitions: BTreeMap<(Uuid, i32), Option<Offset>>,
 }
 
-impl Initialization {
+impl ShareInitialization {
     pub fn by_topic(&self) -> SharePartitions {
         let mut topics = SharePartitions::new();
         for (topic_id, index) in self.partitions.keys() {
@@ -36,7 +35,7 @@ impl Initialization {
 }
 
 impl<T> Groups<T> {
-    /// Writes the outcome of an initialization. The group may be gone by now.
+    /// Writes the result of an initialization. The group may have been deleted in the meantime.
     pub fn partitions_initialized(
         &mut self,
         group_id: &str,
@@ -50,15 +49,20 @@ impl<T> Groups<T> {
             true => topics.initialized(partitions, |topic_id| topic_name(&self.image, topic_id)),
             false => topics.not_initialized(partitions),
         }
-        let mut draft = Draft::of(group_id, Some(group));
+        let mut draft = GroupDraft::of(group_id, Some(group));
         draft.write_topics(&topics);
         draft.commit(step);
     }
 }
 
-impl Draft<'_> {
-    /// Writes which partitions are to get a state, if there are any without one.
-    pub fn initialize_topics(&mut self, group_id: &str, is_under_way: bool, image: &Image) -> Option<Initialization> {
+impl GroupDraft<'_> {
+    /// Marks subscribed partitions without share state as initializing, and returns their initialization, if any.
+    pub fn initialize_topics(
+        &mut self,
+        group_id: &str,
+        is_under_way: bool,
+        image: &Image,
+    ) -> Option<ShareInitialization> {
         let missing = self.without_state(is_under_way, image);
         if missing.is_empty() {
             return None;
@@ -66,21 +70,20 @@ impl Draft<'_> {
         let mut topics = self.topics.as_deref().cloned().unwrap_or_default();
         let mut partitions = BTreeMap::new();
         for (topic_id, topic) in &missing {
-            // Records that were written to a new partition of a known topic before it got its state must not be missed.
+            // A partition added to a known topic starts at offset 0, so that none of its records is skipped.
             let is_known = topics.initialized.contains_key(topic_id) || topics.initializing.contains_key(topic_id);
             let start_offset = is_known.then_some(Offset::ZERO);
             partitions.extend(topic.partitions.iter().map(|index| ((*topic_id, *index), start_offset)));
         }
         topics.initialize(missing);
         self.write_topics(&topics);
-        Some(Initialization { group_id: group_id.into(), state_epoch: self.epoch, partitions })
+        Some(ShareInitialization { group_id: group_id.into(), state_epoch: self.epoch, partitions })
     }
 }
 
 impl ShareGroup {
-    /// Partitions that members subscribe to and the group has no state of. A partition whose initialization is under
-    /// way counts as if it had a state.
-    fn without_state(&self, is_under_way: bool, image: &Image) -> BTreeMap<Uuid, OfTopic> {
+    /// The subscribed partitions without share state. With `is_under_way`, initializing ones are left out.
+    fn without_state(&self, is_under_way: bool, image: &Image) -> BTreeMap<Uuid, PartitionSet> {
         let mut missing = BTreeMap::new();
         for topic in self.subscribed_topics().into_iter().filter_map(|name| image.topics.by_name(name)) {
             let topic_id = Uuid(topic.id.0);
@@ -90,7 +93,7 @@ impl ShareGroup {
             });
             let has = |index: &i32| known.iter().flatten().flatten().any(|topic| topic.partitions.contains(index));
             let partitions = (0..topic.partitions.len() as i32).filter(|index| !has(index));
-            let of_topic = OfTopic { name: topic.name.to_string(), partitions: partitions.collect() };
+            let of_topic = PartitionSet { name: topic.name.to_string(), partitions: partitions.collect() };
             if !of_topic.partitions.is_empty() {
                 missing.insert(topic_id, of_topic);
             }
@@ -98,7 +101,7 @@ impl ShareGroup {
         missing
     }
 
-    /// Whether the targets of a topic differ from its partitions that have a state.
+    /// Whether the assigned partitions of any subscribed topic differ from its initialized partitions.
     pub fn has_unassigned(&self) -> bool {
         let Some(topics) = self.topics.as_deref().filter(|_| !self.members.is_empty()) else { return false };
         let subscribed = self.subscribed_topics();
@@ -110,7 +113,7 @@ impl ShareGroup {
         })
     }
 
-    /// The partitions that may be given to members.
+    /// The partitions that may be assigned: those that exist and have initialized share state.
     pub fn assignable(&self, image: &Image) -> Partitions {
         let topics = self.topics.as_deref().into_iter().flat_map(|topics| &topics.initialized);
         let partitions = topics.flat_map(|(id, topic)| topic.partitions.iter().map(|index| (*id, *index)));
@@ -121,7 +124,7 @@ impl ShareGroup {
     }
 }
 
-/// The name of a topic, or Kafka's text for one that is gone.
+/// The name of a topic, or Kafka's placeholder if it was deleted.
 pub(super) fn topic_name(image: &Image, topic_id: Uuid) -> String {
     let topic = image.topics.by_id(TopicId(topic_id.0));
     topic.map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.to_string())

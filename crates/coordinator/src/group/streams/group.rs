@@ -1,44 +1,44 @@
-//! The hard state of one group: what its records say, and what follows from that alone.
+//! The persistent state of one streams group, as replayed from its records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::streams_group_metadata_value::StreamsGroupMetadataValue;
 
-use super::member::{Member, Progress};
+use super::member::{CurrentAssignment, Member};
 use super::record::StreamsChange;
-use super::tasks::{Role, Task, TaskSet, tasks_of};
+use super::tasks::{Task, TaskRole, TaskSet, tasks_of};
 use super::topology::Topology;
-use crate::group::modern::Roster;
+use crate::group::modern::Members;
 
-/// The epoch of no topology.
+/// The value of a topology epoch that is not set.
 pub(crate) const NONE: i32 = -1;
 
-/// A clone shares its members, so that each change of a large group may clone it.
+/// A streams group. Members are shared between clones, so that cloning a large group for each change is cheap.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StreamsGroup {
-    /// Grows with everything that may change who runs what.
+    /// The group epoch. It is bumped by every change that may affect the assignment.
     pub epoch: i32,
-    /// The hash of the application's topics, as they were at `epoch`. 0 if none exists.
+    /// The metadata hash of the topology's topics at `epoch`, or 0 if none of them exists.
     pub metadata_hash: u64,
-    /// The epoch of the topology whose topics were all there at `epoch`, or NONE.
+    /// The topology epoch for which all topics existed at `epoch`, or `NONE`.
     pub validated_topology_epoch: i32,
-    /// The configuration that the newest target was computed with.
+    /// The assignment configs that the latest target assignment was computed with.
     pub configs: BTreeMap<String, String>,
-    /// The epochs of topologies that a plugin of Kafka's has stored or failed to store; kept for a broker with the
-    /// plugin.
+    /// The topology epochs that Kafka's topology description plugin has stored and failed to store. They are only
+    /// preserved for Kafka brokers.
     descriptions: [i32; 2],
-    pub members: Roster<Member>,
-    /// The epoch that the target was computed for. assignment_epoch <= epoch
+    pub members: Members<Member>,
+    /// The group epoch that the target assignment was computed for: `assignment_epoch <= epoch`.
     pub assignment_epoch: i32,
-    /// When the target was computed; 0 if the next one need not wait.
+    /// When the target assignment was computed, or 0 if the next one need not wait for the assignment interval.
     pub assignment_ms: i64,
     targets: BTreeMap<Arc<str>, Arc<TaskSet>>,
     pub topology: Option<Arc<Topology>>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum StreamsPhase {
+pub(crate) enum StreamsGroupState {
     Assigning,
     Empty,
     NotReady,
@@ -46,25 +46,25 @@ pub(crate) enum StreamsPhase {
     Stable,
 }
 
-impl StreamsPhase {
+impl StreamsGroupState {
     pub fn name(self) -> &'static str {
         match self {
-            StreamsPhase::Assigning => "Assigning",
-            StreamsPhase::Empty => "Empty",
-            StreamsPhase::NotReady => "NotReady",
-            StreamsPhase::Reconciling => "Reconciling",
-            StreamsPhase::Stable => "Stable",
+            StreamsGroupState::Assigning => "Assigning",
+            StreamsGroupState::Empty => "Empty",
+            StreamsGroupState::NotReady => "NotReady",
+            StreamsGroupState::Reconciling => "Reconciling",
+            StreamsGroupState::Stable => "Stable",
         }
     }
 
-    /// The name that ListGroups compares with the states in a request.
+    /// The name that the state filter of ListGroups is matched against.
     pub fn name_in_filters(self) -> &'static str {
         match self {
-            StreamsPhase::Assigning => "assigning",
-            StreamsPhase::Empty => "empty",
-            StreamsPhase::NotReady => "not_ready",
-            StreamsPhase::Reconciling => "reconciling",
-            StreamsPhase::Stable => "stable",
+            StreamsGroupState::Assigning => "assigning",
+            StreamsGroupState::Empty => "empty",
+            StreamsGroupState::NotReady => "not_ready",
+            StreamsGroupState::Reconciling => "reconciling",
+            StreamsGroupState::Stable => "stable",
         }
     }
 }
@@ -77,7 +77,7 @@ impl Default for StreamsGroup {
             validated_topology_epoch: NONE,
             configs: BTreeMap::new(),
             descriptions: [NONE; 2],
-            members: Roster::default(),
+            members: Members::default(),
             assignment_epoch: 1,
             assignment_ms: 0,
             targets: BTreeMap::new(),
@@ -87,16 +87,16 @@ impl Default for StreamsGroup {
 }
 
 impl StreamsGroup {
-    pub fn phase(&self) -> StreamsPhase {
+    pub fn state(&self) -> StreamsGroupState {
         let topology_epoch = self.topology.as_ref().map(|topology| topology.epoch);
         match () {
-            () if self.members.is_empty() => StreamsPhase::Empty,
-            () if topology_epoch != Some(self.validated_topology_epoch) => StreamsPhase::NotReady,
-            () if self.epoch > self.assignment_epoch => StreamsPhase::Assigning,
-            () if self.members.values().all(|member| member.progress.is_at(self.assignment_epoch)) => {
-                StreamsPhase::Stable
+            () if self.members.is_empty() => StreamsGroupState::Empty,
+            () if topology_epoch != Some(self.validated_topology_epoch) => StreamsGroupState::NotReady,
+            () if self.epoch > self.assignment_epoch => StreamsGroupState::Assigning,
+            () if self.members.values().all(|member| member.current.is_at(self.assignment_epoch)) => {
+                StreamsGroupState::Stable
             }
-            () => StreamsPhase::Reconciling,
+            () => StreamsGroupState::Reconciling,
         }
     }
 
@@ -104,13 +104,12 @@ impl StreamsGroup {
         self.targets.get(member_id)
     }
 
-    /// Whether a member has the task in this role, or has not confirmed that it gave it up. With `process_id`, only its
-    /// members count.
-    pub fn is_held(&self, role: Role, task: &Task, process_id: Option<&str>) -> bool {
+    /// Whether any member, or any of `process_id`, has the task in this role, assigned or pending revocation.
+    pub fn is_held(&self, role: TaskRole, task: &Task, process_id: Option<&str>) -> bool {
         let mut members = self.members.values();
         members.any(|member| {
             process_id.is_none_or(|process_id| member.process_id() == process_id)
-                && (member.progress.assigned.has(role, task) || member.progress.revoking.has(role, task))
+                && (member.current.assigned.has(role, task) || member.current.revoking.has(role, task))
         })
     }
 
@@ -128,12 +127,12 @@ impl StreamsGroup {
                 self.members.change(member_id, |member| member.metadata = value.clone());
             }
             StreamsChange::Member { member_id, value: None } => self.members.remove(member_id),
-            StreamsChange::Progress { member_id, value: Some(value) } => {
-                self.members.change(member_id, |member| member.progress = Progress::from_record(value));
+            StreamsChange::CurrentAssignment { member_id, value: Some(value) } => {
+                self.members.change(member_id, |member| member.current = CurrentAssignment::from_record(value));
             }
-            StreamsChange::Progress { member_id, value: None } => {
+            StreamsChange::CurrentAssignment { member_id, value: None } => {
                 if self.members.contains_key(member_id.as_str()) {
-                    self.members.change(member_id, |member| member.progress = Progress::default());
+                    self.members.change(member_id, |member| member.current = CurrentAssignment::default());
                 }
             }
             StreamsChange::Target { member_id, value: Some(value) } => {

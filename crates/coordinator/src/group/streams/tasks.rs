@@ -1,26 +1,26 @@
-//! Tasks: a task is one partition of the topics that a subtopology reads. One member runs it, others may keep a copy of its
-//! state.
+//! Sets of Streams tasks. A task is one partition of a subtopology's source topics. It is active on one member, and
+//! other members may keep standby replicas of its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Subtopology and partition.
+/// A subtopology id and a partition.
 pub(crate) type Task = (Arc<str>, i32);
 pub(crate) type Tasks = BTreeSet<Task>;
 
-/// What a member does for a task.
+/// The role in which a member has a task.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Role {
+pub(crate) enum TaskRole {
     Active,
     Standby,
     Warmup,
 }
 
-impl Role {
-    pub const ALL: [Role; 3] = [Role::Active, Role::Standby, Role::Warmup];
+impl TaskRole {
+    pub const ALL: [TaskRole; 3] = [TaskRole::Active, TaskRole::Standby, TaskRole::Warmup];
 }
 
-/// The tasks that a member is to have, or claims to have.
+/// The tasks in a member's target assignment, or those that it reports as owned.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct TaskSet {
     pub active: Tasks,
@@ -29,33 +29,33 @@ pub(crate) struct TaskSet {
 }
 
 impl TaskSet {
-    pub fn of(&self, role: Role) -> &Tasks {
+    pub fn of(&self, role: TaskRole) -> &Tasks {
         match role {
-            Role::Active => &self.active,
-            Role::Standby => &self.standby,
-            Role::Warmup => &self.warmup,
+            TaskRole::Active => &self.active,
+            TaskRole::Standby => &self.standby,
+            TaskRole::Warmup => &self.warmup,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        Role::ALL.iter().all(|role| self.of(*role).is_empty())
+        TaskRole::ALL.iter().all(|role| self.of(*role).is_empty())
     }
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Assigned {
-    /// Each active task has the epoch of the target that it came with.
+pub(crate) struct AssignedTasks {
+    /// The active tasks, each with the assignment epoch in which it was assigned.
     pub active: BTreeMap<Task, i32>,
     pub standby: Tasks,
     pub warmup: Tasks,
 }
 
-impl Assigned {
-    pub fn has(&self, role: Role, task: &Task) -> bool {
+impl AssignedTasks {
+    pub fn has(&self, role: TaskRole, task: &Task) -> bool {
         match role {
-            Role::Active => self.active.contains_key(task),
-            Role::Standby => self.standby.contains(task),
-            Role::Warmup => self.warmup.contains(task),
+            TaskRole::Active => self.active.contains_key(task),
+            TaskRole::Standby => self.standby.contains(task),
+            TaskRole::Warmup => self.warmup.contains(task),
         }
     }
 
@@ -68,21 +68,21 @@ impl Assigned {
     }
 
     pub fn has_all(&self, tasks: &TaskSet) -> bool {
-        Role::ALL.iter().all(|role| tasks.of(*role).iter().all(|task| self.has(*role, task)))
+        TaskRole::ALL.iter().all(|role| tasks.of(*role).iter().all(|task| self.has(*role, task)))
     }
 
     pub fn has_any(&self, tasks: &TaskSet) -> bool {
-        Role::ALL.iter().any(|role| tasks.of(*role).iter().any(|task| self.has(*role, task)))
+        TaskRole::ALL.iter().any(|role| tasks.of(*role).iter().any(|task| self.has(*role, task)))
     }
 
-    pub fn extend(&mut self, other: Assigned) {
+    pub fn extend(&mut self, other: AssignedTasks) {
         self.active.extend(other.active);
         self.standby.extend(other.standby);
         self.warmup.extend(other.warmup);
     }
 }
 
-/// Groups tasks by subtopology, in the order of the set. Every list of tasks on the wire and in the log has this shape.
+/// Groups sorted tasks by subtopology, which is the layout of responses and records.
 pub(crate) fn by_subtopology<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> Vec<(String, Vec<i32>)> {
     let mut subtopologies: Vec<(String, Vec<i32>)> = Vec::new();
     for (subtopology, partition) in tasks {
@@ -94,7 +94,7 @@ pub(crate) fn by_subtopology<'t>(tasks: impl IntoIterator<Item = &'t Task>) -> V
     subtopologies
 }
 
-/// Collects the tasks of such lists.
+/// Collects tasks from lists of partitions per subtopology.
 pub(crate) fn tasks_of<'l>(lists: impl IntoIterator<Item = (&'l str, &'l [i32])>) -> Tasks {
     let mut tasks = Tasks::new();
     for (subtopology, partitions) in lists {

@@ -1,5 +1,5 @@
-//! Turns a consumer group back into a classic one once nobody is left who speaks the consumer protocol. The members
-//! keep their targets as assignments, and mostly begin with a rebalance.
+//! Downgrades a consumer group to a classic group once no member uses the consumer protocol. The members' target
+//! assignments become their classic assignments, and usually a rebalance follows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use machine::{Now, Step};
 use metadata::Image;
 
-use super::embedded::write_assignment;
-use crate::group::classic::{Group, Member as ClassicMember, Protocol, Turn};
+use super::consumer_protocol::write_assignment;
+use crate::group::classic::{ClassicGroup, GroupContext, Member as ClassicMember, Protocol};
 use crate::group::consumer::ConsumerGroup;
-use crate::group::consumer::draft::Draft;
 use crate::group::consumer::member::Member;
+use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::{GroupConfig, Groups};
 
 impl ConsumerGroup {
-    /// Whether the group is to become a classic one when `leaving` are gone.
-    pub fn ends_without(&self, leaving: &BTreeSet<Arc<str>>, config: &GroupConfig) -> bool {
+    /// Whether the group must be downgraded to a classic group once the `leaving` members are removed.
+    pub fn downgrades_without(&self, leaving: &BTreeSet<Arc<str>>, config: &GroupConfig) -> bool {
         let mut staying =
             self.members.iter().filter(|(id, _)| !leaving.contains(*id)).map(|(_, member)| member).peekable();
         staying.peek().is_some()
@@ -25,16 +25,15 @@ impl ConsumerGroup {
             && self.members.len() - leaving.len() <= config.members_max
     }
 
-    /// Whether the group is to become a classic one when a member of the classic protocol takes the place of `replaced`.
-    pub fn ends_with_replaced(&self, replaced: &Arc<str>, config: &GroupConfig) -> bool {
+    /// Whether the group must be downgraded when a classic member replaces the static member `replaced`.
+    pub fn downgrades_on_replacing(&self, replaced: &Arc<str>, config: &GroupConfig) -> bool {
         let speaks_classic = |(id, member): (&Arc<str>, &Arc<Member>)| member.classic().is_some() != (id == replaced);
         self.members.iter().all(speaks_classic)
             && config.consumer.migration.downgrades()
             && self.members.len() <= config.members_max
     }
 
-    /// The classic group that takes this group's place. Each member's target is its assignment. All who stay speak the
-    /// classic protocol.
+    /// Builds the classic group that replaces this one, giving each remaining member its target assignment.
     fn to_classic<T>(
         &self,
         group_id: &str,
@@ -42,10 +41,10 @@ impl ConsumerGroup {
         epoch: i32,
         image: &Image,
         now: Now,
-    ) -> Group<T> {
+    ) -> ClassicGroup<T> {
         let staying = self.members.iter().filter(|(id, _)| !leaving.contains(*id));
         let members = staying.filter_map(|(id, member)| classic_member(id, member));
-        let mut group = Group::of_consumers(Arc::from(group_id), epoch, members.collect(), now.wall_ms);
+        let mut group = ClassicGroup::of_consumers(Arc::from(group_id), epoch, members.collect(), now.wall_ms);
         let protocol = group.protocol_name.clone().unwrap_or_default();
         for member in group.members.values_mut() {
             member.assignment = write_assignment(&*self.target(&member.id), &member.metadata(&protocol), image);
@@ -54,9 +53,8 @@ impl ConsumerGroup {
     }
 }
 
-impl Draft<'_> {
-    /// Ends the group, and writes the classic one that takes its place. `generation` is the epoch that the group had
-    /// before this step.
+impl GroupDraft<'_> {
+    /// Deletes the consumer group, and writes a classic group instead. `generation` is the previous group epoch.
     pub fn downgrade<T>(
         mut self,
         leaving: &BTreeSet<Arc<str>>,
@@ -64,7 +62,7 @@ impl Draft<'_> {
         image: &Image,
         now: Now,
         step: &mut Step<Groups<T>>,
-    ) -> Group<T> {
+    ) -> ClassicGroup<T> {
         let classic = self.to_classic(self.group_id(), leaving, generation, image, now);
         self.delete();
         self.commit(step);
@@ -76,23 +74,22 @@ impl Draft<'_> {
 }
 
 impl<T> Groups<T> {
-    /// Begins the members' sessions of the classic protocol. The group stands in `downgraded` until its record is
-    /// applied.
-    pub(in crate::group::consumer) fn go_on_as_classic(
+    /// Starts the classic session timers of a downgraded group, and keeps the group until its record is applied.
+    pub(in crate::group::consumer) fn continue_as_classic(
         &mut self,
-        mut classic: Group<T>,
+        mut classic: ClassicGroup<T>,
         rebalance: Option<&str>,
         now: Now,
         step: &mut Step<Self>,
     ) {
-        tracing::info!(group = &*classic.id, generation = classic.generation, "a consumer group becomes a classic one");
+        tracing::info!(group = &*classic.id, generation = classic.generation, "downgrading the consumer group");
         let (config, rng, timers) = (&self.config, &*self.rng, &mut self.timers);
-        let mut turn = Turn { config, group: &mut classic, now, rng, step, timers };
-        for member_id in turn.group.members.keys().cloned().collect::<Vec<_>>() {
-            turn.extend_session(&member_id);
+        let mut context = GroupContext { config, group: &mut classic, now, rng, step, timers };
+        for member_id in context.group.members.keys().cloned().collect::<Vec<_>>() {
+            context.extend_session(&member_id);
         }
         if let Some(reason) = rebalance {
-            turn.prepare_rebalance(reason);
+            context.prepare_rebalance(reason);
         }
         self.downgraded = Some(classic);
     }

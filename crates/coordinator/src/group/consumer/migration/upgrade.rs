@@ -1,5 +1,5 @@
-//! Turns a running classic group into a consumer group when the first member speaks the consumer protocol. The others
-//! keep what they have, and are called to join again once there is a target for them.
+//! Upgrades a non-empty classic group to a consumer group when the first member joins with the consumer protocol. The
+//! classic members keep their assignments, and rejoin once there is a new target assignment.
 
 use machine::Step;
 use metadata::Image;
@@ -8,17 +8,17 @@ use protocol::consumer_group_member_metadata_value::{
 };
 use protocol::{ErrorCode, Uuid};
 
-use super::embedded::{Subscription, UnreadableAssignment, read_assignment};
+use super::consumer_protocol::{Subscription, UnreadableAssignment, read_assignment};
 use crate::group::Groups;
-use crate::group::classic::{Group, Member as ClassicMember};
+use crate::group::classic::{ClassicGroup, Member as ClassicMember};
 use crate::group::consumer::config::ConsumerGroupConfig;
-use crate::group::consumer::draft::Draft;
-use crate::group::consumer::member::{Assigned, Partitions, Progress};
+use crate::group::consumer::member::{AssignedPartitions, CurrentAssignment, Partitions};
 use crate::group::consumer::record::ConsumerChange;
+use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::modern::{HeartbeatError, MemberState, hash_topics};
-use crate::mutant::{Mutant, has};
+use crate::planted_bugs::{Mutant, has};
 
-// Why a classic group stays one. The error code is always the same, so only the text tells.
+// The reasons for refusing an upgrade. All have the same error code, so only the message distinguishes them.
 const BY_POLICY: &str = "online upgrade is disabled";
 const NOT_CONSUMERS: &str = "the group does not use the consumer embedded protocol";
 const TOO_LARGE: &str = "the group size exceeds the consumer group maximum size";
@@ -26,12 +26,11 @@ const MALFORMED: &str = "the embedded consumer protocol is malformed";
 const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
      default assignor before re-attempting the upgrade";
 
-impl Draft<'_> {
-    /// Makes the group out of a classic one with members. The caller must write that group's tombstone in the same
-    /// step.
+impl GroupDraft<'_> {
+    /// Builds the consumer group from a classic one. The caller must write that group's tombstone in the same batch.
     pub fn upgrade<T>(
         &mut self,
-        classic: &mut Group<T>,
+        classic: &mut ClassicGroup<T>,
         config: &ConsumerGroupConfig,
         image: &Image,
         step: &mut Step<Groups<T>>,
@@ -43,15 +42,15 @@ impl Draft<'_> {
             () => None,
         };
         if let Some(why) = stays {
-            return Err(HeartbeatError::StaysClassic(why));
+            return Err(HeartbeatError::UpgradeRefused(why));
         }
-        // As in Kafka the members join again even if the group turns out to be unreadable. That does no harm.
+        // As in Kafka, pending requests fail even if the upgrade then fails to decode the members. They simply rejoin.
         let waiting = classic.take_waiting(ErrorCode::RebalanceInProgress);
-        waiting.into_iter().for_each(|(ticket, answer)| step.answer(ticket, answer));
+        waiting.into_iter().for_each(|(handle, answer)| step.respond(handle, answer));
         let classic = &*classic;
         let members = classic.members.values();
         let read = members.map(|member| read(classic, member, image).map(|read| (&*member.id, read)));
-        let read = read.collect::<Result<Vec<_>, _>>().map_err(HeartbeatError::StaysClassic)?;
+        let read = read.collect::<Result<Vec<_>, _>>().map_err(HeartbeatError::UpgradeRefused)?;
         for (member_id, (metadata, _)) in &read {
             let (member_id, value) = ((*member_id).to_owned(), Some(metadata.clone()));
             self.write(ConsumerChange::Member { member_id, value });
@@ -60,24 +59,26 @@ impl Draft<'_> {
         for (member_id, (_, assigned)) in &read {
             self.write_target(member_id, assigned);
         }
-        self.write_target_epoch(0); // The next target need not wait.
+        self.write_target_epoch(0); // The next assignment need not wait for the assignment interval.
         for (member_id, (_, assigned)) in &read {
             let epoch = classic.generation;
             let assigned = assigned.iter().map(|partition: &(Uuid, i32)| (*partition, epoch)).collect();
-            let (state, revoking) = (MemberState::Stable, Assigned::new());
-            self.write_progress(member_id, &Progress { epoch, previous_epoch: epoch, state, assigned, revoking });
+            let (state, revoking) = (MemberState::Stable, AssignedPartitions::new());
+            self.write_current_assignment(
+                member_id,
+                &CurrentAssignment { epoch, previous_epoch: epoch, state, assigned, revoking },
+            );
         }
         Ok(())
     }
 }
 
 fn read<T>(
-    classic: &Group<T>,
+    classic: &ClassicGroup<T>,
     member: &ClassicMember<T>,
     image: &Image,
 ) -> Result<(ConsumerGroupMemberMetadataValue, Partitions), &'static str> {
-    // A member that has joined since the protocol was chosen need not support it, and in the first rebalance there is
-    // none yet.
+    // A new member may not support the selected protocol, and none is selected during the first rebalance.
     let chosen = classic.protocol_name.as_deref().filter(|name| member.supports(name));
     let protocol = chosen.or_else(|| member.protocols.first().map(|protocol| protocol.name.as_str()));
     let subscription = protocol.and_then(|protocol| Subscription::read(&member.metadata(protocol), image));
@@ -111,7 +112,7 @@ fn read<T>(
     Ok((metadata, assigned))
 }
 
-/// Sorts names of topics, and keeps each once, as for all members.
+/// Sorts and deduplicates subscribed topic names, as they are stored for all members.
 pub(in crate::group::consumer) fn sorted(mut names: Vec<String>) -> Vec<String> {
     names.sort();
     names.dedup();

@@ -1,0 +1,171 @@
+//! Tracks the health of brokers' disks from their heartbeats. A stuck, full or slow disk is demoted if another broker
+//! has a healthy one: `partitions::disk_demotion` then moves leaderships away from it, until it has been healthy for a
+//! while. This state is in memory only, and a new controller rebuilds it from heartbeats.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use env::Instant;
+use metadata::disks::{DiskReport, DiskState, FailingDisk, may_hold};
+use metadata::{Broker, Image};
+use protocol::Uuid;
+use record::BrokerId;
+
+/// A disk failure counts only when two heartbeats this far apart report it. After a stall of all disks, the delayed
+/// heartbeats arrive in any order, and the first must not be compared with stale reports of the others.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
+/// A disk is slow only if its commits take longer than this.
+const SLOW_MS_MIN: u32 = 100;
+/// A disk is slow only if its commits take this many times as long as the median of the other brokers' disks.
+const SLOW_FACTOR: u32 = 5;
+/// How long a demoted disk must stay healthy before it is used again. Each repeated failure doubles this backoff.
+const BACKOFF_MIN: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(320);
+/// The backoff doubles if a disk fails again within this time after its last demotion ended.
+const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub struct DiskHealth(Mutex<BTreeMap<BrokerId, BrokerDisks>>);
+
+#[derive(Debug)]
+struct BrokerDisks {
+    /// The broker epoch of the heartbeat that reported these disks.
+    epoch: i64,
+    /// The reported disks. A Kafka broker reports none, and its disks count as healthy.
+    disks: Vec<Disk>,
+}
+
+#[derive(Debug)]
+struct Disk {
+    report: DiskReport,
+    /// The state that the broker reported, or [`DiskState::Slow`] if the controller found the disk slow.
+    state: DiskState,
+    history: DemotionHistory,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct DemotionHistory {
+    failing_since: Option<Instant>,
+    is_demoted: bool,
+    /// When the current demotion ends unless the disk fails again, or when the last one ended.
+    demoted_until: Option<Instant>,
+    backoff: Duration,
+}
+
+impl DiskHealth {
+    fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, BrokerDisks>> {
+        // Ignore lock poisoning: the next heartbeats overwrite the state.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Updates a broker's disks from a heartbeat, unless its broker epoch is stale.
+    pub fn on_heartbeat(&self, broker: BrokerId, epoch: i64, reports: Vec<DiskReport>, image: &Image, now: Instant) {
+        if image.brokers.find(broker).is_none_or(|known| known.epoch != epoch) {
+            return;
+        }
+        let mut brokers = self.brokers();
+        let before = brokers.remove(&broker).filter(|before| before.epoch == epoch).map(|before| before.disks);
+        let peers = || brokers.iter().filter(|(id, _)| image.brokers.is_active(**id)).map(|(_, peer)| peer);
+        let judge = |report: DiskReport| {
+            let state = if is_slow(&report, peers()) { report.state.max(DiskState::Slow) } else { report.state };
+            let known = before.iter().flatten().find(|known| known.report.path == report.path);
+            let mut history = known.map(|known| known.history).unwrap_or_default();
+            let was_demoted = history.is_demoted;
+            let has_failed = report.may_demote && state.is_failing() && state != DiskState::Offline;
+            history.advance(has_failed, || peers().any(BrokerDisks::has_good_disk), now);
+            match (was_demoted, history.is_demoted) {
+                (false, true) => tracing::warn!(
+                    %broker, directory = report.path,
+                    "the disk of this broker is {}: its replicas give up leading and leave the ISR where enough others remain",
+                    state.name()
+                ),
+                (true, false) => {
+                    tracing::info!(%broker, directory = report.path, "the replicas on this disk may rejoin the ISR");
+                }
+                _ => {}
+            }
+            Disk { report, state, history }
+        };
+        let disks = reports.into_iter().map(judge).collect();
+        brokers.insert(broker, BrokerDisks { epoch, disks });
+    }
+
+    pub fn forget(&self, broker: BrokerId) {
+        self.brokers().remove(&broker);
+    }
+
+    pub fn forget_all(&self) {
+        self.brokers().clear();
+    }
+
+    /// All disks that are failing or demoted.
+    pub fn failing(&self) -> Vec<FailingDisk> {
+        let brokers = self.brokers();
+        let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));
+        let failing = all.filter(|(_, disk)| disk.state.is_failing() || disk.history.is_demoted);
+        let describe = |(broker, disk): (BrokerId, &Disk)| FailingDisk {
+            broker,
+            directory: disk.report.directory,
+            path: disk.report.path.clone(),
+            state: disk.state,
+            is_demoted: disk.history.is_demoted,
+        };
+        failing.map(describe).collect()
+    }
+
+    /// Whether the broker's replica in `directory` is known to be on a healthy disk.
+    pub fn is_good(&self, broker: BrokerId, directory: Uuid) -> bool {
+        let is_bad = |disk: &Disk| disk.state != DiskState::Good && may_hold(disk.report.directory, directory);
+        self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
+    }
+
+    pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
+        let demotes = |disk: &Disk| disk.history.is_demoted && may_hold(disk.report.directory, directory);
+        self.brokers().get(&broker).is_some_and(|known| known.disks.iter().any(demotes))
+    }
+
+    /// Whether all log directories of the broker are on disks that were demoted for bad health.
+    pub fn is_wholly_demoted(&self, broker: &Broker) -> bool {
+        let mut directories = broker.directories.iter().peekable();
+        match directories.peek() {
+            Some(_) => directories.all(|directory| self.is_demoted(broker.id, *directory)),
+            None => self.is_demoted(broker.id, metadata::directory_id::MIGRATING),
+        }
+    }
+}
+
+impl BrokerDisks {
+    fn has_good_disk(&self) -> bool {
+        let is_good = |disk: &Disk| disk.state == DiskState::Good && !disk.report.directory.is_zero();
+        self.disks.is_empty() || self.disks.iter().any(is_good)
+    }
+}
+
+impl DemotionHistory {
+    fn advance(&mut self, has_failed: bool, is_any_peer_good: impl FnOnce() -> bool, now: Instant) {
+        self.failing_since = has_failed.then(|| self.failing_since.unwrap_or(now));
+        let Some(since) = self.failing_since else {
+            self.is_demoted &= self.demoted_until.is_some_and(|until| now < until);
+            return;
+        };
+        if !self.is_demoted && now - since >= CONFIRMED_AFTER && is_any_peer_good() {
+            let is_relapse = self.demoted_until.is_some_and(|until| now < until + RELAPSE_WITHIN);
+            self.backoff = if is_relapse { (self.backoff * 2).min(BACKOFF_MAX) } else { BACKOFF_MIN };
+            self.is_demoted = true;
+        }
+        if self.is_demoted {
+            self.demoted_until = Some(now + self.backoff);
+        }
+    }
+}
+
+/// Compares a disk's lowest recent commit latency with the highest latencies of its peers. This way no disk counts as
+/// slow when all slow down or recover together, whichever reports first.
+fn is_slow<'a>(report: &DiskReport, peers: impl Iterator<Item = &'a BrokerDisks>) -> bool {
+    let Some(own_ms) = report.commit_ms_low.filter(|ms| *ms > SLOW_MS_MIN) else { return false };
+    let disks = peers.flat_map(|peer| &peer.disks).filter(|disk| !disk.report.directory.is_zero());
+    let mut others_ms: Vec<u32> = disks.filter_map(|disk| disk.report.commit_ms_high).collect();
+    others_ms.sort_unstable();
+    others_ms.get(others_ms.len() / 2).is_some_and(|median_ms| own_ms > median_ms.saturating_mul(SLOW_FACTOR))
+}

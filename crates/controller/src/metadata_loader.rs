@@ -1,0 +1,147 @@
+//! Replays the committed metadata log on every node, publishes the image, and takes snapshots, like Kafka's
+//! `MetadataLoader` and `SnapshotGenerator`.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use env::Instant;
+use metadata::{Image, LoadError, Loader, MetadataVersion, Update};
+use protocol::MetadataRecord;
+use record::{Offset, OffsetAndEpoch};
+
+use crate::controller_state::{Registrations, note_registration};
+use crate::handle::ControllerMetrics;
+use crate::log::{Batches, MetadataLog};
+use crate::options::{ControllerOptions, SnapshotPolicy};
+
+/// The callback for each new image. It runs before any response that depends on the image is sent, and the first update
+/// covers the whole image.
+pub type OnUpdate = Box<dyn FnMut(&Update) + Send>;
+
+/// Kafka's `LeaderRecoveryState` of a partition whose new leader may lack acknowledged records.
+const RECOVERING: i8 = 1;
+/// The approximate size of a record in the log beyond its value.
+const RECORD_OVERHEAD_BYTES: u64 = 10;
+
+pub struct MetadataLoader {
+    loader: Loader,
+    registered_at: Registrations,
+    published: Arc<ArcSwap<Image>>,
+    on_update: OnUpdate,
+    counts: Arc<ControllerMetrics>,
+    has_published: bool,
+    /// Whether a replay error is fatal. A controller must not become active with an incomplete image.
+    stops_on_replay_error: bool,
+    snapshots: SnapshotPolicy,
+    bytes_since_snapshot: u64,
+    last_snapshot_at: Instant,
+}
+
+impl MetadataLoader {
+    pub fn new(
+        options: &ControllerOptions,
+        published: Arc<ArcSwap<Image>>,
+        on_update: OnUpdate,
+        counts: Arc<ControllerMetrics>,
+        now: Instant,
+    ) -> Self {
+        Self {
+            loader: Loader::default(),
+            registered_at: Registrations::new(),
+            published,
+            on_update,
+            counts,
+            has_published: false,
+            stops_on_replay_error: options.is_controller,
+            snapshots: options.snapshots,
+            bytes_since_snapshot: 0,
+            last_snapshot_at: now,
+        }
+    }
+
+    pub fn apply(&mut self, base: Offset, end: OffsetAndEpoch, records: &[bytes::Bytes]) -> Result<(), LoadError> {
+        for (place, value) in records.iter().enumerate() {
+            self.load(value, base + place as i64)?;
+            self.bytes_since_snapshot += value.len() as u64 + RECORD_OVERHEAD_BYTES;
+        }
+        self.loader.advance(end);
+        Ok(())
+    }
+
+    pub fn load_snapshot(&mut self, id: OffsetAndEpoch, batches: Batches, now: Instant) -> Result<(), LoadError> {
+        self.loader.begin_snapshot();
+        self.registered_at.clear();
+        // Use the snapshot's last offset for its registrations: a broker that has reached it has seen them all.
+        let last = Offset(id.offset.value() - 1);
+        for value in batches.flatten() {
+            self.load(&value, last)?;
+        }
+        self.loader.end_snapshot();
+        self.loader.advance(id);
+        (self.bytes_since_snapshot, self.last_snapshot_at) = (0, now);
+        Ok(())
+    }
+
+    fn load(&mut self, value: &[u8], offset: Offset) -> Result<(), LoadError> {
+        let record = MetadataRecord::decode(value).map_err(LoadError::Unreadable)?;
+        note_registration(&mut self.registered_at, &record, offset);
+        if let MetadataRecord::PartitionChange(change) = &record
+            && change.leader_recovery_state == RECOVERING
+        {
+            self.counts.unclean_elections.add(1);
+        }
+        match self.loader.replay(record) {
+            Err(error) if self.stops_on_replay_error => Err(LoadError::DoesNotFit(error)),
+            Err(error) => {
+                tracing::error!(%error, offset = offset.value(), "a metadata record cannot be replayed; this broker skips it");
+                Ok(())
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+
+    /// Publishes the latest image. The first publication waits for the high watermark: with an older image, this node
+    /// would serve deleted topics and treat the logs of newer topics as stray.
+    pub fn publish(&mut self, log: &dyn MetadataLog) {
+        if !self.has_published {
+            let image = self.loader.stable_image();
+            let is_whole = log.high_watermark().is_some_and(|end| end <= self.loader.image().position.offset);
+            // Do not publish before the bootstrap records have been replayed (KAFKA-15389).
+            if !is_whole || image.features.level(MetadataVersion::FEATURE).is_none() || self.loader.is_in_transaction()
+            {
+                return;
+            }
+            self.loader.tell_all();
+        }
+        let Some(update) = self.loader.take_update() else { return };
+        self.has_published = true;
+        // Notify the node first, so that a topic's partitions are served by the time a response says that it exists.
+        (self.on_update)(&update);
+        self.published.store(update.image);
+    }
+
+    /// Every record below this offset is published. It is 0 before the first publication.
+    pub fn published_to(&self) -> Offset {
+        if self.has_published { self.published.load().position.offset } else { Offset::ZERO }
+    }
+
+    /// Takes a snapshot after enough bytes or time, but not during a metadata transaction (`SnapshotGenerator`).
+    pub fn take_snapshot_if_due(&mut self, log: &dyn MetadataLog, now: Instant) {
+        let is_late = self.snapshots.after.is_some_and(|after| now >= self.last_snapshot_at + after);
+        let is_due = self.bytes_since_snapshot >= self.snapshots.after_bytes || is_late;
+        if is_due && self.bytes_since_snapshot > 0 && !self.loader.is_in_transaction() {
+            let image = self.loader.image().clone();
+            log.take_snapshot(image.position, Box::new(metadata::batches(image)));
+            (self.bytes_since_snapshot, self.last_snapshot_at) = (0, now);
+        }
+    }
+
+    /// The image that a newly active controller starts from, and whether it must abort a metadata transaction.
+    pub fn stable(&self) -> (Image, bool) {
+        (self.loader.stable_image().clone(), self.loader.is_in_transaction())
+    }
+
+    pub fn registered_at(&self) -> Registrations {
+        self.registered_at.clone()
+    }
+}

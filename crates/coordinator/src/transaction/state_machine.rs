@@ -1,0 +1,123 @@
+//! The state machine for all transactional ids of one shard. Requests are handled in `request_handlers` and `end_txn`,
+//! timers in `expiration`.
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use env::Instant;
+use machine::{Now, StateMachine, Step, Timers, WriteFailure};
+use record::ProducerId;
+
+use super::expiration::Timer;
+use super::{Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
+
+pub(crate) struct Transactions<T> {
+    pub(super) config: Arc<TransactionConfig>,
+    /// The finalized `transaction.version` of the cluster.
+    pub version: i16,
+    pub(super) entries: BTreeMap<Arc<str>, Transaction>,
+    pub(super) timers: Timers<Timer>,
+    /// The transactional id after which an interrupted expiration scan continues.
+    pub(super) expired_up_to: Option<Arc<str>>,
+    /// The monotonic time at which a scan first saw each ongoing transaction, keyed by id and start time. With it, a
+    /// transaction also times out while the nodes' wall clocks disagree, or if its start time is in the future.
+    pub(super) first_seen: BTreeMap<(Arc<str>, i64), Instant>,
+    /// The transactional ids that were just prepared. Their markers are sent once the records are committed.
+    prepared: Vec<Arc<str>>,
+    /// Unused producer ids, which later requests take.
+    spare_producer_ids: Vec<ProducerId>,
+    /// Whether a producer could not be fenced because no new producer id was available.
+    pub(super) lacks_producer_id: bool,
+    handles: PhantomData<T>,
+}
+
+impl<T> StateMachine for Transactions<T> {
+    type Record = TransactionRecord;
+    type RequestHandle = T;
+    type Response = TransactionResponse;
+
+    fn apply(&mut self, record: &TransactionRecord) {
+        match &record.value {
+            None => drop(self.entries.remove(&record.transactional_id)),
+            Some(transaction) => {
+                if transaction.state.is_prepared() {
+                    self.prepared.push(record.transactional_id.clone());
+                }
+                self.entries.insert(record.transactional_id.clone(), transaction.clone());
+            }
+        }
+    }
+
+    /// Reschedules the periodic scans. Nothing needs undoing, since only records change the state.
+    fn append_failed(
+        &mut self,
+        _records: &[TransactionRecord],
+        _failure: WriteFailure,
+        now: Now,
+        _step: &mut Step<Self>,
+    ) {
+        self.timers.set(Timer::Timeouts, now.at + self.config.timeout_check_interval);
+        self.timers.set(Timer::Expiration, now.at + self.config.expiration_check_interval);
+    }
+
+    fn drain(&mut self) -> Vec<(T, TransactionResponse)> {
+        Vec::new()
+    }
+}
+
+impl<T> Transactions<T> {
+    /// Creates an empty state machine, into which the log must then be replayed.
+    pub fn new(config: Arc<TransactionConfig>, version: i16) -> Transactions<T> {
+        Transactions {
+            config,
+            version,
+            entries: BTreeMap::new(),
+            timers: Timers::default(),
+            expired_up_to: None,
+            first_seen: BTreeMap::new(),
+            prepared: Vec::new(),
+            spare_producer_ids: Vec::new(),
+            lacks_producer_id: false,
+            handles: PhantomData,
+        }
+    }
+
+    /// Finishes the load: the markers of all prepared transactions are sent again.
+    pub fn loaded(&mut self, now: Now) {
+        let prepared = self.entries.iter().filter(|(_, transaction)| transaction.state.is_prepared());
+        self.prepared = prepared.map(|(id, _)| id.clone()).collect();
+        self.timers.set(Timer::Timeouts, now.at + self.config.timeout_check_interval);
+        self.timers.set(Timer::Expiration, now.at + self.config.expiration_check_interval);
+    }
+
+    pub fn find(&self, transactional_id: &str) -> Option<&Transaction> {
+        self.entries.get(transactional_id)
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
+        self.entries.iter()
+    }
+
+    pub fn take_prepared(&mut self) -> Vec<Arc<str>> {
+        std::mem::take(&mut self.prepared)
+    }
+
+    /// Keeps a producer id for the next request that needs one.
+    pub fn give_producer_id(&mut self, id: ProducerId) {
+        self.spare_producer_ids.push(id);
+    }
+
+    /// Whether aborting a timed-out transaction needs a new producer id. Reading the flag clears it.
+    pub fn take_lacks_producer_id(&mut self) -> bool {
+        std::mem::take(&mut self.lacks_producer_id)
+    }
+
+    pub(super) fn take_producer_id(&mut self) -> Option<ProducerId> {
+        self.spare_producer_ids.pop()
+    }
+
+    pub(super) fn write(&self, transactional_id: &str, value: Option<Transaction>, step: &mut Step<Self>) {
+        let transactional_id = Arc::from(transactional_id);
+        step.record(TransactionRecord { transactional_id, value, cluster_version: self.version });
+    }
+}

@@ -1,0 +1,21 @@
+//! A seeded random number generator (SplitMix64), so that randomized tests are reproducible.
+
+pub struct SplitMix64(pub u64);
+
+impl SplitMix64 {
+    pub fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((z ^ (z >> 31)) % bound as u64) as usize
+    }
+
+    pub fn one_in(&mut self, n: usize) -> bool {
+        self.below(n) == 0
+    }
+
+    pub fn pick<'a, V>(&mut self, values: &'a [V]) -> &'a V {
+        &values[self.below(values.len())]
+    }
+}
