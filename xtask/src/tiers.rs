@@ -136,7 +136,6 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("storage dump_log_segments::", Group::Oracle),
     ("storage kafka_", Group::Oracle),
     ("planted_bug", Group::PlantedBugs),
-    ("quorum kraft::machine::tests::attacks::", Group::PlantedBugs),
 ];
 
 #[cfg(test)]

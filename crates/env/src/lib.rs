@@ -6,7 +6,7 @@
 compile_error!("Ottla runs on Linux only for now: it relies on O_DIRECT, fdatasync, preadv2 and sendfile.");
 
 pub mod buffer;
-pub mod child;
+pub mod child_process;
 pub mod clock;
 pub mod disk;
 pub mod net;

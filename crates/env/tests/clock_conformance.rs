@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use env::Instant;
 
-use crate::both::on_both;
+use crate::harness::on_both;
 
 const SHORT: Duration = Duration::from_millis(3);
 /// No busy machine delays a test by this much.

@@ -1,7 +1,7 @@
 //! The integration tests of `env`. They are one program, so that what they share is compiled and linked once.
 
 // Helpers.
-mod both;
+mod harness;
 
 // Tests.
 mod clock_conformance;

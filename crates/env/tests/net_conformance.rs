@@ -7,7 +7,7 @@ use std::path::Path;
 use env::{Connection, Env, Listener, Listening};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::both::on_both;
+use crate::harness::on_both;
 
 const ANY_PORT: &str = "127.0.0.1:0";
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::{Env, Next, Worker};
 use tokio::sync::{Notify, mpsc};
 
-use crate::both::on_both;
+use crate::harness::on_both;
 
 #[test]
 fn tasks_run_side_by_side_and_talk() {

@@ -1,7 +1,7 @@
 //! Selects access control entries that a client wants to see or to delete (Kafka's `AclBindingFilter`).
 use protocol::access_control_entry_record::AccessControlEntryRecord;
 
-use crate::access::{ANY_NAME, Operation, PatternType, Permission, ResourceType};
+use crate::acl_types::{ANY_NAME, Operation, PatternType, Permission, ResourceType};
 
 /// The codes are those of the wire. A text that is `None` matches any.
 #[derive(Clone, Copy, Debug)]

@@ -9,8 +9,8 @@ use protocol::Uuid;
 use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::delegation_token_record::DelegationTokenRecord;
 
-use crate::access::{ANY_NAME, PatternType, ResourceType};
-use crate::tree::Tree;
+use crate::acl_types::{ANY_NAME, PatternType, ResourceType};
+use crate::persistent_map::Tree;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls {

@@ -8,8 +8,8 @@ use protocol::Uuid;
 use protocol::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
 use record::BrokerId;
 
-use crate::private_fields::{self, HAS_LOST_RECORDS};
-use crate::tree::Tree;
+use crate::persistent_map::Tree;
+use crate::tagged_fields::{self, HAS_LOST_RECORDS};
 use crate::{JournalPositions, MetadataVersion, replica_log};
 
 /// Kafka's `BrokerRegistration`.
@@ -96,7 +96,7 @@ impl Broker {
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
             journal_positions: JournalPositions::of_fields(&record.unknown_tagged_fields).unwrap_or_default(),
-            has_lost_records: private_fields::read(&record.unknown_tagged_fields, HAS_LOST_RECORDS, |_| ()).is_some(),
+            has_lost_records: tagged_fields::read(&record.unknown_tagged_fields, HAS_LOST_RECORDS, |_| ()).is_some(),
         }
     }
 
@@ -105,7 +105,7 @@ impl Broker {
         let mut unknown_tagged_fields = Vec::new();
         self.journal_positions.add_to(&mut unknown_tagged_fields);
         if self.has_lost_records {
-            private_fields::set(&mut unknown_tagged_fields, HAS_LOST_RECORDS, |_| ());
+            tagged_fields::set(&mut unknown_tagged_fields, HAS_LOST_RECORDS, |_| ());
         }
         RegisterBrokerRecord {
             unknown_tagged_fields,

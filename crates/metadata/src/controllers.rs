@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
-use crate::tree::Tree;
+use crate::persistent_map::Tree;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Controllers(Tree<BrokerId, Arc<RegisterControllerRecord>>);

@@ -7,8 +7,8 @@ use record::{BrokerId, LeaderEpoch, TopicId};
 use smallvec::SmallVec;
 
 use crate::MetadataVersion;
-use crate::apply::ReplayError;
 use crate::brokers::directory_id;
+use crate::replay::ReplayError;
 
 pub type Replicas = SmallVec<[BrokerId; 4]>;
 /// The log directory of each replica, in the order of the replicas.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::tree::Tree;
+use crate::persistent_map::Tree;
 
 /// Whose quota it is: one dimension of a [`QuotaEntity`].
 #[derive(Clone, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]

@@ -8,7 +8,7 @@ use protocol::{Reader, Uuid, Writer};
 use record::{LeaderEpoch, Offset, TopicId};
 
 use crate::PartitionId;
-use crate::private_fields::{self, LOG_REPORTS};
+use crate::tagged_fields::{self, LOG_REPORTS};
 
 /// A broker that names this feature in its registration sends reports. No cluster finalizes the feature.
 pub const FEATURE: &str = "ottla.version";
@@ -99,7 +99,7 @@ impl ReplicaLog {
             high_watermark: Offset(from.i64()),
             kept_running: from.bool(),
             is_damaged: from.bool(),
-            epochs: private_fields::list(from, EPOCHS_MAX, |from| (LeaderEpoch(from.i32()), Offset(from.i64()))),
+            epochs: tagged_fields::list(from, EPOCHS_MAX, |from| (LeaderEpoch(from.i32()), Offset(from.i64()))),
         }
     }
 }
@@ -108,7 +108,7 @@ pub fn set_reports(request: &mut BrokerHeartbeatRequest, reports: &[LogReport]) 
     if reports.is_empty() {
         return;
     }
-    private_fields::set(&mut request.unknown_tagged_fields, LOG_REPORTS, |out| {
+    tagged_fields::set(&mut request.unknown_tagged_fields, LOG_REPORTS, |out| {
         out.unsigned_varint(reports.len() as u32);
         for LogReport { partition: (topic, index), leader_epoch, log } in reports {
             out.uuid(&Uuid(topic.0));
@@ -127,8 +127,8 @@ pub fn reports(request: &BrokerHeartbeatRequest) -> Vec<LogReport> {
         leader_epoch: LeaderEpoch(from.i32()),
         log: from.bool().then(|| ReplicaLog::read(from)),
     };
-    let read = |from: &mut Reader<'_>| private_fields::list(from, REPORTS_MAX, report);
-    private_fields::read(&request.unknown_tagged_fields, LOG_REPORTS, read).unwrap_or_default()
+    let read = |from: &mut Reader<'_>| tagged_fields::list(from, REPORTS_MAX, report);
+    tagged_fields::read(&request.unknown_tagged_fields, LOG_REPORTS, read).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::tree::Tree;
+use crate::persistent_map::Tree;
 
 /// Kafka's `ScramMechanism`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]

@@ -10,7 +10,7 @@ use protocol::producer_ids_record::ProducerIdsRecord;
 use protocol::topic_record::TopicRecord;
 use protocol::user_scram_credential_record::UserScramCredentialRecord;
 
-use crate::own_configs::config_record;
+use crate::ottla_configs::config_record;
 use crate::{Image, MetadataVersion, QuotaEntity, Resource, ScramCredentials, ScramKey, ScramMechanism};
 
 /// A batch is full when its values have this size.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use record::{BrokerId, TopicId};
 
 use crate::Partition;
-use crate::partition_sets::{PartitionId, PartitionSets, Standing};
-use crate::tree::Tree;
+use crate::partition_indexes::{PartitionId, PartitionSets, Standing};
+use crate::persistent_map::Tree;
 
 pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use metadata::format1::Format1;
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{
     Broker, Delta, Directories, Endpoint, Image, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart, Replicas,
     Resource, ScramCredential, ScramMechanism,

@@ -7,7 +7,7 @@ use configs::{topic_key, topic_keys};
 use metadata::configs::{
     BrokerConfigs, ConfigSelection, Layers, TopicConfig, check_topic, create_topic_configs, describe,
 };
-use metadata::own_configs::config_record;
+use metadata::ottla_configs::config_record;
 use metadata::{Delta, Image, Overrides, Resource};
 use protocol::Uuid;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;

@@ -1,7 +1,7 @@
 //! CLOCK_MONOTONIC and the wall clock of the machine. Tasks wake within a millisecond after their time.
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::calls;
+use super::syscalls;
 use crate::{BoxFuture, Instant};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -10,7 +10,7 @@ pub struct Clock;
 impl crate::Clock for Clock {
     /// The time since the machine was started. Every request asks several times, so nothing is subtracted.
     fn now(&self) -> Instant {
-        Instant(calls::monotonic_nanos())
+        Instant(syscalls::monotonic_nanos())
     }
 
     fn wall_ms(&self) -> i64 {

@@ -13,7 +13,7 @@ use std::time::UNIX_EPOCH;
 use rustix::fs::OFlags;
 use rustix::io::{Errno, ReadWriteFlags};
 
-use super::calls;
+use super::syscalls;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
 
@@ -99,7 +99,7 @@ impl crate::disk::Disk for Disk {
     }
 
     fn bytes_read(&self) -> u64 {
-        calls::disk_bytes_read()
+        syscalls::disk_bytes_read()
     }
 
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>> {
@@ -232,7 +232,7 @@ impl File for OpenFile {
 
     fn start_writeback(&self, range: Range<u64>) -> io::Result<()> {
         // A hint: a sync finds out whether anything is wrong.
-        let _ = calls::start_writeback(self.file.as_fd(), range);
+        let _ = syscalls::start_writeback(self.file.as_fd(), range);
         Ok(())
     }
 

@@ -1,11 +1,11 @@
 //! The world as it is: the kernel's clock, files and sockets, threads, tokio.
-mod calls;
 mod clock;
 mod disk;
 mod net;
 mod resolver;
 mod rng;
 mod spawn;
+mod syscalls;
 
 use std::io;
 use std::sync::Arc;

@@ -13,8 +13,8 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 
-use super::calls;
 use super::resolver::Resolver;
+use super::syscalls;
 use crate::BoxFuture;
 use crate::disk::File;
 use crate::net::{Connection, Listening};
@@ -181,7 +181,7 @@ impl crate::net::Send for Sender {
 }
 
 fn send_file(stream: &TcpStream, file: &dyn File, at: u64, len: usize) -> io::Result<usize> {
-    if let Some(descriptor) = calls::descriptor(file) {
+    if let Some(descriptor) = syscalls::descriptor(file) {
         match rustix::fs::sendfile(stream, descriptor, Some(&mut { at }), len) {
             // This file system cannot splice, so the bytes are copied below.
             Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {}

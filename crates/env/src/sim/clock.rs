@@ -3,8 +3,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use super::core::{Core, Event, Key};
-use super::machine::Boot;
+use super::event_queue::{Core, Event, Key};
+use super::host::Boot;
 use crate::{BoxFuture, Instant};
 
 pub struct Clock {

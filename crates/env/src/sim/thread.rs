@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
-use super::core::{Core, Event, Key, lock};
-use super::machine::{Boot, FROZEN};
+use super::event_queue::{Core, Event, Key, lock};
+use super::host::{Boot, FROZEN};
 use crate::BoxFuture;
 use crate::spawn::{Next, Worker, WorkerHandle};
 

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::clock::Sleep;
-use super::core::{Core, Event, lock};
-use super::machine::MachineCore;
+use super::event_queue::{Core, Event, lock};
+use super::host::MachineCore;
 use super::net::{Route, Side};
 use super::settings::Settings;
 use super::{Disk, Machine};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use configs::{Value, client_metrics_keys};
 use protocol::ErrorCode;
 
-use crate::pattern::matches_whole;
+use crate::regex::matches_whole;
 use crate::{Configs, Overrides, Resource, is_pattern};
 
 const INTERVAL: &str = "interval.ms";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use configs::{ConfigKey, group_keys};
 
-use super::layers::Layers;
+use super::precedence::Layers;
 use crate::Overrides;
 
 /// Checks whether a group may have these configs. `brokers` are the brokers' own configs, which bound some of the
@@ -122,7 +122,7 @@ fn duration(text: &str) -> Option<Duration> {
 mod tests {
     use record::BrokerId;
 
-    use super::super::layers::Source;
+    use super::super::precedence::Source;
     use super::super::{ConfigSelection, describe};
     use super::*;
     use crate::{Image, Resource};

@@ -3,13 +3,13 @@
 //! those of the crate `configs`. Messages are Kafka's.
 
 mod client_metrics;
-mod describe;
+mod describe_configs;
 mod group;
-mod layers;
+mod precedence;
 mod topic;
 
 pub use client_metrics::{Subscribed, check_client_metrics, subscribed};
-pub use describe::{ConfigSelection, create_topic_configs, describe};
+pub use describe_configs::{ConfigSelection, create_topic_configs, describe};
 pub use group::{OffsetReset, check_group};
-pub use layers::{BrokerConfigs, Layers};
+pub use precedence::{BrokerConfigs, Layers};
 pub use topic::{Cleanup, CompressionSetting, Durability, TopicConfig, check_topic};

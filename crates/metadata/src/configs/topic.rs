@@ -3,7 +3,7 @@
 use configs::{Value, topic_key, topic_keys};
 use record::{BrokerId, TimestampType};
 
-use super::layers::{BrokerConfigs, Layers};
+use super::precedence::{BrokerConfigs, Layers};
 use crate::{Image, Overrides};
 
 /// Kafka has this config for its tests. It has no default, and counts instead of `segment.bytes` where a topic sets it.

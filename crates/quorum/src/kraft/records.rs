@@ -11,9 +11,9 @@ use protocol::{Message, View};
 use record::control::ControlKind;
 use record::{BatchBuilder, BatchView, BrokerId, LeaderEpoch, Offset, Record, Records, Timestamp};
 
-use super::machine::{ControlRecord, SnapshotVoters};
 use super::message::Batch;
 use super::replica::{Endpoints, ReplicaKey};
+use super::state_machine::{ControlRecord, SnapshotVoters};
 use super::voters::{Voter, VoterChange, VoterSet};
 
 /// The only version of all control records.

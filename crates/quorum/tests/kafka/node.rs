@@ -16,7 +16,7 @@ use quorum::kraft::{Members, Quorum, Settings, Through, Timing};
 use record::BrokerId;
 
 use super::jvm::Kafka;
-use crate::kraft::follower::{Seen, follow};
+use crate::kraft::event_listener::{Seen, follow};
 use crate::kraft::server::{LISTENER, listen, serve};
 
 /// Longer than anything takes, even on a busy machine.

@@ -11,7 +11,7 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use quorum::kraft::{Founder, Members, Quorum, Settings, Timing};
 use record::BrokerId;
 
-use super::follower::{Seen, follow};
+use super::event_listener::{Seen, follow};
 use super::server::{LISTENER, listen, serve};
 
 pub const PORT: u16 = 9093;

@@ -2,13 +2,13 @@
 //! and names are pending until a sync covers them; a power loss keeps any subset of the pending ones.
 //!
 //! It knows no time and no executor: what its calls cost is counted in [`Work`] for the executor to charge.
-mod content;
-mod effects;
+mod bit_set;
+mod durability_marks;
 mod faults;
-mod marks;
-mod numbers;
+mod file_io;
+mod file_system;
 mod pages;
-mod state;
+mod power_loss;
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -16,13 +16,13 @@ use std::os::fd::RawFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub use effects::{Effect, EffectKind, Fate, Tearing};
 pub use faults::{Call, Fault};
 pub use pages::{PAGE, SECTOR};
+pub use power_loss::{Effect, EffectKind, Fate, Tearing};
 
+use self::durability_marks::Marks;
 use self::faults::Misdirection;
-use self::marks::Marks;
-use self::state::{Crash, DiskState, Inode, InodeId, Power};
+use self::file_system::{Crash, DiskState, Inode, InodeId, Power};
 use super::Chance;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
@@ -98,7 +98,7 @@ impl Disk {
     /// Cuts the power: every further call of this view fails. The returned view has all that was synced, and by chance a legal
     /// part of the rest.
     pub fn power_loss(&self, chance: &mut Chance) -> Disk {
-        let fates = effects::fates_by_chance(&self.state().pending(), Tearing::At512, chance);
+        let fates = power_loss::fates_by_chance(&self.state().pending(), Tearing::At512, chance);
         self.power_off();
         self.restart_with(&fates)
     }
@@ -147,7 +147,7 @@ impl Disk {
     /// All sets of fates of [`Disk::unsynced_effects`] that leave different images, or `max` of them by chance if there
     /// are more. The first is that all is lost.
     pub fn crash_fates(&self, tearing: Tearing, max: usize, chance: &mut Chance) -> Vec<Vec<Fate>> {
-        effects::distinct_fates(&self.state().pending(), tearing, max, chance)
+        power_loss::distinct_fates(&self.state().pending(), tearing, max, chance)
     }
 
     /// The disk after a power loss in which each of [`Disk::unsynced_effects`] has this fate. The present disk stays as it
@@ -202,8 +202,8 @@ impl Disk {
 
     fn with_durable<T>(&self, path: &Path, read: impl FnOnce(&pages::Content) -> T) -> Option<T> {
         let state = self.state();
-        let mut inode = state::ROOT;
-        for name in state::components(path).ok()? {
+        let mut inode = file_system::ROOT;
+        for name in file_system::components(path).ok()? {
             let Inode::Dir(dir) = &*state.inodes[&inode] else { return None };
             inode = *dir.durable.get(name)?;
         }
@@ -324,10 +324,10 @@ impl crate::disk::Disk for Disk {
         state.check_power()?;
         let inode = if options.create_new { state.create(path, false)? } else { state.find(path)? };
         if state.is_dir(inode) {
-            return Err(state::errno(libc::EISDIR));
+            return Err(file_system::errno(libc::EISDIR));
         }
         state.opened(inode);
-        let path = state::path_text(path)?;
+        let path = file_system::path_text(path)?;
         drop(state);
         Ok(Arc::new(OpenFile { disk: self.clone(), inode, path, options }))
     }
@@ -403,11 +403,11 @@ impl OpenFile {
         let aligned = bytes.as_ptr().addr().is_multiple_of(BLOCK)
             && bytes.len().is_multiple_of(BLOCK)
             && at.is_multiple_of(BLOCK as u64);
-        if aligned || !self.options.direct { Ok(()) } else { Err(state::errno(libc::EINVAL)) }
+        if aligned || !self.options.direct { Ok(()) } else { Err(file_system::errno(libc::EINVAL)) }
     }
 
     fn check_writable(&self) -> io::Result<()> {
-        if self.options.write { Ok(()) } else { Err(state::errno(libc::EBADF)) }
+        if self.options.write { Ok(()) } else { Err(file_system::errno(libc::EBADF)) }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The network of a simulated world: which machine listens where, and who can reach whom. The bytes of one connection
 //! are in `link`.
-mod link;
+mod connection;
 mod routes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 
-pub use link::{Link, Side};
+pub use connection::{Link, Side};
 pub use routes::Route;
 
 use self::routes::Routes;
-use super::chance::Chance;
 use super::clock::Sleep;
-use super::core::{Core, Event, lock};
-use super::machine::{Boot, MachineCore};
+use super::event_queue::{Core, Event, lock};
+use super::host::{Boot, MachineCore};
+use super::random::Chance;
 use crate::BoxFuture;
 use crate::net::{Connection, Listening};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::sim::core::Event;
+use crate::sim::event_queue::Event;
 
 /// The way from one machine to another. The way back is a route of its own.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use storage::ReadError;
 
-use super::core::{Core, Phase};
+use super::driver::{Core, Phase};
 use crate::kraft::records::{self, Content};
 use crate::kraft::store::Reader;
 

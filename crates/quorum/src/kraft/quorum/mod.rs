@@ -1,13 +1,13 @@
 //! One node's part in the metadata quorum, as the controller above, other nodes and people see it.
-mod arrived;
-mod core;
+mod driver;
 mod events;
+mod fetched_batches;
 mod network;
-mod serve;
+mod problem_log;
+mod queued_effect;
+mod request_handlers;
 #[cfg(test)]
 mod tests;
-mod told;
-mod work;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BatchView, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use tokio::sync::oneshot;
 
-use self::core::{Core, Phase};
+use self::driver::{Core, Phase};
 pub use self::events::{Event, Events, SnapshotPieces};
 pub use self::network::{Answered, Network, Sockets};
-use self::work::AtHand;
-use super::machine::{Alone, AppendError, Config, Founder, Machine, Timing, Waiting};
+use self::queued_effect::AtHand;
 use super::message::Leader;
 use super::records;
 use super::replica::{Endpoints, ReplicaKey};
+use super::state_machine::{Alone, AppendError, Config, Founder, Machine, Timing, Waiting};
 use super::store::{self, BATCH_BYTES_MAX, OpenError, Opened, Pieces, Writing};
 use super::voters::{Voter, VoterSet};
 

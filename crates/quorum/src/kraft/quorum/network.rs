@@ -13,9 +13,9 @@ use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, ErrorCode, Request as WireRequest};
 use record::BrokerId;
 
-use crate::kraft::machine::Unanswered;
 use crate::kraft::message::{QuorumAnswer, QuorumRequest, RequestBody};
-use crate::kraft::wire::asking;
+use crate::kraft::state_machine::Unanswered;
+use crate::kraft::wire::outbound;
 
 /// An answer, and the bytes that came with it: batches, or a piece of a snapshot.
 pub struct Answered {
@@ -155,7 +155,7 @@ async fn note_outcome(
 async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest, within: Duration) -> String {
     const REMEDY: &str = "correct the list of controllers, or log.dirs on the node that has the wrong directory";
     let ours = request.cluster_id.as_deref().unwrap_or_default();
-    let described = connection.call_within(&asking::identify().0, 1..=2, within).await;
+    let described = connection.call_within(&outbound::identify().0, 1..=2, within).await;
     match described.ok().filter(|described| described.error_code == 0).map(|described| described.cluster_id) {
         Some(theirs) if theirs.is_empty() || theirs == ours => NO_METADATA.to_owned(),
         Some(theirs) => format!("it belongs to cluster {theirs}, and this node to cluster {ours}; {REMEDY}"),
@@ -227,42 +227,43 @@ impl Shared {
         let listener = &self.listener;
         let answer = match &request.ask {
             RequestBody::Vote { voter, last, is_pre_vote } => {
-                let wire = asking::vote(request, *voter, *last, *is_pre_vote);
-                asking::voted(call(connection, &wire, within).await?, listener)
+                let wire = outbound::vote(request, *voter, *last, *is_pre_vote);
+                outbound::voted(call(connection, &wire, within).await?, listener)
             }
             RequestBody::BeginEpoch { voter, endpoints } => {
-                let wire = asking::begin_epoch(request, *voter, endpoints);
-                asking::begun(call(connection, &wire, within).await?, listener)
+                let wire = outbound::begin_epoch(request, *voter, endpoints);
+                outbound::begun(call(connection, &wire, within).await?, listener)
             }
             RequestBody::EndEpoch { successors, endpoints } => {
-                let wire = asking::end_epoch(request, successors, endpoints);
-                asking::ended(call(connection, &wire, within).await?, listener)
+                let wire = outbound::end_epoch(request, successors, endpoints);
+                outbound::ended(call(connection, &wire, within).await?, listener)
             }
             RequestBody::Fetch(fetch) => {
                 let version = connection.version_of(ApiKey::Fetch, FETCH)?;
-                let wire = asking::fetch(request, fetch, FETCH_BYTES, version);
+                let wire = outbound::fetch(request, fetch, FETCH_BYTES, version);
                 let response = connection.call_within(&wire, version..=version, within).await?;
-                let (answer, bytes) = asking::fetched(response, listener);
+                let (answer, bytes) = outbound::fetched(response, listener);
                 return Ok(Answered { answer, bytes });
             }
             RequestBody::FetchSnapshot(fetch) => {
-                let wire = asking::fetch_snapshot(request, fetch, FETCH_BYTES);
-                let (answer, bytes) = asking::snapshot_fetched(call(connection, &wire, within).await?, listener);
+                let wire = outbound::fetch_snapshot(request, fetch, FETCH_BYTES);
+                let (answer, bytes) = outbound::snapshot_fetched(call(connection, &wire, within).await?, listener);
                 return Ok(Answered { answer, bytes });
             }
             RequestBody::AddVoter { voter, waits_for_commit } => {
                 // Before Kafka 4.2 a leader always waits for the commit, and the request cannot ask for anything else.
                 let must_wait = connection.version_of(ApiKey::AddRaftVoter, ApiKey::AddRaftVoter.versions())? == 0;
-                let wire = asking::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
-                asking::voter_added(call(connection, &wire, within).await?)
+                let wire =
+                    outbound::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
+                outbound::voter_added(call(connection, &wire, within).await?)
             }
             RequestBody::RemoveVoter { voter } => {
-                let wire = asking::remove_voter(request, *voter);
-                asking::voter_removed(call(connection, &wire, within).await?)
+                let wire = outbound::remove_voter(request, *voter);
+                outbound::voter_removed(call(connection, &wire, within).await?)
             }
             RequestBody::UpdateVoter { voter } => {
-                let wire = asking::update_voter(request, voter);
-                asking::voter_updated(call(connection, &wire, within).await?, listener)
+                let wire = outbound::update_voter(request, voter);
+                outbound::voter_updated(call(connection, &wire, within).await?, listener)
             }
             RequestBody::ApiVersions => {
                 let wire = ApiVersionsRequest {
@@ -270,17 +271,17 @@ impl Shared {
                     client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
                     ..Default::default()
                 };
-                asking::versions(connection.call_within(&wire, 3..=4, within).await?)
+                outbound::versions(connection.call_within(&wire, 3..=4, within).await?)
             }
             RequestBody::Identify => {
-                let (cluster, quorum) = asking::identify();
+                let (cluster, quorum) = outbound::identify();
                 let cluster = connection.call_within(&cluster, 1..=2, within).await?;
                 // A node that cannot answer this request has no part in a founding.
                 let quorum = match connection.call_within(&quorum, 2..=2, within).await {
                     Err(CallError::Unsupported { .. }) => None,
                     response => Some(response?),
                 };
-                asking::identity(cluster, quorum)
+                outbound::identity(cluster, quorum)
             }
             RequestBody::Unreadable => unreachable!("nobody asks that"),
         };

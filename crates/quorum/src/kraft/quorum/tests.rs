@@ -14,15 +14,15 @@ use tracing::field::{Field, Visit};
 use tracing::{Event as LogEvent, Level, Metadata, Subscriber, span};
 
 use super::{Answered, Events, Members, Network, Quorum, Settings};
-use crate::kraft::machine::{Founder, Timing, Unanswered};
 use crate::kraft::message::{
     AnswerBody, Fetch, FetchOutcome, FetchSnapshot, Identity, Leader, QuorumAnswer, QuorumRequest, RequestBody,
 };
 use crate::kraft::records;
 use crate::kraft::replica::{Endpoints, ReplicaKey};
+use crate::kraft::state_machine::{Founder, Timing, Unanswered};
 use crate::kraft::store::Beginning;
-use crate::kraft::wire::answering::Through;
-use crate::kraft::wire::asking;
+use crate::kraft::wire::inbound::Through;
+use crate::kraft::wire::outbound;
 
 const LISTENER: &str = "CONTROLLER";
 const DIRECTORY: &str = "/metadata";
@@ -188,15 +188,15 @@ fn request(quorum: &Quorum, ask: RequestBody) -> QuorumRequest {
 
 async fn fetch_snapshot(quorum: &Quorum, id: OffsetAndEpoch, position: i64, bytes_max: i32) -> (QuorumAnswer, Bytes) {
     let fetch = FetchSnapshot { id, position };
-    let wire = asking::fetch_snapshot(&request(quorum, RequestBody::FetchSnapshot(fetch)), &fetch, bytes_max);
-    asking::snapshot_fetched(quorum.fetch_snapshot(&wire, Through { listener: LISTENER, version: 1 }).await, LISTENER)
+    let wire = outbound::fetch_snapshot(&request(quorum, RequestBody::FetchSnapshot(fetch)), &fetch, bytes_max);
+    outbound::snapshot_fetched(quorum.fetch_snapshot(&wire, Through { listener: LISTENER, version: 1 }).await, LISTENER)
 }
 
 /// Fetches with an empty log, for which a snapshot is the shorter way.
 async fn fetch(quorum: &Quorum) -> QuorumAnswer {
     let fetch = Fetch { offset: Offset(0), last_epoch: LeaderEpoch(0), high_watermark: Offset(0), wait_ms_max: 0 };
-    let wire = asking::fetch(&request(quorum, RequestBody::Fetch(fetch)), &fetch, 1 << 20, 18);
-    asking::fetched(quorum.fetch(&wire, Through { listener: LISTENER, version: 18 }).await, LISTENER).0
+    let wire = outbound::fetch(&request(quorum, RequestBody::Fetch(fetch)), &fetch, 1 << 20, 18);
+    outbound::fetched(quorum.fetch(&wire, Through { listener: LISTENER, version: 18 }).await, LISTENER).0
 }
 
 fn error_of(answer: &QuorumAnswer) -> ErrorCode {

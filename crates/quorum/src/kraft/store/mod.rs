@@ -1,12 +1,12 @@
 //! The metadata log on its disk: a log directory of `storage` with this log alone, snapshots beside it, and the votes.
 //! Carries out what the machine decides, and says what a start has found.
-mod beginning;
-mod hands;
-mod inspect;
-mod open;
-mod prepared;
+mod bootstrap_checkpoint;
+mod initial_snapshot;
+mod inspection;
+mod io_thread;
+mod recovery;
 mod snapshots;
-mod votes;
+mod vote_files;
 
 use std::io;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use parking_lot::Mutex;
 use record::{Offset, OffsetAndEpoch, Timestamp, TopicId, TopicPartition};
 use storage::{AppendError, Log, LogConfig, LogDir, LogListener, Offline, Read, ReadError};
 
-pub use self::beginning::Beginning;
-pub use self::hands::Hands;
-pub use self::inspect::{Inspected, InspectedBatch, Said, inspect, is_quorum};
-pub use self::open::{OpenError, Opened, open};
-pub use self::prepared::Prepared;
+pub use self::bootstrap_checkpoint::Prepared;
+pub use self::initial_snapshot::Beginning;
+pub use self::inspection::{Inspected, InspectedBatch, Said, inspect, is_quorum};
+pub use self::io_thread::Hands;
+pub use self::recovery::{OpenError, Opened, open};
 pub use self::snapshots::{BATCH_BYTES_MAX, Part, Pieces, Reader, SnapshotFiles, Writing, is_damage};
-use self::votes::Votes;
-use super::machine::Election;
+use self::vote_files::Votes;
+use super::state_machine::Election;
 
 /// Kafka's name of the only partition.
 pub const TOPIC: &str = "__cluster_metadata";

@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 use env::{Disk, File, OpenOptions};
 use record::{BatchError, BatchView, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 
-use crate::kraft::machine::SnapshotVoters;
 use crate::kraft::records::{self, Content, Control};
+use crate::kraft::state_machine::SnapshotVoters;
 use crate::kraft::voters::VoterChange;
 
 const WHOLE: &str = ".checkpoint";

@@ -1,8 +1,8 @@
 //! Translates between the quorum's own types and Kafka's messages at each of their versions: for requests to other
-//! replicas ([`asking`]), and for requests that they send ([`answering`]). Decides nothing.
-pub mod answering;
-pub mod asking;
+//! replicas ([`outbound`]), and for requests that they send ([`inbound`]). Decides nothing.
+pub mod inbound;
 mod log_report;
+pub mod outbound;
 
 use client::Address;
 use protocol::{ErrorCode, Uuid};

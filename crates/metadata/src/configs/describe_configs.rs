@@ -1,0 +1,265 @@
+//! Describes configs with their values and the layers that these come from, as DescribeConfigs and CreateTopics answer. The rules are
+//! those of Kafka's `ConfigHelper`.
+
+use std::collections::BTreeSet;
+
+use configs::{
+    ConfigKey, UpdateMode, broker_key, broker_keys, client_metrics_keys, group_keys, of_listener, topic_keys,
+};
+use protocol::ErrorCode;
+use protocol::create_topics_response::CreatableTopicConfigs;
+use protocol::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
+use record::BrokerId;
+
+use super::precedence::{BrokerConfigs, Layers, OF_BROKERS, Source};
+use super::topic::SEGMENT_BYTES_OF_TESTS;
+use crate::{Image, Overrides, Resource, check_topic_name};
+
+/// Which configs of a resource are asked for, and how much about them.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigSelection<'a> {
+    /// `None`: all.
+    pub names: Option<Vec<&'a str>>,
+    pub synonyms: bool,
+    pub documentation: bool,
+}
+
+impl ConfigSelection<'_> {
+    pub fn wants(&self, name: &str) -> bool {
+        self.names.as_ref().is_none_or(|names| names.contains(&name))
+    }
+}
+
+/// Kafka's `DynamicBrokerConfig.LISTENER_MECHANISM_CONFIGS`.
+const OF_MECHANISMS: [&str; 5] = [
+    "connections.max.reauth.ms",
+    "sasl.jaas.config",
+    "sasl.login.callback.handler.class",
+    "sasl.login.class",
+    "sasl.server.callback.handler.class",
+];
+
+type Described = Vec<DescribeConfigsResourceResult>;
+
+/// The configs of one resource by name, as this broker sees them; the error is Kafka's. A topic must be there; other resources have
+/// configs whether they exist or not.
+pub fn describe(
+    image: &Image,
+    node: BrokerId,
+    brokers: &BrokerConfigs,
+    (resource_type, name): (i8, &str),
+    asked: &ConfigSelection<'_>,
+) -> Result<Described, (ErrorCode, String)> {
+    let invalid = |text: &str| Err((ErrorCode::InvalidRequest, text.to_owned()));
+    let layers = Layers::of_topic(&image.configs, name, node, brokers);
+    let own = Resource::of(resource_type, name).and_then(|resource| image.configs.of(&resource));
+    match resource_type {
+        Resource::TOPIC_TYPE => {
+            check_topic_name(name).map_err(|text| (ErrorCode::InvalidTopicException, text))?;
+            match image.topics.by_name(name) {
+                Some(_) => Ok(of_topic(&layers, asked)),
+                None => Err((ErrorCode::UnknownTopicOrPartition, String::new())),
+            }
+        }
+        Resource::BROKER_TYPE => match name.parse::<i32>() {
+            _ if name.is_empty() => Ok(of_all_brokers(own, asked)),
+            Ok(_) if name == node.to_string() => Ok(of_broker(&layers, asked)),
+            Ok(_) => invalid(&format!("Unexpected broker id, expected {node} or empty string, but received {name}")),
+            Err(_) => invalid(&format!("Broker id must be an integer, but it is: {name}")),
+        },
+        Resource::CLIENT_METRICS_TYPE if name.is_empty() => {
+            invalid("Client metrics subscription name must not be empty")
+        }
+        Resource::CLIENT_METRICS_TYPE => Ok(of_client_metrics(own, asked)),
+        Resource::GROUP_TYPE if name.is_empty() => invalid("Group name must not be empty"),
+        Resource::GROUP_TYPE => Ok(of_group(own, &layers, asked)),
+        _ => invalid("Unknown resource type"),
+    }
+}
+
+/// Describes one config. The first of its values counts.
+fn entry(
+    key: &ConfigKey,
+    values: Vec<DescribeConfigsSynonym>,
+    asked: &ConfigSelection<'_>,
+) -> DescribeConfigsResourceResult {
+    let (value, source) = match values.first() {
+        Some(first) => (first.value.clone(), first.source),
+        None => (key.default.map(str::to_owned), Source::Default as i8),
+    };
+    DescribeConfigsResourceResult {
+        name: key.name.to_owned(),
+        value,
+        config_source: source,
+        is_sensitive: key.is_sensitive(),
+        config_type: key.kind.code(),
+        documentation: asked.documentation.then(|| key.documentation.to_owned()),
+        synonyms: if asked.synonyms { values } else { Vec::new() },
+        ..Default::default()
+    }
+}
+
+fn value(name: &str, value: &str, source: Source) -> DescribeConfigsSynonym {
+    let source = source as i8;
+    DescribeConfigsSynonym { name: name.to_owned(), value: Some(value.to_owned()), source, ..Default::default() }
+}
+
+/// A value of brokers. A secret one is left out.
+fn broker_value(key: &ConfigKey, name: &str, text: &str, source: Source) -> DescribeConfigsSynonym {
+    let shown = value(name, text, source);
+    DescribeConfigsSynonym { value: shown.value.filter(|_| !key.is_sensitive()), ..shown }
+}
+
+/// All values that brokers have for a key, the strongest first. Keys for the same in another unit follow it in the order of a
+/// topic's synonyms: `log.retention.ms`, `log.retention.minutes`, `log.retention.hours`. They are left out while the key has no
+/// value of its own (`dropWhile` in Kafka).
+fn broker_values(key: &ConfigKey, layers: &Layers<'_>) -> Vec<DescribeConfigsSynonym> {
+    let family = topic_keys().iter().map(|topic| &topic.synonyms[..]).find(|family| family.contains(&key.name));
+    let alone = [key.name];
+    let names = family.unwrap_or(&alone).iter().skip_while(|name| **name != key.name);
+    let mut values = Vec::new();
+    for source in OF_BROKERS {
+        // Kafka has no default for node.id.
+        if source != Source::Default || key.name != "node.id" {
+            let set = names.clone().filter_map(|name| Some((name, layers.of_source(source, name)?)));
+            values.extend(set.map(|(name, text)| broker_value(key, name, text, source)));
+        }
+    }
+    values.into_iter().skip_while(|value| value.name != key.name).collect()
+}
+
+/// The keys of topics by name. A key that Kafka has for its tests is shown only where it is set.
+fn shown_topic_keys(layers: &Layers<'_>) -> Vec<&'static ConfigKey> {
+    let is_shown = |key: &&ConfigKey| key.name != SEGMENT_BYTES_OF_TESTS || layers.set(key).is_some();
+    let mut keys: Vec<&ConfigKey> = topic_keys().iter().filter(is_shown).collect();
+    keys.sort_unstable_by_key(|key| key.name);
+    keys
+}
+
+fn of_topic(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
+    let keys = shown_topic_keys(layers).into_iter().filter(|key| asked.wants(key.name));
+    let describe = |key: &ConfigKey| {
+        let text = layers.resolve(key).0.text();
+        let own = layers.topic.and_then(|topic| topic.value(key.name)).map(|_| value(key.name, &text, Source::Topic));
+        let of_brokers = key.synonyms.first().and_then(|name| broker_key(name)).map(|key| broker_values(key, layers));
+        let values = own.into_iter().chain(of_brokers.unwrap_or_default()).collect();
+        DescribeConfigsResourceResult { value: Some(text), ..entry(key, values, asked) }
+    };
+    keys.map(describe).collect()
+}
+
+/// The configs of a new topic by name, as CreateTopics answers from version 5 on. The topic's own values stay as the
+/// client wrote them.
+pub fn create_topic_configs(layers: &Layers<'_>) -> Vec<CreatableTopicConfigs> {
+    let describe = |key: &ConfigKey| {
+        let (value, source) = layers.resolve(key);
+        let given = layers.topic.filter(|_| source == Source::Topic).and_then(|topic| topic.value(key.name));
+        CreatableTopicConfigs {
+            name: key.name.to_owned(),
+            value: Some(given.map_or_else(|| value.text(), str::to_owned)),
+            config_source: source as i8,
+            ..Default::default()
+        }
+    };
+    shown_topic_keys(layers).into_iter().map(describe).collect()
+}
+
+fn of_group(group: Option<&Overrides>, layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
+    let describe = |key: &ConfigKey| {
+        let own = group.and_then(|group| group.value(key.name));
+        let own = own.map(|text| value(key.name, &key.shown(text), Source::Group));
+        let of_brokers = match key.synonyms.first().and_then(|name| broker_key(name)) {
+            Some(key) => broker_values(key, layers),
+            None => vec![value(key.name, key.default.unwrap_or_default(), Source::Default)],
+        };
+        let mut values: Vec<_> = own.into_iter().chain(of_brokers).collect();
+        if key.name == "streams.assignor.name" {
+            // A group gets the first of the brokers' assignors.
+            let first = |text: String| text.split(',').next().unwrap_or_default().trim().to_owned();
+            values.iter_mut().for_each(|value| value.value = value.value.take().map(first));
+        }
+        entry(key, values, asked)
+    };
+    group_keys().iter().filter(|key| asked.wants(key.name)).map(describe).collect()
+}
+
+fn of_client_metrics(subscription: Option<&Overrides>, asked: &ConfigSelection<'_>) -> Described {
+    let describe = |key: &ConfigKey| {
+        let own = subscription.and_then(|subscription| subscription.value(key.name));
+        let own = own.map(|text| value(key.name, &key.shown(text), Source::ClientMetrics));
+        entry(key, own.into_iter().collect(), asked)
+    };
+    client_metrics_keys().iter().filter(|key| asked.wants(key.name)).map(describe).collect()
+}
+
+/// Describes all keys of this broker, each unknown key that is set, and each key that is set for a single listener. There
+/// the listener's own values come first.
+fn of_broker(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
+    let is_shown = |key: &ConfigKey| match key.runtime_only {
+        true => layers.broker_value(key.name).is_some(),
+        false => !key.internal || layers.of_source(Source::Static, key.name).is_some(),
+    };
+    let keys = broker_keys().iter().filter(|key| asked.wants(key.name) && is_shown(key));
+    let entries = keys.map(|key| DescribeConfigsResourceResult {
+        read_only: key.update_mode == UpdateMode::ReadOnly,
+        ..entry(key, broker_values(key, layers), asked)
+    });
+    let set = [layers.dynamic, layers.dynamic_default, layers.fixed].into_iter().flatten().flat_map(Overrides::iter);
+    let names: BTreeSet<&str> = set.map(|(name, _)| name).filter(|name| asked.wants(name)).collect();
+    let others = names.into_iter().filter(|name| broker_key(name).is_none()).map(|name| {
+        let Some(key) = key_of_listener(name) else { return unknown(name, layers.broker_values(name), asked) };
+        let own = layers.broker_values(name).map(|(text, source)| broker_value(key, name, text, source));
+        DescribeConfigsResourceResult {
+            name: name.to_owned(),
+            read_only: true, // Kafka looks for the whole name among the keys that may be altered, and does not find it.
+            documentation: None,
+            ..entry(key, own.chain(broker_values(key, layers)).collect(), asked)
+        }
+    });
+    entries.chain(others).collect()
+}
+
+/// Describes the configs that are set for all brokers, and no others.
+fn of_all_brokers(set: Option<&Overrides>, asked: &ConfigSelection<'_>) -> Described {
+    let set = set.into_iter().flat_map(Overrides::iter).filter(|(name, _)| asked.wants(name));
+    let describe = |(name, text): (&str, &str)| {
+        let of_listener = key_of_listener(name);
+        let Some(key) = broker_key(name).or(of_listener) else {
+            return unknown(name, [(text, Source::DynamicDefault)].into_iter(), asked);
+        };
+        let entry = entry(key, vec![broker_value(key, name, text, Source::DynamicDefault)], asked);
+        DescribeConfigsResourceResult {
+            name: name.to_owned(),
+            read_only: of_listener.is_some(),
+            documentation: entry.documentation.clone().filter(|_| of_listener.is_none()),
+            ..entry
+        }
+    };
+    set.map(describe).collect()
+}
+
+/// The key of which `name` is a listener's own value. Some keys may have the name of a SASL mechanism in front.
+fn key_of_listener(name: &str) -> Option<&'static ConfigKey> {
+    let (_, base) = of_listener(name)?;
+    broker_key(OF_MECHANISMS.into_iter().find(|key| base.ends_with(key)).unwrap_or(base))
+}
+
+/// Describes a key that no table has, so that a typing mistake can be found. Its value may be a secret.
+fn unknown<'a>(
+    name: &str,
+    values: impl Iterator<Item = (&'a str, Source)>,
+    asked: &ConfigSelection<'_>,
+) -> DescribeConfigsResourceResult {
+    let without_value = |(_, source)| DescribeConfigsSynonym { value: None, ..value(name, "", source) };
+    let values: Vec<DescribeConfigsSynonym> = values.map(without_value).collect();
+    DescribeConfigsResourceResult {
+        name: name.to_owned(),
+        value: None,
+        read_only: true,
+        config_source: values.first().map_or(Source::Default as i8, |first| first.source),
+        is_sensitive: true,
+        documentation: None,
+        synonyms: if asked.synonyms { values } else { Vec::new() },
+        ..Default::default()
+    }
+}

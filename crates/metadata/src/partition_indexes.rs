@@ -1,0 +1,142 @@
+//! The partitions that each broker is in sync with, and those that need an election or are being reassigned. So a
+//! decision about one broker, or about leaders, walks over just these partitions. Kafka's controllers keep the same
+//! sets (`BrokersToIsrs`, `BrokersToElrs`).
+
+use record::{BrokerId, TopicId};
+
+use crate::Partition;
+use crate::persistent_map::Tree;
+
+/// A partition by its topic's id and its own number.
+pub type PartitionId = (TopicId, i32);
+
+/// Why a broker has every acknowledged record of a partition.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Standing {
+    /// The broker is in `Partition::isr`.
+    InSync,
+    /// The broker is in `Partition::elr`.
+    Eligible,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PartitionSets {
+    of_brokers: Tree<(BrokerId, TopicId, i32), Standing>,
+    leaderless: Tree<PartitionId, ()>,
+    /// The partitions whose leader is not the first of their replicas.
+    not_led_as_preferred: Tree<PartitionId, ()>,
+    reassigning: Tree<PartitionId, ()>,
+}
+
+impl PartitionSets {
+    /// Takes note of a changed partition. `before` is `None` for a new one, and `after` for a deleted one.
+    pub fn update(&mut self, id: PartitionId, before: Option<&Partition>, after: Option<&Partition>) {
+        let of = |partition: Option<&Partition>, broker: BrokerId| partition.and_then(|known| standing(known, broker));
+        let members = |partition: &Partition| -> Vec<BrokerId> {
+            partition.isr.iter().chain(&partition.elr).copied().collect() // A partition seldom has ten or more.
+        };
+        for broker in before.map(members).into_iter().chain(after.map(members)).flatten() {
+            match (of(before, broker), of(after, broker)) {
+                (before, after) if before == after => {}
+                (_, None) => drop(self.of_brokers.remove(&(broker, id.0, id.1))),
+                (_, Some(standing)) => drop(self.of_brokers.insert((broker, id.0, id.1), standing)),
+            }
+        }
+        let mut note = |set: fn(&mut Self) -> &mut Tree<PartitionId, ()>, belongs: fn(&Partition) -> bool| match (
+            before.is_some_and(belongs),
+            after.is_some_and(belongs),
+        ) {
+            (false, true) => drop(set(self).insert(id, ())),
+            (true, false) => drop(set(self).remove(&id)),
+            _ => {}
+        };
+        note(|sets| &mut sets.leaderless, |partition| partition.leader.is_none());
+        note(|sets| &mut sets.not_led_as_preferred, |partition| partition.leader != partition.preferred_leader());
+        note(|sets| &mut sets.reassigning, Partition::is_reassigning);
+    }
+
+    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, Standing)> + use<'_> {
+        let from = (broker, TopicId([0; 16]), i32::MIN);
+        let all = self.of_brokers.range_from(&from).take_while(move |((of, ..), _)| *of == broker);
+        all.map(|((_, topic, index), standing)| ((*topic, *index), *standing))
+    }
+
+    pub fn leaderless(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.leaderless.iter().map(|(id, ())| *id)
+    }
+
+    pub fn not_led_as_preferred(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.not_led_as_preferred.iter().map(|(id, ())| *id)
+    }
+
+    pub fn reassigning(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.reassigning.iter().map(|(id, ())| *id)
+    }
+}
+
+fn standing(partition: &Partition, broker: BrokerId) -> Option<Standing> {
+    match partition {
+        partition if partition.isr.contains(&broker) => Some(Standing::InSync),
+        partition if partition.elr.contains(&broker) => Some(Standing::Eligible),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Replicas, Topics};
+
+    fn partition(numbers: [u8; 5]) -> Partition {
+        let brokers = |bits: u8| -> Replicas { (0..4).filter(|bit| bits >> bit & 1 == 1).map(BrokerId).collect() };
+        Partition {
+            replicas: brokers(numbers[0] | 1),
+            isr: brokers(numbers[1]),
+            elr: brokers(numbers[2] & !numbers[1]),
+            adding: brokers(numbers[3] & 1),
+            leader: (numbers[4] < 4).then_some(BrokerId(numbers[4].into())),
+            ..Partition::default()
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn the_sets_are_what_a_walk_over_all_partitions_finds(
+            steps in proptest::collection::vec((0u8..10, 0u8..3, 0i32..3, any::<[u8; 5]>()), 1..200),
+        ) {
+            let mut topics = Topics::default();
+            for (action, topic, index, numbers) in steps {
+                let id = TopicId([topic; 16]);
+                match action {
+                    0 => drop(topics.remove(id)),
+                    1 => topics.insert(id, format!("topic-{topic}").into()),
+                    _ => drop(topics.set_partition(id, index, partition(numbers.map(|number| number % 16)))),
+                }
+                let all = || topics.iter().flat_map(|topic| topic.partitions.iter().map(|(i, p)| ((topic.id, i), &**p)));
+                let found = |belongs: &dyn Fn(&Partition) -> bool| -> BTreeSet<PartitionId> {
+                    all().filter(|(_, partition)| belongs(partition)).map(|(id, _)| id).collect()
+                };
+                for broker in (0..4).map(BrokerId) {
+                    let of = |wanted| {
+                        let all = topics.of_broker(broker).filter(|(_, standing)| *standing == wanted);
+                        all.map(|(id, _)| id).collect::<BTreeSet<_>>()
+                    };
+                    prop_assert_eq!(of(Standing::InSync), found(&|partition| partition.isr.contains(&broker)));
+                    prop_assert_eq!(of(Standing::Eligible), found(&|partition| partition.elr.contains(&broker)));
+                }
+                prop_assert_eq!(topics.leaderless().collect::<BTreeSet<_>>(), found(&|p| p.leader.is_none()));
+                prop_assert_eq!(
+                    topics.not_led_as_preferred().collect::<BTreeSet<_>>(),
+                    found(&|p| p.leader != p.preferred_leader())
+                );
+                prop_assert_eq!(topics.reassigning().collect::<BTreeSet<_>>(), found(&|p| p.is_reassigning()));
+            }
+        }
+    }
+}

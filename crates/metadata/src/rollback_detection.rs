@@ -1,0 +1,82 @@
+//! How the controller notices that a broker has come back with an older copy of its disk. The broker epoch does not show
+//! that if the copy was taken while the broker ran. So heartbeats say how far each log directory's journal has come, the
+//! metadata keeps that, and the next registration says where the journals were found.
+
+use std::collections::BTreeMap;
+
+use protocol::broker_registration_request::BrokerRegistrationRequest;
+use protocol::{Reader, TaggedField, Uuid, Writer};
+
+use crate::tagged_fields::{self, JOURNAL_POSITIONS, LAST_RUN};
+
+/// No broker has more log directories than this.
+const DIRECTORIES_MAX: usize = 1_000;
+
+/// For each log directory, how many commits its journal has made durable. The number never falls.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct JournalPositions(pub BTreeMap<Uuid, i64>);
+
+impl JournalPositions {
+    /// The positions in the tagged fields of a heartbeat or a record.
+    pub fn of_fields(fields: &[TaggedField]) -> Option<Self> {
+        tagged_fields::read(fields, JOURNAL_POSITIONS, Self::read)
+    }
+
+    pub fn add_to(&self, fields: &mut Vec<TaggedField>) {
+        if !self.0.is_empty() {
+            tagged_fields::set(fields, JOURNAL_POSITIONS, |out| self.write(out));
+        }
+    }
+
+    /// A directory whose journal ends before the place that it had reached `earlier`.
+    pub fn rolled_back_from(&self, earlier: &JournalPositions) -> Option<Uuid> {
+        let is_behind = |(directory, found): &(&Uuid, &i64)| earlier.0.get(*directory).is_some_and(|was| *found < was);
+        self.0.iter().find(is_behind).map(|(directory, _)| *directory)
+    }
+
+    fn write(&self, out: &mut Writer<'_>) {
+        out.unsigned_varint(self.0.len() as u32);
+        for (directory, position) in &self.0 {
+            out.uuid(directory);
+            out.i64(*position);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Self {
+        Self(tagged_fields::list(from, DIRECTORIES_MAX, |from| (from.uuid(), from.i64())).into_iter().collect())
+    }
+}
+
+/// What a registering broker has found on its disks about its earlier process.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LastRun {
+    /// The broker epoch that all directories have noted. -1 if they disagree, or if a log has lost its end.
+    pub broker_epoch: i64,
+    /// The process did not stop cleanly, so logs with `durability=relaxed` may have lost acknowledged records.
+    pub has_crashed: bool,
+    pub positions: JournalPositions,
+}
+
+impl LastRun {
+    /// Kafka's brokers and older releases name only `previous_broker_epoch`, and only if they have lost nothing.
+    pub fn of(request: &BrokerRegistrationRequest) -> LastRun {
+        let read = |from: &mut Reader<'_>| LastRun {
+            broker_epoch: from.i64(),
+            has_crashed: from.bool(),
+            positions: JournalPositions::read(from),
+        };
+        tagged_fields::read(&request.unknown_tagged_fields, LAST_RUN, read).unwrap_or(LastRun {
+            broker_epoch: request.previous_broker_epoch,
+            has_crashed: false,
+            positions: JournalPositions::default(),
+        })
+    }
+
+    pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
+        tagged_fields::set(&mut request.unknown_tagged_fields, LAST_RUN, |out| {
+            out.i64(self.broker_epoch);
+            out.bool(self.has_crashed);
+            self.positions.write(out);
+        });
+    }
+}

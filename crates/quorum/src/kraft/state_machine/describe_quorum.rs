@@ -1,0 +1,50 @@
+//! What the leader knows of the quorum, for people (`DescribeQuorum`).
+use env::Instant;
+use record::{LeaderEpoch, Offset};
+
+use super::{EpochState, Machine};
+use crate::kraft::replica::{Endpoints, ReplicaKey};
+
+#[derive(Clone, Debug)]
+pub struct Description {
+    pub epoch: LeaderEpoch,
+    pub high_watermark: Option<Offset>,
+    pub voters: Vec<Replica>,
+    pub observers: Vec<Replica>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Replica {
+    pub key: ReplicaKey,
+    pub endpoints: Endpoints,
+    pub end: Option<Offset>,
+    pub fetched_at: Option<Instant>,
+    pub caught_up_at: Option<Instant>,
+}
+
+impl Machine {
+    /// `None` if this replica does not lead.
+    pub fn describe(&mut self, now: Instant) -> Option<Description> {
+        let voters = self.voters.latest().clone();
+        let own = self.config.own.key;
+        let EpochState::Leader(leading) = &mut self.state else { return None };
+        leading.forget_observers(now);
+        let describe = |progress: &super::leader_state::Progress, is_voter: bool| {
+            let is_own = progress.key.stands_for(own);
+            Replica {
+                key: progress.key,
+                endpoints: if is_voter { voters.endpoints(progress.key.id) } else { Endpoints::default() },
+                end: progress.end,
+                // The leader itself counts as caught up.
+                fetched_at: if is_own { Some(now) } else { progress.fetched_at },
+                caught_up_at: if is_own { Some(now) } else { progress.caught_up_at },
+            }
+        };
+        Some(Description {
+            epoch: self.epoch,
+            high_watermark: leading.high_watermark,
+            voters: leading.voters.values().map(|progress| describe(progress, true)).collect(),
+            observers: leading.observers.values().map(|progress| describe(progress, false)).collect(),
+        })
+    }
+}

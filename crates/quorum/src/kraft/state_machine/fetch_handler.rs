@@ -1,0 +1,161 @@
+//! The leader's answers to a fetch: batches, the point where both logs part, or a snapshot. A fetch tells how far the
+//! follower's log reaches, and so what is committed.
+use std::time::Duration;
+
+use env::Instant;
+use protocol::ErrorCode;
+use record::{LeaderEpoch, Offset};
+
+use super::leader_state::Parked;
+use super::planted_bugs::Bug;
+use super::{Effect, EpochState, Machine, Surprise, Token};
+use crate::kraft::log_view::Fit;
+use crate::kraft::message::{AnswerBody, Fetch, FetchOutcome, QuorumAnswer};
+use crate::kraft::replica::ReplicaKey;
+
+/// How a leader refuses a follower that knows more to be committed than the leader has. Kafka's leaders never send this
+/// error for the metadata log, and its followers only log it.
+pub(super) const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange;
+
+/// A fetch is answered after this time at the latest, whatever wait it asks for.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// At most this many fetches wait. Further ones are answered at once.
+const PARKED_MAX: usize = 10_000;
+
+impl Machine {
+    /// `validateLeaderOnlyRequest`
+    pub(super) fn check_leads(&self, epoch: LeaderEpoch) -> ErrorCode {
+        match () {
+            () if epoch < self.epoch => ErrorCode::FencedLeaderEpoch,
+            () if epoch > self.epoch => ErrorCode::UnknownLeaderEpoch,
+            () if !matches!(self.state, EpochState::Leader(_)) => ErrorCode::NotLeaderOrFollower,
+            () if self.is_stopping => ErrorCode::BrokerNotAvailable,
+            () => ErrorCode::None,
+        }
+    }
+
+    pub(super) fn fetch(&mut self, token: Token, from: ReplicaKey, epoch: LeaderEpoch, fetch: Fetch, now: Instant) {
+        if fetch.wait_ms_max < 0 || fetch.offset.is_none() || fetch.last_epoch.is_none() || fetch.last_epoch > epoch {
+            let answer = self.tell(from, ErrorCode::InvalidRequest, AnswerBody::Nothing);
+            self.answer(token, answer);
+            return;
+        }
+        let error = self.check_leads(epoch);
+        if error != ErrorCode::None {
+            let answer = self.tell(from, error, AnswerBody::Nothing);
+            self.answer(token, answer);
+            return;
+        }
+        let answer = self.serve(from, fetch, now);
+        let EpochState::Leader(leading) = &mut self.state else { unreachable!("a fetch does not end a leadership") };
+        let has_records = fetch.offset < self.log.end;
+        let has_news = leading.high_watermark.is_some_and(|known| fetch.high_watermark < known);
+        let is_valid = matches!(
+            &answer,
+            QuorumAnswer::Told { reply: AnswerBody::Fetched { found: FetchOutcome::Records { .. }, .. }, .. }
+        );
+        if !is_valid || has_records || has_news || fetch.wait_ms_max == 0 || leading.parked.len() >= PARKED_MAX {
+            self.answer(token, answer);
+            return;
+        }
+        let until = now + Duration::from_millis(fetch.wait_ms_max as u64).min(WAIT_MAX);
+        leading.parked.push(Parked { token, from, fetch, until });
+    }
+
+    /// Notes how far the follower has come, and says what comes next.
+    fn serve(&mut self, from: ReplicaKey, fetch: Fetch, now: Instant) -> QuorumAnswer {
+        let found = match self.log.fit(fetch.offset, fetch.last_epoch) {
+            Fit::Fits => FetchOutcome::Records { from: fetch.offset },
+            Fit::Diverges(end) => FetchOutcome::Diverges(end),
+            Fit::NeedsSnapshot(id) => FetchOutcome::Snapshot(id),
+        };
+        // Up to version 17 a fetch has no high watermark, and the field reads as the greatest offset.
+        let knows = Some(fetch.high_watermark).filter(|known| known.0 != i64::MAX).unwrap_or(Offset::ZERO);
+        let keeps = match found {
+            FetchOutcome::Records { .. } => fetch.offset,
+            FetchOutcome::Diverges(end) => end.offset,
+            FetchOutcome::Snapshot(id) => id.offset,
+        };
+        if keeps < knows {
+            // A Kafka node ends its process when it is told to cut committed records.
+            self.surprise(Surprise::FollowerKnowsMore { from, committed: knows, keeps });
+            return QuorumAnswer::Refused(LEADER_LACKS_COMMITTED);
+        }
+        if matches!(found, FetchOutcome::Snapshot(id) if self.damaged_snapshot == Some(id)) {
+            return QuorumAnswer::Refused(ErrorCode::UnknownServerError);
+        }
+        let log_end = self.log.end;
+        if let (FetchOutcome::Records { from: offset }, EpochState::Leader(leading)) = (found, &mut self.state)
+            && !from.id.is_none()
+            && leading.fetched(from, offset, log_end, now)
+        {
+            self.high_watermark_moved(now);
+        }
+        self.tell(from, ErrorCode::None, self.fetched(found))
+    }
+
+    fn fetched(&self, found: FetchOutcome) -> AnswerBody {
+        let EpochState::Leader(leading) = &self.state else { unreachable!("only a leader is fetched from") };
+        AnswerBody::Fetched { log_start: self.log.start, high_watermark: leading.high_watermark, found }
+    }
+
+    /// The answer to a fetch that has waited in vain.
+    pub(super) fn nothing_new(&self, to: ReplicaKey, offset: Offset) -> QuorumAnswer {
+        self.tell(to, ErrorCode::None, self.fetched(FetchOutcome::Records { from: offset }))
+    }
+
+    /// Answers the fetches that wait for records: some were appended.
+    pub(super) fn log_grew(&mut self, now: Instant) {
+        if self.has(Bug::LeaderCountsUnsynced) {
+            self.log.durable_end = self.log.end;
+        }
+        self.answer_parked(now);
+        // The append may have changed the voters, and so the high watermark.
+        self.own_end_moved(now);
+    }
+
+    /// Counts this leader's own log again: more of it is synced, or the voters have changed.
+    pub(super) fn own_end_moved(&mut self, now: Instant) {
+        let (durable_end, commits_old) = (self.log.durable_end, self.has(Bug::CommitOldEpochs));
+        if let EpochState::Leader(leading) = &mut self.state {
+            if commits_old {
+                leading.epoch_start = Offset(-1);
+            }
+            if leading.own_end(durable_end) {
+                self.high_watermark_moved(now);
+            }
+        }
+    }
+
+    fn high_watermark_moved(&mut self, now: Instant) {
+        let EpochState::Leader(leading) = &self.state else { return };
+        let Some(high_watermark) = leading.high_watermark else { return };
+        self.learn_committed(high_watermark);
+        self.change_committed(high_watermark);
+        self.answer_parked(now);
+    }
+
+    /// Everything below `end` is committed: tells whoever reads committed records.
+    pub(super) fn learn_committed(&mut self, end: Offset) {
+        assert!(end <= self.log.end, "this log has what it calls committed");
+        if end > self.committed {
+            self.committed = end;
+            self.effects.push(Effect::Committed { end });
+            self.note_membership();
+        }
+    }
+
+    /// Answers all fetches that wait: there is more to read, or more is committed.
+    fn answer_parked(&mut self, now: Instant) {
+        let EpochState::Leader(leading) = &mut self.state else { return };
+        for parked in std::mem::take(&mut leading.parked) {
+            // How far the follower's log reaches was noted when its fetch came.
+            let fit = self.log.fit(parked.fetch.offset, parked.fetch.last_epoch);
+            let answer = match fit {
+                Fit::Fits => self.nothing_new(parked.from, parked.fetch.offset),
+                Fit::Diverges(_) | Fit::NeedsSnapshot(_) => self.serve(parked.from, parked.fetch, now),
+            };
+            self.answer(parked.token, answer);
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! What a leader knows of the other replicas: how far their logs reach, who has fetched lately, whose fetches wait. The
+//! high watermark follows from that, and whether this replica may go on leading (`LeaderState`).
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use env::Instant;
+use record::{BrokerId, Offset};
+
+use super::voter_changes::Change;
+use super::{Timing, Token};
+use crate::kraft::message::Fetch;
+use crate::kraft::replica::ReplicaKey;
+use crate::kraft::voters::VoterSet;
+
+#[derive(Clone, Debug)]
+pub struct Leading {
+    own: ReplicaKey,
+    /// Where this leader's first batch begins. Nothing is committed before that batch is (Raft, 5.4.2).
+    pub epoch_start: Offset,
+    pub high_watermark: Option<Offset>,
+    pub voters: BTreeMap<BrokerId, Progress>,
+    pub observers: BTreeMap<ReplicaKey, Progress>,
+    /// Voters that have fetched since `quorum_until` last moved.
+    fetched: BTreeSet<BrokerId>,
+    /// The leader resigns at this time, unless a majority has fetched before.
+    pub quorum_until: Instant,
+    quorum_timeout: Duration,
+    /// When voters that do not fetch are told again who leads.
+    pub begin_at: Instant,
+    pub parked: Vec<Parked>,
+    pub change: Option<Change>,
+    /// With kraft.version 0, whose log has no directories: what the voters have said of themselves.
+    pub reported: Option<VoterSet>,
+    pub is_resigning: bool,
+}
+
+/// How far a replica is, as its fetches show.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    pub key: ReplicaKey,
+    /// The replica has synced everything below this offset.
+    pub end: Option<Offset>,
+    pub fetched_at: Option<Instant>,
+    pub caught_up_at: Option<Instant>,
+    /// The leader's end when the replica last fetched.
+    leader_end: Offset,
+}
+
+/// A fetch that waits for new records, or for a higher high watermark.
+#[derive(Clone, Debug)]
+pub struct Parked {
+    pub token: Token,
+    pub from: ReplicaKey,
+    pub fetch: Fetch,
+    pub until: Instant,
+}
+
+/// An observer that has not fetched for this time is forgotten (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`).
+const OBSERVER_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
+/// At most this many observers are remembered, so that requests under ever new ids cost no more memory.
+const OBSERVERS_MAX: usize = 10_000;
+/// A new voter must have fetched within this time, and have reached the log's end once
+/// (`LeaderState.isReplicaCaughtUp`).
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3600);
+
+impl Leading {
+    pub fn new(own: ReplicaKey, voters: &VoterSet, epoch_start: Offset, timing: &Timing, now: Instant) -> Self {
+        // Half as long again as a follower waits for its leader.
+        let quorum_timeout = timing.fetch_timeout * 3 / 2;
+        let progress = |key: ReplicaKey| (key.id, Progress { key, ..Progress::default() });
+        Self {
+            own,
+            epoch_start,
+            high_watermark: None,
+            voters: voters.iter().map(|voter| progress(voter.key)).collect(),
+            observers: BTreeMap::new(),
+            fetched: BTreeSet::new(),
+            quorum_until: now + quorum_timeout,
+            quorum_timeout,
+            begin_at: now,
+            parked: Vec::new(),
+            change: None,
+            reported: None,
+            is_resigning: false,
+        }
+    }
+
+    /// Whether this leader is the only voter.
+    pub fn is_alone(&self) -> bool {
+        self.voters.len() == 1 && self.counts_itself()
+    }
+
+    fn counts_itself(&self) -> bool {
+        self.voters.get(&self.own.id).is_some_and(|own| own.key.stands_for(self.own))
+    }
+
+    /// Notes how far this leader's own log is synced. Returns whether the high watermark moved.
+    pub fn own_end(&mut self, durable_end: Offset) -> bool {
+        if let Some(own) = self.voters.get_mut(&self.own.id).filter(|own| own.key.stands_for(self.own)) {
+            own.end = Some(durable_end);
+        }
+        self.advance()
+    }
+
+    /// Notes a fetch from `offset`, which proves that the replica holds everything below. After the loss of a disk
+    /// `offset` may be lower than before (KAFKA-12181). Returns whether the high watermark moved.
+    pub fn fetched(&mut self, from: ReplicaKey, offset: Offset, log_end: Offset, now: Instant) -> bool {
+        self.heard_from(from, now);
+        let is_voter = self.voters.get(&from.id).is_some_and(|voter| voter.key.stands_for(from));
+        let progress = if is_voter {
+            self.voters.get_mut(&from.id).expect("just seen")
+        } else {
+            if self.observers.len() >= OBSERVERS_MAX && !self.observers.contains_key(&from) {
+                return false;
+            }
+            self.observers.entry(from).or_insert_with(|| Progress { key: from, ..Progress::default() })
+        };
+        if offset >= log_end {
+            progress.caught_up_at = Some(now);
+        } else if progress.leader_end > Offset::ZERO && offset >= progress.leader_end {
+            progress.caught_up_at = progress.caught_up_at.max(progress.fetched_at);
+        }
+        progress.leader_end = log_end;
+        progress.fetched_at = Some(now);
+        progress.end = Some(offset);
+        is_voter && self.advance()
+    }
+
+    /// Notes a sign of life. With those of a majority this replica may lead on for a while.
+    pub fn heard_from(&mut self, from: ReplicaKey, now: Instant) {
+        if self.voters.get(&from.id).is_some_and(|voter| voter.key.stands_for(from)) {
+            self.fetched.insert(from.id);
+        }
+        let majority = self.voters.len() / 2 + 1 - usize::from(self.counts_itself());
+        if self.fetched.len() >= majority {
+            self.fetched.clear();
+            self.quorum_until = now + self.quorum_timeout;
+        }
+    }
+
+    /// Takes over the voters that the log names now. What is known of each replica is kept.
+    pub fn set_voters(&mut self, voters: &VoterSet) {
+        let mut before = std::mem::take(&mut self.voters);
+        for voter in voters.iter() {
+            let known = before.get(&voter.key.id).is_some_and(|known| known.key.stands_for(voter.key));
+            let progress = if known { before.remove(&voter.key.id) } else { self.observers.remove(&voter.key) };
+            let progress = Progress { key: voter.key, ..progress.unwrap_or_default() };
+            self.voters.insert(voter.key.id, progress);
+        }
+        self.observers.extend(before.into_values().map(|progress| (progress.key, progress)));
+        self.observers.remove(&self.own);
+        self.fetched.retain(|id| self.voters.contains_key(id));
+    }
+
+    /// Moves the high watermark to the offset that a majority holds, if that lies behind the start of this epoch. It
+    /// never moves back.
+    fn advance(&mut self) -> bool {
+        let mut ends: Vec<Option<Offset>> = self.voters.values().map(|voter| voter.end).collect();
+        ends.sort_unstable_by(|a, b| b.cmp(a));
+        let held = ends.get(ends.len() / 2).copied().flatten().filter(|held| *held > self.epoch_start);
+        let moves = held.is_some() && held > self.high_watermark;
+        if moves {
+            self.high_watermark = held;
+        }
+        moves
+    }
+
+    pub fn is_caught_up(&self, observer: ReplicaKey, now: Instant) -> bool {
+        self.observers.get(&observer).is_some_and(|progress| {
+            progress.caught_up_at.is_some() && progress.fetched_at.is_some_and(|at| now - at < CAUGHT_UP_WITHIN)
+        })
+    }
+
+    pub fn forget_observers(&mut self, now: Instant) {
+        let is_there = |progress: &Progress| progress.fetched_at.is_some_and(|at| now - at < OBSERVER_FORGOTTEN_AFTER);
+        self.observers.retain(|_, progress| is_there(progress));
+    }
+
+    pub fn has_fetched(&self, voter: BrokerId, within: Duration, now: Instant) -> bool {
+        let voter = self.voters.get(&voter);
+        voter.and_then(|voter| voter.fetched_at).is_some_and(|at| now - at < within)
+    }
+
+    /// Voters that did not fetch within this time, and so may not know who leads.
+    pub fn silent(&self, within: Duration, now: Instant) -> Vec<ReplicaKey> {
+        let is_silent = |voter: &&Progress| voter.fetched_at.is_none_or(|at| now - at >= within);
+        let others = self.voters.values().filter(|voter| voter.key.id != self.own.id);
+        others.filter(is_silent).map(|voter| voter.key).collect()
+    }
+
+    /// Who should lead next, the best first.
+    pub fn successors(&self) -> Vec<ReplicaKey> {
+        let mut voters: Vec<&Progress> = self.voters.values().filter(|voter| !voter.key.stands_for(self.own)).collect();
+        voters.sort_by_key(|voter| (std::cmp::Reverse(voter.end), voter.key));
+        voters.into_iter().map(|voter| voter.key).collect()
+    }
+}

@@ -1,0 +1,436 @@
+//! KRaft's decisions as a machine: an event and the time go in, what is to be stored, sent, answered and told comes out.
+//! There is no socket, no disk and no clock in here. The rules are those of Kafka's `KafkaRaftClient`; where they end the
+//! process, this one refuses and says why ([`Surprise`]).
+//!
+//! Effects are carried out in order. [`Effect::Save`], [`Effect::Cut`] and [`Effect::Reset`] hold back all later ones
+//! until they are durable. So the machine may be ahead of its disk, but nobody hears of a vote or a leader that a power
+//! loss could still undo.
+mod cluster_formation;
+mod describe_quorum;
+mod duplicate_check;
+mod effects;
+mod epoch_election;
+mod fetch_handler;
+mod leader_state;
+mod no_leader_reason;
+mod planted_bugs;
+mod poll;
+mod request_tracker;
+mod requests;
+mod responses;
+mod snapshots;
+mod standalone_start;
+mod startup_log_check;
+mod stuck_disk;
+#[cfg(test)]
+mod tests;
+mod transitions;
+mod voter_changes;
+mod voter_probes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Address;
+use env::Instant;
+use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
+
+use self::cluster_formation::Looking;
+pub use self::cluster_formation::{Founder, Reason, Waiting};
+pub use self::describe_quorum::{Description, Replica};
+use self::duplicate_check::Standing;
+pub use self::effects::{Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, Election, Surprise, Token};
+use self::epoch_election::Tally;
+use self::leader_state::Leading;
+use self::planted_bugs::Bug;
+use self::request_tracker::{Peer, Peers};
+pub use self::responses::Unanswered;
+pub use self::snapshots::SnapshotVoters;
+pub use self::standalone_start::Alone;
+use self::startup_log_check::StartCheck;
+use self::voter_probes::Probes;
+use super::log_view::LogView;
+use super::message::{Leader, QuorumAnswer};
+use super::replica::ReplicaKey;
+use super::voters::{Voter, VoterChange, VoterHistory, VoterSet};
+
+/// A recovery from the loss of a majority continues the log this many epochs later. Elections never get that far, so a
+/// replica can tell a recovered log from the one that it replaces.
+pub const RECOVERY_EPOCH_GAP: i32 = 1 << 20;
+
+/// Who this replica is, and how it behaves.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub own: Voter,
+    /// The name of the listener through which the others are reached.
+    pub listener: Arc<str>,
+    /// This replica may become a voter at any time, so it syncs what it has before it fetches more (KAFKA-17332).
+    pub may_become_voter: bool,
+    /// An observer makes itself a voter (`controller.quorum.auto.join.enable`).
+    pub joins: bool,
+    /// Nodes that may know the leader.
+    pub bootstrap: Vec<Address>,
+    /// The nodes that found the cluster together if there is none yet.
+    pub founders: Vec<Founder>,
+    /// Set if the configuration names no other node.
+    pub alone: Option<Alone>,
+    /// `controller.quorum.voters` of a Kafka cluster with kraft.version 0: counts as long as the log names no others.
+    pub static_voters: VoterSet,
+    /// The only cluster that this replica takes part in.
+    pub cluster_id: Option<Arc<str>>,
+    pub timing: Timing,
+    /// Another number in each process: it decides the random part of election timeouts, and tells processes apart.
+    pub seed: u64,
+}
+
+/// Kafka's `controller.quorum.*`.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// A random time of up to the same length is added.
+    pub election_timeout: Duration,
+    pub election_backoff_max: Duration,
+    pub fetch_timeout: Duration,
+    pub request_timeout: Duration,
+    pub retry_backoff: Duration,
+    /// How long a leader may hold back the answer to a fetch.
+    pub fetch_wait: Duration,
+    /// The pause between two questions to the same founder.
+    pub look_every: Duration,
+}
+
+impl Timing {
+    /// How long a voter that has just started waits for absent voters before it helps to elect a leader. The election
+    /// of partition leaders follows with a wait of its own, so this one has an upper bound.
+    pub fn start_wait(&self) -> Duration {
+        (self.fetch_timeout * 5).min(Duration::from_secs(10))
+    }
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self {
+            election_timeout: Duration::from_secs(1),
+            election_backoff_max: Duration::from_secs(1),
+            fetch_timeout: Duration::from_secs(2),
+            request_timeout: Duration::from_secs(2),
+            retry_backoff: Duration::from_millis(20),
+            fetch_wait: Duration::from_millis(500),
+            look_every: Duration::from_millis(100),
+        }
+    }
+}
+
+/// What the log and the files beside it say at the start.
+#[derive(Clone, Debug, Default)]
+pub struct Start {
+    pub election: Election,
+    pub log: LogView,
+    /// In the order of their offsets. The changes that the newest snapshot names have the last offset below its end.
+    pub changes: Vec<(Offset, VoterChange)>,
+}
+
+#[derive(Debug)]
+pub struct Machine {
+    config: Config,
+    log: LogView,
+    /// How often the log was cut or reset. A sync that is reported with another number is one of an older log.
+    cuts: u64,
+    voters: VoterHistory,
+    cluster_id: Option<Arc<str>>,
+    looking: Looking,
+    /// Until when a controller that is alone and has an empty disk listens for former peers.
+    listens_until: Option<Instant>,
+    standing: Standing,
+    probes: Option<Probes>,
+    /// `None` once this replica has caught up with a leader, or has given up comparing logs.
+    start_check: Option<StartCheck>,
+    epoch: LeaderEpoch,
+    leader: Option<Leader>,
+    voted: Option<ReplicaKey>,
+    state: EpochState,
+    /// Everything below this offset is committed. It only grows.
+    committed: Offset,
+    is_suspect: bool,
+    /// The damaged snapshot that the log begins behind. No follower may get it.
+    damaged_snapshot: Option<OffsetAndEpoch>,
+    /// The newest state that was given out to be saved.
+    saved: Election,
+    peers: Peers,
+    chance: u64,
+    effects: Vec<Effect>,
+    wake_at: Instant,
+    is_stopping: bool,
+    is_disk_stuck: bool,
+    bug: Option<Bug>,
+}
+
+#[derive(Debug)]
+enum EpochState {
+    /// Knows no leader, or no address of it.
+    Unattached {
+        until: Instant,
+    },
+    /// Asks the voters whether it could win an election (KIP-996).
+    Prospective {
+        tally: Tally,
+        until: Instant,
+    },
+    Candidate {
+        tally: Tally,
+        until: Instant,
+    },
+    Leader(Box<Leading>),
+    /// Has led this epoch, and must not lead it again: unsynced records may be lost, and their offsets would get other
+    /// records in the same epoch.
+    Resigned {
+        until: Instant,
+        told: Vec<BrokerId>,
+        successors: Vec<ReplicaKey>,
+    },
+    Follower(Following),
+}
+
+#[derive(Debug)]
+struct Following {
+    until: Instant,
+    has_fetched: bool,
+    /// When to compare the voter set with what this replica is.
+    update_at: Instant,
+    /// With kraft.version 0: the leader has heard this replica's directory and endpoints.
+    has_updated: bool,
+    download: Option<Download>,
+    /// The leader's high watermark, as of its last answer.
+    leader_committed: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Download {
+    id: OffsetAndEpoch,
+    position: i64,
+    /// A chunk is on its way to the disk.
+    is_storing: bool,
+}
+
+impl Machine {
+    pub fn new(config: Config, start: Start, now: Instant) -> Self {
+        Self::with_bug(config, start, now, None)
+    }
+
+    pub(crate) fn with_bug(mut config: Config, start: Start, now: Instant, bug: Option<Bug>) -> Self {
+        if config.bootstrap.is_empty() {
+            let others = config.founders.iter().filter(|founder| founder.id != config.own.key.id);
+            config.bootstrap = others.map(|founder| founder.address.clone()).collect();
+        }
+        let mut voters = VoterHistory::new(config.static_voters.clone());
+        start.changes.iter().for_each(|(offset, change)| voters.note(*offset, change));
+        let committed = start.log.snapshots.last().map_or(Offset::ZERO, |newest| newest.offset);
+        let Election { epoch, leader, voted, is_suspect, cluster_id, .. } = start.election.clone();
+        let mut machine = Self {
+            peers: Peers::new(config.timing.retry_backoff),
+            chance: config.seed,
+            looking: Looking::new(&config),
+            listens_until: None,
+            standing: Standing::new(&config),
+            probes: None,
+            start_check: None,
+            log: start.log,
+            cuts: 0,
+            voters,
+            cluster_id,
+            epoch,
+            leader: None,
+            voted,
+            state: EpochState::Unattached { until: now },
+            committed,
+            is_suspect,
+            damaged_snapshot: None,
+            saved: start.election,
+            effects: Vec::new(),
+            wake_at: now,
+            is_stopping: false,
+            is_disk_stuck: false,
+            bug,
+            config,
+        };
+        machine.begin(leader, now);
+        machine
+    }
+
+    /// Takes the effects that are to be carried out now.
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// When to call [`Self::tick`] at the latest.
+    pub fn wake_at(&self) -> Instant {
+        self.wake_at
+    }
+
+    pub fn tick(&mut self, now: Instant) {
+        self.turn(now);
+    }
+
+    /// Everything below `end` is synced, in the log as it was after `cuts` cuts and resets.
+    pub fn synced(&mut self, cuts: u64, end: Offset, now: Instant) {
+        if cuts != self.cuts {
+            return;
+        }
+        self.log.durable_end = self.log.durable_end.max(end.min(self.log.end));
+        self.note_cluster();
+        self.maybe_trust();
+        self.own_end_moved(now);
+        self.turn(now);
+    }
+
+    /// Appends one batch of `records` records, if this replica leads in `epoch` and the log ends at `expected`. Returns
+    /// where the batch begins.
+    pub fn propose(
+        &mut self,
+        epoch: LeaderEpoch,
+        expected: Offset,
+        records: usize,
+        now: Instant,
+    ) -> Result<Offset, AppendError> {
+        let leads = matches!(&self.state, EpochState::Leader(leading) if !leading.is_resigning) && !self.is_stopping;
+        if !leads || epoch != self.epoch {
+            return Err(AppendError::NotLeader { epoch: self.epoch });
+        }
+        let base = self.log.end;
+        if base != expected {
+            return Err(AppendError::Moved { next: base });
+        }
+        self.log.append(epoch, base + records as i64);
+        self.log.has_records = true;
+        self.effects.push(Effect::Append(Append::Proposed { base, epoch }));
+        self.log_grew(now);
+        self.turn(now);
+        Ok(base)
+    }
+
+    /// Gives up the leadership of `epoch`, if this replica still has it.
+    pub fn resign(&mut self, epoch: LeaderEpoch, now: Instant) {
+        if let EpochState::Leader(leading) = &mut self.state
+            && epoch == self.epoch
+        {
+            leading.is_resigning = true;
+            self.turn(now);
+        }
+    }
+
+    /// Hands over the leadership, if this replica has it, and begins nothing new.
+    pub fn stop(&mut self, now: Instant) {
+        self.is_stopping = true;
+        self.turn(now);
+    }
+
+    /// Whether a replica that stops may end: no other node waits to hear from it.
+    pub fn may_end(&self) -> bool {
+        let has_told = match &self.state {
+            EpochState::Leader(_) => false,
+            EpochState::Resigned { told, .. } => {
+                self.voters.latest().iter().all(|voter| self.is_own(voter.key.id) || told.contains(&voter.key.id))
+            }
+            _ => true,
+        };
+        self.is_stopping && has_told
+    }
+
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// Who leads this epoch, and where it is reached.
+    pub fn leader(&self) -> Option<&Leader> {
+        self.leader.as_ref()
+    }
+
+    /// Where the leader's first batch begins. `None` if this replica does not lead.
+    pub fn leads_from(&self) -> Option<Offset> {
+        match &self.state {
+            EpochState::Leader(leading) => Some(leading.epoch_start),
+            _ => None,
+        }
+    }
+
+    /// Kafka's name of the present state.
+    pub fn state_name(&self) -> &'static str {
+        match self.state {
+            EpochState::Unattached { .. } => "unattached",
+            EpochState::Prospective { .. } => "prospective",
+            EpochState::Candidate { .. } => "candidate",
+            EpochState::Leader(_) => "leader",
+            EpochState::Resigned { .. } => "resigned",
+            EpochState::Follower(_) if self.is_voter() => "follower",
+            EpochState::Follower(_) => "observer",
+        }
+    }
+
+    pub fn log(&self) -> &LogView {
+        &self.log
+    }
+
+    pub fn committed(&self) -> Offset {
+        self.committed
+    }
+
+    pub fn voters(&self) -> &VoterSet {
+        self.voters.latest()
+    }
+
+    pub fn kraft_version(&self) -> i16 {
+        self.voters.kraft_version()
+    }
+
+    pub fn is_voter(&self) -> bool {
+        self.voters.latest().contains(self.config.own.key)
+    }
+
+    /// The node that this one has voted for in this epoch. A leader has voted for itself.
+    pub fn voted_id(&self) -> Option<BrokerId> {
+        match self.state {
+            EpochState::Leader(_) => Some(self.config.own.key.id),
+            _ => self.voted.map(|voted| voted.id),
+        }
+    }
+
+    pub fn is_suspect(&self) -> bool {
+        self.is_suspect
+    }
+
+    pub fn cluster_id(&self) -> Option<&Arc<str>> {
+        self.cluster_id.as_ref()
+    }
+
+    fn is_own(&self, id: BrokerId) -> bool {
+        id == self.config.own.key.id
+    }
+
+    fn surprise(&mut self, surprise: Surprise) {
+        self.effects.push(Effect::Surprised(surprise));
+    }
+
+    /// Reports what is wrong with the answer of a peer. A peer without an address is of no interest any more.
+    fn surprise_by(&mut self, peer: Peer, surprise: impl FnOnce(Address) -> Surprise) {
+        if let Some(at) = self.address_of(peer) {
+            self.surprise(surprise(at));
+        }
+    }
+
+    fn answer(&mut self, token: Token, answer: QuorumAnswer) {
+        self.effects.push(Effect::Answer { token, answer });
+    }
+
+    /// A random number below `bound` (SplitMix64).
+    fn draw(&mut self, bound: u64) -> u64 {
+        self.chance = self.chance.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.chance;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((u128::from(mixed ^ (mixed >> 31)) * u128::from(bound)) >> 64) as u64
+    }
+
+    /// Whether this bug is planted. Never, but in tests.
+    fn has(&self, bug: Bug) -> bool {
+        cfg!(test) && self.bug == Some(bug)
+    }
+}

@@ -1,0 +1,250 @@
+//! Requests of other nodes about who leads: Vote, BeginQuorumEpoch, EndQuorumEpoch. Checks and errors are those of
+//! Kafka's handlers, in their order. A Kafka node ends its process at an unexpected error of the partition, but only
+//! logs an error of the whole request. So checks that Kafka does not have answer with the latter.
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use protocol::ErrorCode;
+use record::{LeaderEpoch, OffsetAndEpoch};
+
+use super::planted_bugs::Bug;
+use super::{EpochState, Machine, Surprise, Token};
+use crate::kraft::message::{AnswerBody, Leader, QuorumAnswer, QuorumRequest, RequestBody};
+use crate::kraft::replica::{Endpoints, ReplicaKey};
+
+impl Machine {
+    /// Takes a request. The answer comes as an effect, at once or later.
+    pub fn request(&mut self, token: Token, request: QuorumRequest, now: Instant) {
+        if self.meet_former_peer(&request) {
+            return self.refuse(token, ErrorCode::InconsistentClusterId);
+        }
+        let QuorumRequest { from, cluster_id, epoch, ask } = request;
+        if matches!(ask, RequestBody::Identify) {
+            let identity = self.identity();
+            self.answer(token, QuorumAnswer::Identity(identity));
+            return;
+        }
+        let is_of_replicas = !matches!(
+            ask,
+            RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. }
+        );
+        // Founders have no cluster id until they have found one another. That makes them no other cluster.
+        let may_become_ours = cluster_id.is_some()
+            && self.config.cluster_id.as_ref().is_none_or(|given| Some(given) == cluster_id.as_ref());
+        if is_of_replicas && self.cluster_id.is_none() && may_become_ours {
+            return self.refuse(token, ErrorCode::BrokerNotAvailable);
+        }
+        if !self.is_of_cluster(cluster_id.as_ref(), is_of_replicas) {
+            let error = ErrorCode::InconsistentClusterId;
+            if !matches!(ask, RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. }) {
+                return self.refuse(token, error);
+            }
+            let (given, own) = (cluster_id.unwrap_or_default(), self.cluster_id.clone().unwrap_or_default());
+            let message = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
+            return self.answer(token, QuorumAnswer::VoterChanged { error, message: Some(message) });
+        }
+        let sender = match &ask {
+            RequestBody::UpdateVoter { voter } => Some(voter.key),
+            _ => is_of_replicas.then_some(from),
+        };
+        if let Some(by) = sender.filter(|sender| self.is_own(sender.id)) {
+            // A Kafka node with our id would end its process at an answer that names its own id as leader.
+            if by != self.config.own.key {
+                self.surprise(Surprise::IdTaken { by });
+            }
+            self.refuse(token, ErrorCode::InvalidRequest);
+            return;
+        }
+        match ask {
+            RequestBody::Vote { voter, last, is_pre_vote } => {
+                let answer = self.vote(from, epoch, voter, last, is_pre_vote, now);
+                self.answer(token, answer);
+            }
+            RequestBody::BeginEpoch { voter, endpoints } => {
+                let answer = self.begin_epoch(from, epoch, voter, endpoints, now);
+                self.answer(token, answer);
+            }
+            RequestBody::EndEpoch { successors, endpoints } => {
+                let answer = self.end_epoch(from, epoch, &successors, endpoints, now);
+                self.answer(token, answer);
+            }
+            RequestBody::Fetch(fetch) => self.fetch(token, from, epoch, fetch, now),
+            RequestBody::FetchSnapshot(fetch) => self.fetch_snapshot(token, from, epoch, fetch, now),
+            RequestBody::AddVoter { voter, waits_for_commit } => self.add_voter(token, voter, waits_for_commit, now),
+            RequestBody::RemoveVoter { voter } => self.remove_voter(token, voter, now),
+            RequestBody::UpdateVoter { voter } => self.update_voter(token, epoch, voter, now),
+            RequestBody::ApiVersions => {
+                self.answer(token, QuorumAnswer::KRaftVersions(Some(self.config.own.kraft_versions.clone())))
+            }
+            RequestBody::Unreadable => self.refuse(token, ErrorCode::InvalidRequest),
+            RequestBody::Identify => unreachable!("answered above"),
+        }
+        self.turn(now);
+    }
+
+    /// Whether the request is meant for this cluster. Replicas must name it; tools may not know its id.
+    fn is_of_cluster(&self, cluster_id: Option<&Arc<str>>, must_say: bool) -> bool {
+        match cluster_id {
+            None => !must_say,
+            Some(id) => self.cluster_id.as_ref() == Some(id),
+        }
+    }
+
+    /// The answer with the present epoch and its leader. A node is never told that it leads itself: if it does not know
+    /// that, its disk was replaced, and a Kafka node would end its process.
+    pub(super) fn tell(&self, to: ReplicaKey, error: ErrorCode, reply: AnswerBody) -> QuorumAnswer {
+        let leader = self.leader.clone().filter(|leader| leader.id != to.id);
+        QuorumAnswer::Told { error, epoch: self.epoch, leader, reply }
+    }
+
+    /// `validateVoterOnlyRequest`
+    fn check_epoch(&self, from: ReplicaKey, epoch: LeaderEpoch) -> ErrorCode {
+        match () {
+            () if epoch < self.epoch => ErrorCode::FencedLeaderEpoch,
+            () if from.id.is_none() => ErrorCode::InvalidRequest,
+            () => ErrorCode::None,
+        }
+    }
+
+    /// Whether the request is meant for this replica. A request that names no voter is meant for any.
+    fn is_meant(&self, voter: Option<ReplicaKey>) -> bool {
+        voter.is_none_or(|voter| voter.stands_for(self.config.own.key)) || self.has(Bug::VoteAsAnother)
+    }
+
+    fn vote(
+        &mut self,
+        from: ReplicaKey,
+        epoch: LeaderEpoch,
+        voter: Option<ReplicaKey>,
+        last: OffsetAndEpoch,
+        is_pre_vote: bool,
+        now: Instant,
+    ) -> QuorumAnswer {
+        let refused = AnswerBody::Vote { is_granted: false };
+        // A candidate has raised its epoch, so its log has no record of that epoch. Before a pre-vote nothing is
+        // raised.
+        let is_beyond = if is_pre_vote { last.epoch > epoch } else { last.epoch >= epoch };
+        if last.offset.is_none() || last.epoch.is_none() || is_beyond {
+            return self.tell(from, ErrorCode::InvalidRequest, refused);
+        }
+        let error = self.check_epoch(from, epoch);
+        if error != ErrorCode::None {
+            return self.tell(from, error, refused);
+        }
+        if epoch > self.epoch {
+            self.become_unattached(epoch, None, now);
+        }
+        if !self.is_meant(voter) {
+            return self.tell(from, ErrorCode::InvalidVoterKey, refused);
+        }
+        let is_fresh = last >= self.log.last() || self.has(Bug::VoteForAnyLog);
+        self.note_candidate(now);
+        let is_granted = self.grants(from, is_fresh, is_pre_vote) && !self.holds_back(last);
+        if is_granted && !is_pre_vote && self.voted.is_none() {
+            self.voted = Some(from);
+            // The candidate has at least as good a log as this replica: it gets time to win.
+            let next = self.election_timeout(now);
+            if let EpochState::Unattached { until } | EpochState::Prospective { until, .. } = &mut self.state {
+                *until = next;
+            }
+            self.save();
+        }
+        self.tell(from, ErrorCode::None, AnswerBody::Vote { is_granted })
+    }
+
+    fn grants(&self, from: ReplicaKey, is_fresh: bool, is_pre_vote: bool) -> bool {
+        // The candidate may lack what this replica has lost. And another process may have given this replica's vote.
+        if self.is_suspect && !self.has(Bug::VoteThoughSuspect) || self.standing.is_doubtful() {
+            return false;
+        }
+        match &self.state {
+            EpochState::Leader(_) => false,
+            EpochState::Follower(following) => is_pre_vote && is_fresh && !following.has_fetched,
+            EpochState::Candidate { .. } | EpochState::Resigned { .. } => is_pre_vote && is_fresh,
+            EpochState::Unattached { .. } | EpochState::Prospective { .. } if is_pre_vote => is_fresh,
+            EpochState::Unattached { .. } | EpochState::Prospective { .. } => match self.voted {
+                Some(voted) => voted.stands_for(from),
+                None => self.leader.is_none() && is_fresh,
+            },
+        }
+    }
+
+    /// The leader `from`, with the endpoints that it names, or else those of the voter set.
+    fn named_leader(&self, from: ReplicaKey, endpoints: Endpoints) -> Option<Leader> {
+        let endpoints = if endpoints.is_empty() { self.voters.latest().endpoints(from.id) } else { endpoints };
+        Some(Leader { id: from.id, endpoints })
+    }
+
+    fn begin_epoch(
+        &mut self,
+        from: ReplicaKey,
+        epoch: LeaderEpoch,
+        voter: Option<ReplicaKey>,
+        endpoints: Endpoints,
+        now: Instant,
+    ) -> QuorumAnswer {
+        let error = self.check_epoch(from, epoch);
+        if error != ErrorCode::None {
+            return self.tell(from, error, AnswerBody::Nothing);
+        }
+        if !self.hear_of(epoch, self.named_leader(from, endpoints), now) {
+            return QuorumAnswer::Refused(ErrorCode::InvalidRequest);
+        }
+        let error = if self.is_meant(voter) { ErrorCode::None } else { ErrorCode::InvalidVoterKey };
+        self.tell(from, error, AnswerBody::Nothing)
+    }
+
+    /// The leader gives up. The successor with the most of its log asks for votes first.
+    fn end_epoch(
+        &mut self,
+        from: ReplicaKey,
+        epoch: LeaderEpoch,
+        successors: &[ReplicaKey],
+        endpoints: Endpoints,
+        now: Instant,
+    ) -> QuorumAnswer {
+        let error = self.check_epoch(from, epoch);
+        if error != ErrorCode::None {
+            return self.tell(from, error, AnswerBody::Nothing);
+        }
+        if !self.hear_of(epoch, self.named_leader(from, endpoints), now) {
+            return QuorumAnswer::Refused(ErrorCode::InvalidRequest);
+        }
+        let own = self.config.own.key;
+        let place = successors.iter().position(|successor| successor.stands_for(own));
+        let wait = wait_of_successor(place, successors.len(), self.config.timing.election_backoff_max);
+        if let EpochState::Follower(following) = &mut self.state
+            && self.leader.as_ref().is_some_and(|leader| leader.id == from.id)
+        {
+            following.until = now + wait;
+        }
+        self.tell(from, ErrorCode::None, AnswerBody::Nothing)
+    }
+}
+
+/// How long a successor waits before it asks for votes: the first not at all, each further one twice as long as the one
+/// before, and a voter that is not named the longest.
+fn wait_of_successor(place: Option<usize>, successors: usize, longest: Duration) -> Duration {
+    match place {
+        Some(0) => Duration::ZERO,
+        Some(place) => {
+            let halvings = successors.saturating_sub(place).min(31) as u32;
+            longest / (1 << halvings)
+        }
+        None => longest,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `strictExponentialElectionBackoffMs` lets four successors wait 0, 125, 250 and 500 of 1,000 ms.
+    #[test]
+    fn successors_wait_as_kafka_s_do() {
+        let wait = |place, successors| wait_of_successor(place, successors, Duration::from_millis(1000)).as_millis();
+        assert_eq!([Some(0), Some(1), Some(2), Some(3), None].map(|place| wait(place, 4)), [0, 125, 250, 500, 1000]);
+        assert_eq!([Some(0), Some(1)].map(|place| wait(place, 2)), [0, 500]);
+    }
+}

@@ -1,0 +1,180 @@
+//! Snapshots: made here of committed records, or fetched from the leader if its log begins too late for this replica.
+use env::Instant;
+use protocol::ErrorCode;
+use record::{LeaderEpoch, Offset, OffsetAndEpoch};
+
+use super::responses::Then;
+use super::{Download, Effect, EpochState, Machine, RECOVERY_EPOCH_GAP, Surprise, Token};
+use crate::kraft::message::{AnswerBody, FetchSnapshot};
+use crate::kraft::replica::ReplicaKey;
+use crate::kraft::voters::{VoterChange, VoterSet};
+
+/// The newest snapshot and the one before it, so that a follower that lags a little need not begin anew.
+const SNAPSHOTS_KEPT: usize = 2;
+
+/// What a snapshot says of voters.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct SnapshotVoters {
+    pub kraft_version: i16,
+    pub voters: Option<VoterSet>,
+}
+
+impl Machine {
+    /// What a snapshot with this id must say of voters. `None` if it may not be made: it is not committed, or not newer
+    /// than the last one.
+    pub fn may_snapshot(&self, id: OffsetAndEpoch) -> Option<SnapshotVoters> {
+        let is_newer = self.log.snapshots.last().is_none_or(|newest| *newest < id);
+        if id.offset > self.committed || !is_newer || !self.log.holds(id) {
+            return None;
+        }
+        let (kraft_version, voters) = self.voters.below(id.offset);
+        Some(SnapshotVoters { kraft_version, voters })
+    }
+
+    /// A snapshot of this log is complete and durable.
+    pub fn snapshot_taken(&mut self, id: OffsetAndEpoch, now: Instant) {
+        if id.offset <= self.log.start || !self.log.holds(id) {
+            return; // The log has begun anew meanwhile, behind a later one.
+        }
+        self.log.snapshots.insert(id);
+        let oldest = self.log.snapshots.iter().rev().nth(SNAPSHOTS_KEPT - 1).copied();
+        // Records that a majority has committed may not be synced here yet.
+        let may_go = |oldest: &OffsetAndEpoch| oldest.offset > self.log.start && oldest.offset <= self.log.durable_end;
+        if let Some(oldest) = oldest.filter(may_go) {
+            self.log.forget_below(oldest);
+            self.voters.forget_below(oldest.offset);
+            self.effects.push(Effect::ForgetBelow { snapshot: oldest });
+        }
+        self.turn(now);
+    }
+
+    /// Notes that the file of a snapshot is damaged, so that no follower gets it. Returns whether followers can do
+    /// without it: from the log, or with another snapshot.
+    pub fn snapshot_damaged(&mut self, id: OffsetAndEpoch) -> bool {
+        let is_needed = self.log.start > Offset::ZERO && self.log.snapshots.iter().all(|other| *other == id);
+        if is_needed {
+            self.damaged_snapshot = Some(id);
+        } else {
+            self.log.snapshots.remove(&id);
+        }
+        !is_needed
+    }
+
+    /// The answer only names the snapshot. Whoever sends it adds the bytes, or an error if the position is beyond the
+    /// end.
+    pub(super) fn fetch_snapshot(
+        &mut self,
+        token: Token,
+        from: ReplicaKey,
+        epoch: LeaderEpoch,
+        fetch: FetchSnapshot,
+        now: Instant,
+    ) {
+        let error = self.check_leads(epoch);
+        if error != ErrorCode::None {
+            let answer = self.tell(from, error, AnswerBody::Nothing);
+            self.answer(token, answer);
+            return;
+        }
+        if let EpochState::Leader(leading) = &mut self.state {
+            leading.heard_from(from, now);
+        }
+        let FetchSnapshot { id, position } = fetch;
+        let error = match () {
+            () if !self.log.snapshots.contains(&id) => ErrorCode::SnapshotNotFound,
+            () if position < 0 => ErrorCode::PositionOutOfRange,
+            () => ErrorCode::None,
+        };
+        let answer = self.tell(from, error, AnswerBody::Snapshot { id, position, size_bytes: 0 });
+        self.answer(token, answer);
+    }
+
+    /// Begins to fetch a snapshot, since the leader's log begins later than this one ends.
+    pub(super) fn begin_download(&mut self, id: OffsetAndEpoch) -> bool {
+        if !self.is_blank() && id.epoch.0.saturating_sub(self.log.last_epoch().0) > RECOVERY_EPOCH_GAP / 2 {
+            // This log may have topics that the recovered one lacks, and the snapshot would make them look deleted. As
+            // a suspect, this replica cannot form a second quorum with other voters from before the recovery.
+            self.is_suspect = true;
+            self.save();
+            self.standing.displace();
+            self.surprise(Surprise::Recovered);
+            return false;
+        }
+        if id.offset < self.committed || id.offset.is_none() || id.epoch.is_none() || id.epoch > self.epoch {
+            self.surprise(Surprise::CutBelowCommitted { to: id.offset, committed: self.committed });
+            return false;
+        }
+        if self.log.snapshots.contains(&id) && self.damaged_snapshot != Some(id) {
+            // The snapshot is here already, so only the log must go.
+            self.log.reset(id);
+            self.cuts += 1;
+            self.voters.cut(id.offset);
+            self.effects.push(Effect::Reset { to: Some(id) });
+            return true;
+        }
+        if let EpochState::Follower(following) = &mut self.state {
+            following.download = Some(Download { id, position: 0, is_storing: false });
+        }
+        true
+    }
+
+    pub(super) fn drop_download(&mut self) {
+        if let EpochState::Follower(following) = &mut self.state
+            && let Some(download) = following.download.take()
+        {
+            self.effects.push(Effect::DropDownload { snapshot: download.id });
+        }
+    }
+
+    /// Checks a part of the snapshot that has come. Whoever carries out the effect has its bytes.
+    pub(super) fn chunk_came(&mut self, id: OffsetAndEpoch, position: i64, size_bytes: i64, now: Instant) -> Then {
+        let is_next = self.download().is_some_and(|known| known.id == id && known.position == position);
+        if !is_next || position >= size_bytes {
+            self.surprise(Surprise::BadSnapshotChunk { snapshot: id, position });
+            self.drop_download();
+            return Then::BackOff;
+        }
+        self.download().expect("just seen").is_storing = true;
+        self.effects.push(Effect::StoreChunk { snapshot: id, position, size_bytes });
+        self.fetched_well(now);
+        Then::Go
+    }
+
+    /// A chunk is written; the next one begins at `position`.
+    pub fn chunk_stored(&mut self, snapshot: OffsetAndEpoch, position: i64, now: Instant) {
+        if let Some(download) = self.download().filter(|download| download.id == snapshot) {
+            (download.position, download.is_storing) = (position, false);
+        }
+        self.turn(now);
+    }
+
+    /// The whole snapshot was fetched. `voters` is `None` if it is damaged; otherwise the log begins anew behind it.
+    pub fn snapshot_stored(&mut self, id: OffsetAndEpoch, voters: Option<SnapshotVoters>, now: Instant) {
+        let is_wanted = self.download().is_some_and(|download| download.id == id);
+        match voters {
+            Some(voters) if is_wanted && id.offset >= self.committed => {
+                if let EpochState::Follower(following) = &mut self.state {
+                    following.download = None;
+                }
+                let version = (voters.kraft_version > 0).then_some(VoterChange::KRaftVersion(voters.kraft_version));
+                let changes: Vec<_> = version.into_iter().chain(voters.voters.map(VoterChange::Voters)).collect();
+                self.log.reset(id);
+                self.damaged_snapshot = None;
+                self.cuts += 1;
+                self.voters.reset(id.offset - 1, &changes);
+                self.effects.push(Effect::Reset { to: Some(id) });
+                self.learn_committed(id.offset);
+                self.fetched_well(now);
+                self.note_cluster();
+                self.maybe_trust();
+            }
+            Some(_) => self.effects.push(Effect::DropDownload { snapshot: id }),
+            None if is_wanted => {
+                self.surprise(Surprise::BadSnapshotChunk { snapshot: id, position: 0 });
+                self.drop_download();
+            }
+            None => {}
+        }
+        self.turn(now);
+    }
+}

@@ -1,0 +1,164 @@
+//! Protects elections from a voter that runs on an older copy of its disk. Such a voter has forgotten records that it
+//! helped to commit, and cannot know that. So every voter that has just started, and has not caught up with a leader
+//! yet, compares the logs of all voters and supports only a candidate whose log is as good as the best. It waits a
+//! limited time for voters that are absent.
+use std::time::Duration;
+
+use env::Instant;
+use record::{BrokerId, LeaderEpoch, OffsetAndEpoch};
+
+use super::voter_probes::Target;
+use super::{EpochState, Machine};
+use crate::kraft::message::{Identity, LogReport};
+
+#[derive(Debug)]
+pub(super) struct StartCheck {
+    /// The epoch that the disk had at the start.
+    epoch: LeaderEpoch,
+    /// When another voter was first heard. The wait begins then, since no election was possible before.
+    contact_at: Option<Instant>,
+    /// The wait is over, and only the voters that respond are compared.
+    has_timed_out: bool,
+    /// This replica's log was found to be the best, and its election was scheduled.
+    is_scheduled: bool,
+}
+
+/// An election without some voters skips this many epochs. This replica may have forgotten a vote, and an epoch that
+/// had two leaders would have different records at the same offsets, which no fetch could tell apart.
+const EPOCHS_SKIPPED: i32 = 100;
+
+impl StartCheck {
+    pub fn new(epoch: LeaderEpoch) -> Self {
+        Self { epoch, contact_at: None, has_timed_out: false, is_scheduled: false }
+    }
+}
+
+impl Machine {
+    /// What this replica tells a controller that probes it.
+    pub(super) fn log_report(&self) -> LogReport {
+        LogReport {
+            last: self.log.last(),
+            is_electable: !self.is_blank()
+                && !self.is_suspect
+                && self.voters.may_lead(self.config.own.key, self.committed),
+            is_starting: self.start_check.is_some(),
+            has_leader: self.has_live_leader(),
+        }
+    }
+
+    /// Whether this replica must not support, for now, a candidate whose log ends at `last`.
+    pub(super) fn holds_back(&self, last: OffsetAndEpoch) -> bool {
+        let Some(check) = &self.start_check else { return false };
+        let Some(probes) = self.active_probes() else { return true };
+        // The copy may be from before the quorum grew, so the only voter awaits one probe of each configured address.
+        let is_only = self.voters.latest().is_only(self.config.own.key);
+        let is_pending = is_only && probes.targets.iter().any(|target| target.responds.is_none());
+        let is_waiting = !check.has_timed_out && !self.unheard_voters().is_empty();
+        is_pending || is_waiting || self.reports().any(|(_, report)| report.is_electable && report.last > last)
+    }
+
+    /// Whether the other voters have given up waiting for this one, as the skipped epochs show.
+    pub(super) fn has_missed_the_wait(&self) -> bool {
+        self.start_check.is_some() && self.epoch.0 - self.log.last_epoch().0 > EPOCHS_SKIPPED / 2
+    }
+
+    /// The voters that this replica waits for.
+    pub(super) fn awaited_voters(&self) -> Vec<BrokerId> {
+        let is_waiting =
+            self.start_check.as_ref().is_some_and(|check| check.contact_at.is_some() && !check.has_timed_out);
+        if is_waiting { self.unheard_voters() } else { Vec::new() }
+    }
+
+    fn unheard_voters(&self) -> Vec<BrokerId> {
+        let Some(probes) = self.active_probes() else { return Vec::new() };
+        let others = self.voters.latest().iter().map(|voter| voter.key.id).filter(|id| !self.is_own(*id));
+        others.filter(|id| probes.targets.iter().all(|target| target.node() != Some(*id))).collect()
+    }
+
+    /// The responses that count: all during the wait, since a voter may be restarting, and later only the current ones.
+    fn responses(&self) -> impl Iterator<Item = &Identity> {
+        let has_timed_out = self.start_check.as_ref().is_some_and(|check| check.has_timed_out);
+        let counts = move |target: &&Target| !has_timed_out || target.responds == Some(true);
+        let targets = self.active_probes().into_iter().flat_map(|probes| &probes.targets);
+        targets.filter(counts).filter_map(|target| target.heard.as_ref())
+    }
+
+    /// Kafka's nodes and older builds of Ottla send no report unless they lead.
+    fn reports(&self) -> impl Iterator<Item = (Option<BrokerId>, LogReport)> {
+        self.responses().filter_map(|identity| Some((identity.own.map(|own| own.id), identity.log?)))
+    }
+
+    /// A candidate has asked for a vote: an election is possible, even if no probe gets through.
+    pub(super) fn note_candidate(&mut self, now: Instant) {
+        if let Some(check) = &mut self.start_check {
+            check.contact_at.get_or_insert(now);
+            self.probes.iter_mut().for_each(|probes| probes.next_at = probes.next_at.min(now));
+        }
+    }
+
+    /// The leader was lost before this replica had caught up with it, so the logs are compared again.
+    pub(super) fn restart_check(&mut self) {
+        self.start_check = self.start_check.take().map(|check| StartCheck::new(check.epoch));
+    }
+
+    /// False for a replica that has been alone for long, which need not probe often.
+    pub(super) fn start_check_is_urgent(&self, now: Instant) -> bool {
+        let is_early =
+            self.active_probes().is_none_or(|probes| now < probes.began_at + self.config.timing.start_wait());
+        self.start_check.as_ref().is_some_and(|check| check.contact_at.is_some() || is_early)
+    }
+
+    /// Ends the wait when its time has come, and schedules the election of the best log. Returns when to call it again.
+    pub(super) fn advance_start_check(&mut self, now: Instant) -> Instant {
+        let has_contact = self.responses().next().is_some();
+        let is_probing = self.active_probes().is_some() && !self.has_live_leader();
+        let wait = self.config.timing.start_wait();
+        let Some(check) = self.start_check.as_mut().filter(|_| is_probing) else { return Instant::NEVER };
+        if has_contact {
+            check.contact_at.get_or_insert(now);
+        }
+        let Some(contact_at) = check.contact_at else { return Instant::NEVER };
+        // The voter with the best log may be unable to win, for example behind a broken link. Then Raft alone decides.
+        let (timeout_at, end_at) = (contact_at + wait, contact_at + wait * 3 / 2);
+        if now >= end_at {
+            self.start_check = None;
+            return Instant::NEVER;
+        }
+        let times_out = now >= timeout_at && !std::mem::replace(&mut check.has_timed_out, true);
+        let epoch = LeaderEpoch(check.epoch.0.saturating_add(EPOCHS_SKIPPED));
+        // A voter that has lost its log is as absent as one that does not respond: nobody knows which epochs it has seen.
+        let has_lost_its_log = |(id, report): (Option<BrokerId>, LogReport)| {
+            !report.is_electable && id.is_some_and(|id| self.voters.latest().get(id).is_some())
+        };
+        let lacks_voter =
+            if self.unheard_voters().is_empty() { self.reports().any(has_lost_its_log) } else { times_out };
+        let is_led = self.reports().any(|(_, report)| report.has_leader);
+        if lacks_voter && self.log_report().is_electable && !is_led && self.epoch < epoch {
+            self.become_unattached(epoch, None, now);
+        }
+        self.schedule_election(now);
+        if now < timeout_at { timeout_at } else { end_at }
+    }
+
+    /// If all voters have just started there is no leader to wait for, so the best log asks for votes soon. Voters
+    /// with equal logs take turns in the order of their ids.
+    fn schedule_election(&mut self, now: Instant) {
+        let is_leaderless = |identity: &Identity| {
+            identity.log.is_some_and(|report| !report.has_leader && (report.is_starting || !report.is_electable))
+        };
+        let is_due = self.start_check.as_ref().is_some_and(|check| !check.is_scheduled);
+        if !is_due || !self.may_campaign() || !self.responses().all(is_leaderless) {
+            return;
+        }
+        let (own, last) = (Some(self.config.own.key.id), self.log.last());
+        let before = self.reports().filter(|(id, report)| report.is_electable && report.last == last && *id < own);
+        // The other voters need one more probe to hear this one.
+        let delay: Duration = self.config.timing.look_every * (2 + 4 * before.count() as u32);
+        match &mut self.state {
+            EpochState::Unattached { until } | EpochState::Resigned { until, .. } => *until = now + delay,
+            EpochState::Follower(following) => following.until = now + delay,
+            _ => {}
+        }
+        self.start_check.iter_mut().for_each(|check| check.is_scheduled = true);
+    }
+}

@@ -1,0 +1,135 @@
+//! The disk of a simulated replica: a crash leaves what is synced, and any prefix of the rest.
+use std::collections::BTreeMap;
+
+use env::sim::Chance;
+use protocol::Uuid;
+use record::{LeaderEpoch, Offset, OffsetAndEpoch};
+
+use crate::kraft::log_view::LogView;
+use crate::kraft::message::Batch;
+use crate::kraft::state_machine::{Election, SnapshotVoters, Start};
+use crate::kraft::voters::VoterChange;
+
+/// A batch with content that tells it from all others.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Stored {
+    pub batch: Batch,
+    pub content: u64,
+}
+
+/// A snapshot: what stands for everything below its end.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub voters: SnapshotVoters,
+    /// The digest of all batches below the snapshot's end.
+    pub digest: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Disk {
+    pub directory_id: Uuid,
+    pub election: Election,
+    pub start: Offset,
+    pub batches: Vec<Stored>,
+    pub snapshots: BTreeMap<OffsetAndEpoch, Snapshot>,
+    pub durable_end: Offset,
+}
+
+impl Disk {
+    pub fn new(chance: &mut Chance) -> Self {
+        let mut directory_id = Uuid::ZERO;
+        chance.fill(&mut directory_id.0);
+        Self { directory_id, ..Self::default() }
+    }
+
+    pub fn end(&self) -> Offset {
+        self.batches.last().map_or(self.start, |stored| stored.batch.end)
+    }
+
+    pub fn append(&mut self, stored: Stored) {
+        assert_eq!(stored.batch.base, self.end(), "the log has a gap");
+        self.batches.push(stored);
+    }
+
+    pub fn cut(&mut self, to: Offset) {
+        self.batches.retain(|stored| stored.batch.end <= to);
+        assert_eq!(self.end(), to, "a cut inside a batch");
+        self.durable_end = self.durable_end.min(to);
+    }
+
+    pub fn reset(&mut self, to: Option<OffsetAndEpoch>) {
+        self.batches.clear();
+        self.start = to.map_or(Offset::ZERO, |id| id.offset);
+        self.durable_end = self.start;
+        self.snapshots.retain(|id, _| Some(*id) == to);
+        assert_eq!(
+            self.snapshots.len(),
+            usize::from(to.is_some()),
+            "the log begins behind a snapshot that is not there"
+        );
+    }
+
+    pub fn forget_below(&mut self, snapshot: OffsetAndEpoch) {
+        assert!(self.snapshots.contains_key(&snapshot));
+        self.batches.retain(|stored| stored.batch.end > snapshot.offset);
+        self.start = self.start.max(snapshot.offset);
+        self.snapshots.retain(|id, _| *id >= snapshot);
+    }
+
+    /// The process ends, and a part of the unsynced batches is lost, from the end.
+    pub fn crash(&mut self, chance: &mut Chance) {
+        let unsynced = self.batches.iter().filter(|stored| stored.batch.end > self.durable_end).count();
+        let lost = if unsynced > 0 { chance.index(unsynced + 1) } else { 0 };
+        self.batches.truncate(self.batches.len() - lost);
+        self.durable_end = self.end();
+    }
+
+    /// Everything from a random batch on is lost, and the next start notices that.
+    pub fn damage(&mut self, chance: &mut Chance) {
+        let left = chance.index(self.batches.len() + 1);
+        self.batches.truncate(left);
+        self.durable_end = self.end();
+        self.election.is_suspect = true;
+    }
+
+    pub fn batches_from(&self, from: Offset) -> &[Stored] {
+        &self.batches[self.batches.partition_point(|stored| stored.batch.end <= from)..]
+    }
+
+    pub fn batch_below(&self, end: Offset) -> Option<&Stored> {
+        let index = self.batches.partition_point(|stored| stored.batch.end < end);
+        self.batches.get(index).filter(|stored| stored.batch.end == end)
+    }
+
+    /// What an opened log says.
+    pub fn open(&mut self) -> Start {
+        // A snapshot was fetched, and the process ended before the old log was given up.
+        let end = OffsetAndEpoch { epoch: self.last_epoch(), offset: self.end() };
+        if let Some(newest) = self.snapshots.keys().next_back().copied().filter(|newest| *newest > end) {
+            self.reset(Some(newest));
+        }
+        let mut log = LogView { start: self.start, end: self.start, ..LogView::default() };
+        log.snapshots = self.snapshots.keys().copied().collect();
+        log.has_records = !log.snapshots.is_empty();
+        let mut changes: Vec<(Offset, VoterChange)> = Vec::new();
+        if let Some((id, snapshot)) = self.snapshots.last_key_value() {
+            let SnapshotVoters { kraft_version, voters } = snapshot.voters.clone();
+            changes.push((id.offset - 1, VoterChange::KRaftVersion(kraft_version)));
+            changes.extend(voters.map(|voters| (id.offset - 1, VoterChange::Voters(voters))));
+        }
+        let known = self.snapshots.keys().next_back().map_or(Offset(-1), |id| id.offset - 1);
+        for stored in &self.batches {
+            log.append(stored.batch.epoch, stored.batch.end);
+            log.has_records |= !stored.batch.is_control;
+            changes.extend(stored.batch.changes.iter().filter(|(offset, _)| *offset > known).cloned());
+        }
+        log.durable_end = log.end;
+        self.durable_end = log.end;
+        Start { election: self.election.clone(), log, changes }
+    }
+
+    fn last_epoch(&self) -> LeaderEpoch {
+        let of_start = || self.snapshots.keys().find(|id| id.offset == self.start).map(|id| id.epoch);
+        self.batches.last().map(|stored| stored.batch.epoch).or_else(of_start).unwrap_or(LeaderEpoch(0))
+    }
+}

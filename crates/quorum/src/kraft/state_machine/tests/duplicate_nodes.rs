@@ -1,0 +1,115 @@
+//! Two processes that act as one node: its directory was copied, or somebody has given the id twice.
+use client::Address;
+use record::BrokerId;
+
+use super::Bug;
+use super::disk::Disk;
+use super::simulation::World;
+use crate::kraft::state_machine::Surprise;
+
+/// Three voters with a leader, the leader first.
+pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
+    let mut world = World::new(seed);
+    world.bug = bug;
+    let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
+    world.found(&all);
+    all.iter().for_each(|node| world.start(*node));
+    world.run_ms(1_000);
+    let leader = world.leader().expect("nothing is in the way");
+    let others: Vec<usize> = all.into_iter().filter(|node| *node != leader).collect();
+    (world, [leader, others[0], others[1]])
+}
+
+/// If the copy counted, it would be a majority with the leader, and their commits would be lost with them: the ledger
+/// would find two histories. Returns the world and the node that was copied.
+pub fn a_copy_joins_the_leader(seed: u64, bug: Option<Bug>) -> (World, usize) {
+    let (mut world, [leader, copied, third]) = three(seed, bug);
+    let copy = world.copy(copied);
+    world.start(copy);
+    world.run_ms(500);
+    world.parted = vec![(leader, copied), (leader, third)];
+    for _ in 0..5 {
+        let _ = world.propose(leader); // It may have resigned by now.
+    }
+    world.run_ms(100);
+    world.crash(leader);
+    world.crash(copy);
+    world.parted.clear();
+    world.run_ms(2_000);
+    let successor = world.leader().expect("two of three are there");
+    assert!(world.propose(successor));
+    world.run_ms(200);
+    (world, copied)
+}
+
+#[test]
+fn a_copied_directory_does_not_count_as_the_voter() {
+    for seed in 0..50 {
+        let (world, copied) = a_copy_joins_the_leader(seed, None);
+        let (key, at) = (world.nodes[copied].key(), world.nodes[copied].address.clone());
+        let displaced = Surprise::Displaced { by: key, at, has_our_directory: true };
+        assert_eq!(world.surprises, [(key.id, displaced)], "seed {seed}");
+    }
+}
+
+/// The copy has told the others its own address. There the original finds it.
+#[test]
+fn the_original_does_not_come_back_beside_its_copy() {
+    for seed in 0..50 {
+        let (mut world, [leader, copied, _]) = three(seed, None);
+        world.crash(copied);
+        let copy = world.copy(copied);
+        world.start(copy);
+        world.run_ms(1_500);
+        assert_eq!(world.surprises, [], "a directory may move to another machine");
+        world.start(copied);
+        world.run_ms(1_500);
+        let (key, at) = (world.nodes[copy].key(), world.nodes[copy].address.clone());
+        let displaced = Surprise::Displaced { by: key, at: at.clone(), has_our_directory: true };
+        assert_eq!(world.surprises, [(key.id, displaced)], "seed {seed}");
+        let voters = world.nodes[leader].machine.as_ref().expect("it runs").voters().clone();
+        let known = voters.endpoints(key.id);
+        assert_eq!(known.iter().map(|(_, address)| address).collect::<Vec<_>>(), [&at], "the copy is the voter now");
+    }
+}
+
+/// The second one has a disk of its own, and another address.
+#[test]
+fn an_id_that_is_given_twice_is_refused_to_the_second_node() {
+    let (mut world, [_, taken, _]) = three(7, None);
+    let second = world.copy(taken);
+    world.nodes[second].disk = Disk::new(&mut world.chance);
+    // With a configured cluster id the second node tries to become a voter. Otherwise it would only watch.
+    world.given = Some("x".into());
+    world.start(second);
+    world.run_ms(2_000);
+    let (id, at): (BrokerId, _) = (world.nodes[taken].id, world.nodes[taken].address.clone());
+    let displaced = Surprise::Displaced { by: world.nodes[taken].key(), at, has_our_directory: false };
+    assert_eq!(world.surprises.last(), Some(&(id, displaced)));
+    let machine = world.nodes[taken].machine.as_ref().expect("it runs");
+    assert!(machine.is_voter(), "it keeps its place");
+}
+
+/// A node has moved, and another cluster, which has a node of the same id, has got its old address.
+#[test]
+fn a_node_of_another_cluster_at_the_old_address_is_no_obstacle() {
+    let (mut world, [leader, moved, _]) = three(8, None);
+    world.crash(moved);
+    let new = Address::new("new", 1);
+    let old = std::mem::replace(&mut world.nodes[moved].address, new.clone());
+    let id = world.nodes[moved].id;
+    // The stranger misses its only companion, so it writes nothing of its own.
+    let strangers = [world.add_node(id.0), world.add_node(9)];
+    world.found(&strangers);
+    let stranger = strangers[0];
+    assert_eq!(world.nodes[stranger].address, old);
+    world.nodes[stranger].disk.election.cluster_id = Some("y".into());
+    world.given = Some("y".into());
+    world.start(stranger);
+    world.given = None;
+    world.start(moved);
+    world.run_ms(2_000);
+    assert!(world.surprises.iter().all(|(_, surprise)| !matches!(surprise, Surprise::Displaced { .. })));
+    let voters = world.nodes[leader].machine.as_ref().expect("it runs").voters().clone();
+    assert_eq!(voters.endpoints(id).iter().map(|(_, address)| address).collect::<Vec<_>>(), [&new]);
+}

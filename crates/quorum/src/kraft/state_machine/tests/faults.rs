@@ -1,0 +1,125 @@
+//! Faults by chance, for as long as a scenario wants.
+use std::time::Duration;
+
+use env::sim::Chance;
+use record::LeaderEpoch;
+
+use super::disk::Disk;
+use super::simulation::{MS, STORM, World, cluster};
+use crate::kraft::message::{QuorumRequest, RequestBody};
+use crate::kraft::replica::ReplicaKey;
+use crate::kraft::state_machine::Machine;
+
+/// How likely each fault is in one turn of 5 ms.
+#[derive(Clone, Copy, Debug)]
+pub struct Faults {
+    pub crash: f64,
+    pub part: f64,
+    pub heal: f64,
+    pub snapshot: f64,
+    pub write: f64,
+    /// A disk has lost its end, and its node notices that.
+    pub damage: f64,
+    /// A disk is replaced by an empty one.
+    pub wipe: f64,
+    /// A voter is taken out of the set, and added again later.
+    pub remove: f64,
+}
+
+pub const ROUGH: Faults =
+    Faults { crash: 0.02, part: 0.03, heal: 0.03, snapshot: 0.05, write: 0.5, damage: 0.0, wipe: 0.0, remove: 0.0 };
+
+impl World {
+    /// Runs the cluster for `span` with random faults.
+    pub fn suffer(&mut self, faults: Faults, span: Duration) {
+        self.weather = STORM;
+        let end = self.now + span.as_nanos() as u64;
+        while self.now < end {
+            self.run_until(self.now + 5 * MS);
+            let node = self.chance.index(self.nodes.len());
+            let other = self.chance.index(self.nodes.len());
+            if self.chance.happens(faults.crash) {
+                self.crash(node);
+            }
+            if self.nodes[node].machine.is_none() && self.chance.happens(0.2) {
+                self.start(node);
+            }
+            if self.chance.happens(faults.damage) && self.has_all_disks() {
+                self.lose(node, Disk::damage);
+            }
+            if self.chance.happens(faults.wipe) && (self.has_all_disks() || self.is_founding(node)) {
+                self.lose(node, |disk, chance| *disk = Disk::new(chance));
+            }
+            // While a disk is missing, too few voters may be left.
+            if self.chance.happens(faults.remove) && (faults.wipe == 0.0 || self.has_all_disks()) {
+                self.remove_voter(node, other);
+            }
+            if faults.remove > 0.0 && self.nodes[node].disk.election.was_voter {
+                self.add_voter(node, other);
+            }
+            if node != other && self.chance.happens(faults.part) {
+                self.parted.push((node, other));
+            }
+            if self.chance.happens(faults.heal) {
+                self.parted.clear();
+            }
+            if self.chance.happens(faults.snapshot) {
+                self.snapshot(other);
+            }
+            if self.chance.happens(faults.write) && self.propose(other) && self.chance.happens(faults.crash) {
+                // The new batch is on its way, and no node has synced it.
+                self.run_for(Duration::from_millis(2));
+                self.crash(other);
+                self.run_for(Duration::from_millis(5));
+                self.start(other);
+            }
+        }
+    }
+
+    /// Whether another disk may fail: what was lost before is there again, and all nodes are voters. Never more than a
+    /// minority of the disks may have lost something.
+    fn has_all_disks(&self) -> bool {
+        let Some(leader) = self.leader().and_then(|leader| self.nodes[leader].machine.as_ref()) else { return false };
+        let is_whole =
+            |node: &super::node::Node| !node.disk.election.is_suspect && leader.voters().contains(node.key());
+        let is_agreed = leader.voters().len() == self.nodes.len() && leader.committed() == leader.log().end;
+        self.nodes.len() > 2 && is_agreed && self.nodes.iter().all(is_whole)
+    }
+
+    /// Whether the node may lose its disk although no leader is settled: nothing is committed, and the founders can
+    /// begin again. The second of two founders may already need a disk that holds the first batch.
+    fn is_founding(&self, node: usize) -> bool {
+        let is_expendable = self.nodes.len() > 2 || self.nodes[node].disk.end().0 == 0;
+        !self.founders.is_empty() && self.ledger.end().0 == 0 && is_expendable
+    }
+
+    fn lose(&mut self, node: usize, how: fn(&mut Disk, &mut Chance)) {
+        self.has_lost = true;
+        self.crash(node);
+        if self.ledger.end().0 == 0 {
+            self.ledger.forget_leader(self.nodes[node].id);
+        }
+        how(&mut self.nodes[node].disk, &mut self.chance);
+        self.nodes[node].epoch = LeaderEpoch(0);
+        self.start(node);
+    }
+
+    pub fn remove_voter(&mut self, node: usize, asked: usize) {
+        let machine: Option<&Machine> = self.nodes[asked].machine.as_ref();
+        let Some(voter) = machine.and_then(|machine| machine.voters().get(self.nodes[node].id)).map(|voter| voter.key)
+        else {
+            return;
+        };
+        self.change_voters(asked, RequestBody::RemoveVoter { voter });
+    }
+
+    pub fn add_voter(&mut self, node: usize, asked: usize) {
+        self.change_voters(asked, RequestBody::AddVoter { voter: self.voter(node), waits_for_commit: false });
+    }
+
+    fn change_voters(&mut self, asked: usize, ask: RequestBody) {
+        let request =
+            QuorumRequest { from: ReplicaKey::default(), cluster_id: Some(cluster()), epoch: LeaderEpoch(0), ask };
+        self.ask(asked, request);
+    }
+}

@@ -1,0 +1,150 @@
+//! A voter comes back with an older copy of its disk. The ledger fails a test in which committed records are replaced.
+use record::BrokerId;
+
+use super::Bug;
+use super::duplicate_nodes::three;
+use super::scenarios::seeds;
+use super::simulation::World;
+use crate::kraft::Timing;
+use crate::kraft::state_machine::Surprise;
+use crate::kraft::state_machine::no_leader_reason::Notice;
+
+/// `start_wait` of the world's timing.
+const WAIT_MS: u64 = 1_000;
+
+/// The node that is restored.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Restored {
+    Follower,
+    Leader,
+}
+
+/// Two voters commit records that the third lacks, and both go down. One returns with a copy from before those records,
+/// beside the third, which has kept running or restarts. Returns the only node that has the records, and the restored one.
+fn roll_back(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) -> (World, usize, usize) {
+    let (mut world, [leader, follower, lagging]) = three(seed, bug);
+    let (restored, complete) = if restored == Restored::Leader { (leader, follower) } else { (follower, leader) };
+    let copy = world.nodes[restored].disk.clone();
+    world.parted = vec![(lagging, leader), (lagging, follower)];
+    world.run_ms(10);
+    let before = world.ledger.end();
+    (0..5).for_each(|_| assert!(world.propose(leader)));
+    world.run_ms(150);
+    assert!(world.ledger.end() > before);
+    [leader, follower].into_iter().for_each(|node| world.crash(node));
+    world.run_ms(400);
+    world.parted.clear();
+    if restarts {
+        world.crash(lagging);
+        world.start(lagging);
+    }
+    let node = &mut world.nodes[restored];
+    (node.epoch, node.disk) = (copy.election.epoch, copy);
+    node.checked = node.disk.start;
+    world.has_lost = true;
+    world.start(restored);
+    (world, complete, restored)
+}
+
+pub fn the_complete_voter_returns_in_time(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) {
+    let (mut world, complete, _) = roll_back(seed, restored, restarts, bug);
+    world.run_ms(WAIT_MS * 8 / 10);
+    world.start(complete);
+    world.assert_settles();
+    assert_eq!(world.surprises, [], "seed {seed}");
+}
+
+#[test]
+fn a_restored_voter_elects_nobody_who_lacks_committed_records() {
+    for seed in seeds(50) {
+        for restored in [Restored::Follower, Restored::Leader] {
+            for restarts in [false, true] {
+                the_complete_voter_returns_in_time(seed, restored, restarts, None);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_wait_names_the_absent_voter_and_ends_in_an_epoch_that_no_lost_leader_had() {
+    for seed in seeds(50) {
+        let (mut world, complete, restored) = roll_back(seed, Restored::Follower, seed % 2 == 0, None);
+        world.run_ms(WAIT_MS / 2);
+        let notice = world.machine(restored).notice(world.now());
+        let (voters, wait) = (vec![world.nodes[complete].id], world.timing.start_wait());
+        assert_eq!((world.leader(), notice), (None, Some(Notice::AwaitsVoters { voters, wait })));
+        // The records are lost now, which the ledger would report.
+        world.ledger = Default::default();
+        world.nodes.iter_mut().for_each(|node| node.checked = node.disk.start);
+        world.run_ms(WAIT_MS * 3 / 2);
+        let leader = world.leader().expect("the wait is over");
+        assert!(world.machine(leader).epoch().0 > world.nodes[complete].disk.election.epoch.0 + 50);
+        world.nodes[complete].checked = world.nodes[complete].disk.start;
+        world.assert_settles();
+        assert!(matches!(world.surprises[..], [(_, Surprise::TruncatedAfterAbsence { .. })]), "{:?}", world.surprises);
+    }
+}
+
+/// Of five voters one is gone for good. Three that lack the records are a majority, but a fourth has them.
+#[test]
+fn after_the_wait_the_best_log_that_is_there_wins() {
+    for seed in seeds(50) {
+        let mut world = World::new(seed);
+        let all: Vec<usize> = (1..=5).map(|id| world.add_node(id)).collect();
+        world.found(&all);
+        all.iter().for_each(|node| world.start(*node));
+        world.run_ms(1_500);
+        let leader = world.leader().expect("nothing is in the way");
+        let others: Vec<usize> = all.iter().copied().filter(|node| *node != leader).collect();
+        let copy = world.nodes[others[2]].disk.clone();
+        others[..2].iter().for_each(|node| world.crash(*node));
+        let before = world.ledger.end();
+        assert!(world.propose(leader));
+        world.run_ms(150);
+        assert!(world.ledger.end() > before);
+        all.iter().for_each(|node| world.crash(*node));
+        (world.nodes[others[2]].disk, world.has_lost) = (copy, true);
+        others.iter().for_each(|node| world.start(*node));
+        world.run_ms(2 * WAIT_MS);
+        assert!(world.leader().is_some());
+        world.assert_settles();
+    }
+}
+
+/// Without the comparison of logs such a restart takes an election timeout, which is a second or more.
+#[test]
+fn voters_that_restart_together_elect_at_once() {
+    for seed in seeds(100) {
+        let (mut world, all) = three(seed, None);
+        all.iter().for_each(|node| world.crash(*node));
+        world.timing = Timing::default();
+        all.iter().for_each(|node| world.start(*node));
+        world.run_ms(900);
+        assert!(world.leader().is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_restarted_voter_that_has_caught_up_does_not_delay_a_failover() {
+    for seed in seeds(100) {
+        let (mut world, [leader, follower, _]) = three(seed, None);
+        world.crash(follower);
+        world.start(follower);
+        world.run_ms(150);
+        world.crash(leader);
+        world.run_ms(WAIT_MS * 9 / 10);
+        assert!(world.leader().is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_survivor_names_the_voters_that_its_majority_lacks() {
+    let (mut world, [survivor, dead, wiped]) = three(1, None);
+    world.crash(dead);
+    world.wipe(wiped);
+    world.start(wiped);
+    world.run_ms(3_000);
+    let (silent, without_log) = (vec![world.nodes[dead].id], vec![world.nodes[wiped].id]);
+    let voters = [1, 2, 3].map(BrokerId).to_vec();
+    assert_eq!(world.machine(survivor).notice(world.now()), Some(Notice::NoMajority { voters, silent, without_log }));
+}

@@ -1,0 +1,308 @@
+//! The changes from one state to the next (`QuorumState`). Epoch, leader and vote change only in here, and each change
+//! is saved.
+use env::Instant;
+use protocol::ErrorCode;
+use record::{BrokerId, LeaderEpoch, Offset};
+
+use super::epoch_election::Tally;
+use super::leader_state::Leading;
+use super::planted_bugs::Bug;
+use super::startup_log_check::StartCheck;
+use super::{Append, ControlRecord, Effect, Election, EpochState, Following, Machine, Surprise};
+use crate::kraft::message::{AnswerBody, Leader, QuorumAnswer};
+use crate::kraft::replica::Endpoints;
+use crate::kraft::voters::{BEFORE_THE_LOG, VoterChange};
+
+impl Machine {
+    /// Goes on from the saved state, except that a leader resigns: records that it had not synced may be lost, and
+    /// their offsets must not come back in the same epoch.
+    pub(super) fn begin(&mut self, leader: Option<BrokerId>, now: Instant) {
+        self.begin_cluster(now);
+        let has_peers = self.config.may_become_voter && !self.is_blank() && !self.targets().is_empty();
+        if has_peers && !self.has(Bug::VoteAtOnceAfterStart) {
+            self.start_check = Some(StartCheck::new(self.epoch.max(self.log.last_epoch())));
+        }
+        let until = self.election_timeout(now);
+        if self.epoch < self.log.last_epoch() {
+            // The vote files are older than the log.
+            (self.epoch, self.voted) = (self.log.last_epoch(), None);
+            self.state = EpochState::Unattached { until };
+        } else if leader.is_some_and(|leader| self.is_own(leader)) {
+            match self.has(Bug::LeadOnAfterRestart) {
+                true => self.become_leader(Vec::new(), now),
+                false => self.resign_now(Vec::new(), now),
+            }
+        } else if self.voted == Some(self.config.own.key) && leader.is_none() && self.may_campaign() {
+            let tally = self.tally();
+            self.state = EpochState::Candidate { tally, until };
+        } else if let Some(id) = leader {
+            let endpoints = self.voters.latest().endpoints(id);
+            self.leader = Some(Leader { id, endpoints: endpoints.clone() });
+            self.state = match endpoints.is_empty() {
+                true => EpochState::Unattached { until },
+                false => EpochState::Follower(self.following(now)),
+            };
+        } else {
+            self.state = EpochState::Unattached { until };
+        }
+        self.save();
+        // The only voter needs nobody else's vote.
+        if self.voters.latest().is_only(self.config.own.key) && self.may_campaign() {
+            match self.state {
+                EpochState::Candidate { .. } => self.maybe_win(now),
+                _ => self.become_prospective(now),
+            }
+        }
+        self.turn(now);
+    }
+
+    /// Whether this replica may vote and ask for votes.
+    pub(super) fn may_campaign(&self) -> bool {
+        let is_needed = self.voters.may_lead(self.config.own.key, self.committed);
+        let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
+        is_needed && is_trusted && !self.is_stopping && !self.holds_back(self.log.last())
+    }
+
+    pub(super) fn election_timeout(&mut self, now: Instant) -> Instant {
+        let timeout = self.config.timing.election_timeout;
+        now + timeout + std::time::Duration::from_nanos(self.draw(timeout.as_nanos() as u64 + 1))
+    }
+
+    /// Has epoch, leader and vote saved, if they have changed. If no other effect follows the last save, the new one
+    /// replaces it.
+    pub(super) fn save(&mut self) {
+        let election = Election {
+            epoch: self.epoch,
+            leader: self.leader.as_ref().map(|leader| leader.id),
+            voted: self.voted,
+            is_suspect: self.is_suspect,
+            ..self.saved.clone()
+        };
+        if election != self.saved {
+            assert!(election.epoch >= self.saved.epoch, "an epoch never falls");
+            let is_kept = keeps(&self.saved.voted, &election.voted) && keeps(&self.saved.leader, &election.leader);
+            assert!(is_kept || election.epoch > self.saved.epoch, "an epoch has one vote and one leader");
+            self.saved = election;
+            self.give_out_saved();
+        }
+    }
+
+    pub(super) fn give_out_saved(&mut self) {
+        let is_inward = |effect: &&mut Effect| matches!(effect, Effect::Save(_) | Effect::RoleChanged);
+        let newest =
+            self.effects.iter_mut().rev().take_while(is_inward).find(|effect| matches!(effect, Effect::Save(_)));
+        if let Some(before) = newest {
+            *before = Effect::Save(self.saved.clone());
+        } else if !self.has(Bug::ForgetVote) {
+            self.effects.push(Effect::Save(self.saved.clone()));
+        }
+    }
+
+    /// Leaves the present state, and answers those who wait for something that only this state could give.
+    fn enter(&mut self, state: EpochState, epoch: LeaderEpoch, leader: Option<Leader>) {
+        let leads = matches!(state, EpochState::Leader(_));
+        let before = std::mem::replace(&mut self.state, state);
+        let is_other = epoch != self.epoch || self.leader != leader;
+        if epoch > self.epoch {
+            self.voted = None;
+        }
+        (self.epoch, self.leader) = (epoch, leader);
+        self.save();
+        self.peers.forget_requests();
+        if is_other || leads || matches!(before, EpochState::Leader(_)) {
+            self.effects.push(Effect::RoleChanged);
+        }
+        match before {
+            EpochState::Leader(leading) => {
+                for parked in leading.parked {
+                    let answer = self.tell(parked.from, ErrorCode::NotLeaderOrFollower, AnswerBody::Nothing);
+                    self.answer(parked.token, answer);
+                }
+                if let Some(token) = leading.change.and_then(|change| change.token) {
+                    let error = ErrorCode::NotLeaderOrFollower;
+                    self.answer(token, QuorumAnswer::VoterChanged { error, message: None });
+                }
+            }
+            EpochState::Follower(Following { download: Some(download), .. }) => {
+                self.effects.push(Effect::DropDownload { snapshot: download.id });
+            }
+            _ => {}
+        }
+    }
+
+    /// `leader` may be known without an address. Then this replica votes for nobody in this epoch.
+    pub(super) fn become_unattached(&mut self, epoch: LeaderEpoch, leader: Option<Leader>, now: Instant) {
+        // The time that remains is kept. Otherwise a candidate with a log that nobody wants could hold back all others
+        // for ever.
+        let remaining = match &self.state {
+            EpochState::Candidate { until, .. }
+            | EpochState::Unattached { until }
+            | EpochState::Resigned { until, .. } => Some(*until),
+            EpochState::Prospective { tally, until } if !tally.is_lost() => Some(*until),
+            _ => None,
+        };
+        let until = remaining.unwrap_or_else(|| self.election_timeout(now));
+        self.enter(EpochState::Unattached { until }, epoch, leader);
+    }
+
+    pub(super) fn become_follower(&mut self, epoch: LeaderEpoch, leader: Leader, now: Instant) {
+        assert!(!self.is_own(leader.id) && !leader.endpoints.is_empty(), "a follower has a way to another replica");
+        let following = self.following(now);
+        self.enter(EpochState::Follower(following), epoch, Some(leader));
+    }
+
+    fn following(&self, now: Instant) -> Following {
+        Following {
+            until: now + self.config.timing.fetch_timeout,
+            has_fetched: false,
+            update_at: now + self.config.timing.fetch_timeout,
+            has_updated: false,
+            download: None,
+            leader_committed: None,
+        }
+    }
+
+    fn tally(&self) -> Tally {
+        Tally::new(self.voters.latest(), self.config.own.key.id, self.needs_all_votes())
+    }
+
+    /// Asks for pre-votes. Epoch, vote and leader stay as they are.
+    pub(super) fn become_prospective(&mut self, now: Instant) {
+        let until = self.election_timeout(now);
+        let tally = self.tally();
+        let (epoch, leader) = (self.epoch, self.leader.clone());
+        self.enter(EpochState::Prospective { tally, until }, epoch, leader);
+        self.maybe_win(now);
+    }
+
+    pub(super) fn become_candidate(&mut self, now: Instant) {
+        let Some(epoch) = self.epoch.0.checked_add(1) else { return };
+        let until = self.election_timeout(now);
+        let tally = self.tally();
+        // Epoch and vote are saved together: the vote belongs to the new epoch.
+        self.peers.forget_requests();
+        self.state = EpochState::Candidate { tally, until };
+        (self.epoch, self.leader, self.voted) = (LeaderEpoch(epoch), None, Some(self.config.own.key));
+        self.save();
+        self.effects.push(Effect::RoleChanged);
+        self.maybe_win(now);
+    }
+
+    /// With enough votes a prospective candidate becomes one, and a candidate leads.
+    pub(super) fn maybe_win(&mut self, now: Instant) {
+        match &self.state {
+            EpochState::Prospective { tally, .. } if tally.is_won() => self.become_candidate(now),
+            EpochState::Candidate { tally, .. } if tally.is_won() => {
+                let granting = tally.granting().collect();
+                self.become_leader(granting, now);
+            }
+            _ => {}
+        }
+    }
+
+    fn become_leader(&mut self, granting: Vec<BrokerId>, now: Instant) {
+        let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
+        assert!(is_trusted, "nobody leads who may have lost committed records");
+        self.start_check = None;
+        let own = self.config.own.clone();
+        let start = self.log.end;
+        let voters = self.voters.latest().clone();
+        let mut leading = Leading::new(own.key, &voters, start, &self.config.timing, now);
+        leading.reported = (self.kraft_version() == 0).then(|| voters.updated_by_id(own.clone())).flatten();
+        let leader = Leader { id: own.key.id, endpoints: own.endpoints.clone() };
+        self.voted = None;
+        let epoch = self.epoch;
+        self.enter(EpochState::Leader(Box::new(leading)), epoch, Some(leader));
+        let ids = voters.iter().map(|voter| voter.key.id).collect();
+        let mut records = vec![ControlRecord::LeaderChange { leader: own.key.id, voters: ids, granting }];
+        let is_unwritten = self.voters.latest_offset() == Some(BEFORE_THE_LOG);
+        if self.kraft_version() > 0
+            && (is_unwritten || voters.is_outdated(&own))
+            && let Some(updated) = voters.updated(own)
+        {
+            records.push(ControlRecord::Voters(VoterChange::KRaftVersion(self.kraft_version())));
+            records.push(ControlRecord::Voters(VoterChange::Voters(updated)));
+        }
+        self.append_control(records, now);
+    }
+
+    /// Appends one batch of the quorum's own records, as the leader.
+    pub(super) fn append_control(&mut self, records: Vec<ControlRecord>, now: Instant) -> Offset {
+        let (base, epoch) = (self.log.end, self.epoch);
+        for (index, record) in records.iter().enumerate() {
+            if let ControlRecord::Voters(change) = record {
+                self.voters.note(base + index as i64, change);
+            }
+        }
+        self.log.append(epoch, base + records.len() as i64);
+        self.effects.push(Effect::Append(Append::Control { base, epoch, records }));
+        let voters = self.voters.latest().clone();
+        if let EpochState::Leader(leading) = &mut self.state {
+            leading.set_voters(&voters);
+        }
+        self.log_grew(now);
+        self.log.end - 1
+    }
+
+    /// Ends the leadership, and tells the others so in the same epoch.
+    pub(super) fn resign_now(&mut self, successors: Vec<crate::kraft::ReplicaKey>, now: Instant) {
+        let until = self.election_timeout(now);
+        let own = &self.config.own;
+        let leader = Leader { id: own.key.id, endpoints: own.endpoints.clone() };
+        let epoch = self.epoch;
+        self.enter(EpochState::Resigned { until, told: Vec::new(), successors }, epoch, Some(leader));
+    }
+
+    /// Takes note of an epoch that somebody names, and perhaps of its leader (`KafkaRaftClient.maybeTransition`). False
+    /// if that cannot be true.
+    pub(super) fn hear_of(&mut self, epoch: LeaderEpoch, leader: Option<Leader>, now: Instant) -> bool {
+        if epoch < self.epoch {
+            return true;
+        }
+        if let Some(named) = &leader {
+            if self.is_own(named.id) {
+                return self.hear_of_own(epoch, now);
+            }
+            if epoch == self.epoch
+                && let Some(known) = self.leader.as_ref().map(|known| known.id).filter(|known| *known != named.id)
+            {
+                self.surprise(Surprise::TwoLeaders { epoch, known, named: named.id });
+                return false;
+            }
+        }
+        match leader {
+            Some(leader) if leader.endpoints.is_empty() && epoch > self.epoch => {
+                self.become_unattached(epoch, Some(leader), now);
+            }
+            Some(leader) if leader.endpoints.is_empty() => {}
+            Some(leader) => {
+                let known = self.leader.as_ref().map_or(0, |known| known.endpoints.len());
+                if epoch > self.epoch || self.leader.is_none() || leader.endpoints.len() > known {
+                    self.become_follower(epoch, leader, now);
+                }
+            }
+            None if epoch > self.epoch => self.become_unattached(epoch, None, now),
+            None => {}
+        }
+        true
+    }
+
+    /// Somebody says that this replica leads `epoch`. If it does not know of that, its vote files were lost, and nobody
+    /// may lead that epoch again.
+    fn hear_of_own(&mut self, epoch: LeaderEpoch, now: Instant) -> bool {
+        let knows = epoch == self.epoch && self.leader.as_ref().is_some_and(|leader| self.is_own(leader.id));
+        if !knows {
+            self.surprise(Surprise::NotLeading { epoch });
+            if epoch > self.epoch {
+                let leader = Leader { id: self.config.own.key.id, endpoints: Endpoints::default() };
+                self.become_unattached(epoch, Some(leader), now);
+            }
+        }
+        knows
+    }
+}
+
+/// Whether a value that was known is not replaced by another one. It may be forgotten.
+fn keeps<T: PartialEq>(known: &Option<T>, new: &Option<T>) -> bool {
+    known.is_none() || new.is_none() || known == new
+}

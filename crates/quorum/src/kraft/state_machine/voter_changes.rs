@@ -1,0 +1,323 @@
+//! Changes of the voter set, one voter at a time (KIP-853). A leader begins a change only after it has committed a
+//! record of its own epoch and the change before. Otherwise two voter sets could be in use, each with a majority that
+//! does not need the other.
+use std::ops::RangeInclusive;
+
+use client::Address;
+use env::Instant;
+use protocol::ErrorCode;
+use record::{LeaderEpoch, Offset};
+
+use super::planted_bugs::Bug;
+use super::request_tracker::{Peer, RequestKind};
+use super::responses::Then;
+use super::{ControlRecord, Effect, EpochState, Machine, Token};
+use crate::kraft::message::{AnswerBody, QuorumAnswer, RequestBody};
+use crate::kraft::replica::{InKafkaWords, ReplicaKey};
+use crate::kraft::voters::{Voter, VoterChange, VoterSet};
+
+/// A change that is under way.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// The request that waits for the change. `None` once it is answered, which may be before the commit.
+    pub token: Option<Token>,
+    pub until: Instant,
+    stage: Stage,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    /// The new voter is asked which levels of `kraft.version` it knows.
+    Asking { voter: Voter, waits_for_commit: bool },
+    /// The record with the new set is appended at this offset.
+    Appended { at: Offset },
+}
+
+/// Error and text. The text is Kafka's where Kafka has one (`AddVoterHandler`, `RemoveVoterHandler`).
+type Refusal = (ErrorCode, String);
+
+fn not_yet(reason: impl Into<String>) -> Refusal {
+    (ErrorCode::RequestTimedOut, reason.into())
+}
+
+fn listed(voters: &VoterSet) -> String {
+    let names: Vec<String> = voters.iter().map(|voter| InKafkaWords(voter.key).to_string()).collect();
+    format!("[{}]", names.join(", "))
+}
+
+impl Machine {
+    /// The voter set that a change begins with, or why no change may begin.
+    fn changeable_voters(&self, doing: &str) -> Result<VoterSet, Refusal> {
+        let EpochState::Leader(leading) = &self.state else { unreachable!("checked before") };
+        if self.has(Bug::TwoChangesAtOnce) {
+            return Ok(self.voters.latest().clone());
+        }
+        if leading.change.is_some() {
+            return Err(not_yet("Request timed out waiting for leader to handle previous voter change request"));
+        }
+        let Some(high_watermark) = leading.high_watermark else {
+            return Err(not_yet(
+                "Request timed out waiting for leader to establish HWM and fence previous voter changes",
+            ));
+        };
+        let version = self.kraft_version();
+        if version < 1 {
+            let message =
+                format!("Cluster doesn't support {doing} voter because the kraft.version feature is {version}");
+            return Err((ErrorCode::UnsupportedVersion, message));
+        }
+        match self.voters.latest_offset() {
+            Some(offset) if offset < high_watermark => Ok(self.voters.latest().clone()),
+            _ => Err(not_yet("Request timed out waiting for voters to commit the latest voter change")),
+        }
+    }
+
+    fn change_refused(&mut self, token: Token, (error, message): Refusal) {
+        self.answer(token, QuorumAnswer::VoterChanged { error, message: Some(message) });
+    }
+
+    /// Whether this replica leads and the request names a voter. If not, the request is answered here.
+    fn may_change(&mut self, token: Token, request: &str, voter: ReplicaKey) -> bool {
+        let error = self.check_leads(self.epoch);
+        if error != ErrorCode::None {
+            self.answer(token, QuorumAnswer::VoterChanged { error, message: None });
+            return false;
+        }
+        if voter.id.is_none() || voter.directory_id.is_zero() {
+            let message = format!("{request} voter request didn't include a valid voter");
+            self.change_refused(token, (ErrorCode::InvalidRequest, message));
+            return false;
+        }
+        true
+    }
+
+    pub(super) fn add_voter(&mut self, token: Token, voter: Voter, waits_for_commit: bool, now: Instant) {
+        if !self.may_change(token, "Add", voter.key) {
+            return;
+        }
+        let Some(address) = voter.endpoints.of(&self.config.listener).cloned() else {
+            let address = |(name, address): (&String, &Address)| {
+                format!("ListenerName({name})={}/<unresolved>:{}", address.host, address.port)
+            };
+            let addresses: Vec<String> = voter.endpoints.iter().map(address).collect();
+            let message = format!(
+                "Add voter request didn't include the endpoint (Endpoints(endpoints={{{}}})) for the default listener \
+                 ListenerName({})",
+                addresses.join(", "),
+                self.config.listener
+            );
+            return self.change_refused(token, (ErrorCode::InvalidRequest, message));
+        };
+        let voters = match self.changeable_voters("adding") {
+            Ok(voters) => voters,
+            Err(refusal) => return self.change_refused(token, refusal),
+        };
+        if voters.get(voter.key.id).is_some() {
+            let message = format!(
+                "The voter id for {} is already part of the set of voters {}.",
+                InKafkaWords(voter.key),
+                listed(&voters)
+            );
+            return self.change_refused(token, (ErrorCode::DuplicateVoter, message));
+        }
+        let peer = Peer::Replica(voter.key.id);
+        if !self.peers.may_ask(peer, now) {
+            return self.change_refused(
+                token,
+                not_yet(format!("New voter {} is not ready to receive requests", InKafkaWords(voter.key))),
+            );
+        }
+        self.send(peer, address, RequestKind::ApiVersions, now, RequestBody::ApiVersions);
+        let until = now + self.config.timing.request_timeout;
+        let stage = Stage::Asking { voter, waits_for_commit };
+        if let EpochState::Leader(leading) = &mut self.state {
+            leading.change = Some(Change { token: Some(token), until, stage });
+        }
+    }
+
+    /// Takes the levels of `kraft.version` that the new voter supports. It must support the one in use, and hold nearly
+    /// all of the log: otherwise every commit would wait for it.
+    pub(super) fn newcomer_versions(
+        &mut self,
+        versions: Result<Option<RangeInclusive<i16>>, ()>,
+        now: Instant,
+    ) -> Then {
+        let version = self.kraft_version();
+        let EpochState::Leader(leading) = &mut self.state else { return Then::Go };
+        let Some(Change { token, until, stage: Stage::Asking { voter, waits_for_commit } }) = leading.change.take()
+        else {
+            return Then::Go;
+        };
+        let is_caught_up = leading.is_caught_up(voter.key, now);
+        let refusal = match &versions {
+            Err(()) => Some(not_yet(
+                "Aborted add voter operation for since API_VERSIONS returned an error BROKER_NOT_AVAILABLE",
+            )),
+            Ok(known) if !known.as_ref().is_some_and(|known| known.contains(&version)) => {
+                let message = format!("{} does not support kraft.version {version}", voter.key);
+                Some((ErrorCode::InvalidRequest, message))
+            }
+            Ok(_) if !is_caught_up => Some(not_yet(format!(
+                "Aborted add voter operation for {} since it is lagging behind",
+                InKafkaWords(voter.key)
+            ))),
+            Ok(_) => None,
+        };
+        let then = if versions.is_err() { Then::BackOff } else { Then::Go };
+        if let Some(refusal) = refusal {
+            if let Some(token) = token {
+                self.change_refused(token, refusal);
+            }
+            return then;
+        }
+        let kraft_versions = versions.ok().flatten().expect("just seen");
+        let voters = self.voters.latest().with(Voter { kraft_versions, ..voter }).expect("no voter changed meanwhile");
+        let token = match (token, waits_for_commit) {
+            (Some(token), false) => {
+                self.answer(token, QuorumAnswer::VoterChanged { error: ErrorCode::None, message: None });
+                None
+            }
+            (token, _) => token,
+        };
+        self.append_voters(voters, token, until, now);
+        then
+    }
+
+    fn append_voters(&mut self, voters: VoterSet, token: Option<Token>, until: Instant, now: Instant) {
+        // Set before the append, which commits at once if the set has one voter.
+        let at = self.log.end;
+        if let EpochState::Leader(leading) = &mut self.state {
+            leading.change = Some(Change { token, until, stage: Stage::Appended { at } });
+        }
+        self.append_control(vec![ControlRecord::Voters(VoterChange::Voters(voters))], now);
+    }
+
+    pub(super) fn remove_voter(&mut self, token: Token, voter: ReplicaKey, now: Instant) {
+        if !self.may_change(token, "Remove", voter) {
+            return;
+        }
+        let voters = match self.changeable_voters("removing") {
+            Ok(voters) => voters,
+            Err(refusal) => return self.change_refused(token, refusal),
+        };
+        let Some(left) = voters.without(voter) else {
+            let message =
+                format!("Cannot remove voter {} from the set of voters {}", InKafkaWords(voter), listed(&voters));
+            return self.change_refused(token, (ErrorCode::VoterNotFound, message));
+        };
+        if !self.is_majority_there(&left, now) {
+            // The new set counts from its append on: without a majority nothing would be committed again. Kafka does
+            // not check this.
+            return self.change_refused(token, not_yet("Of the voters that would be left too few are there"));
+        }
+        let until = now + self.config.timing.request_timeout;
+        self.append_voters(left, Some(token), until, now);
+    }
+
+    fn is_majority_there(&self, voters: &VoterSet, now: Instant) -> bool {
+        let EpochState::Leader(leading) = &self.state else { unreachable!("checked before") };
+        let within = self.config.timing.fetch_timeout;
+        let is_there = |voter: &&Voter| self.is_own(voter.key.id) || leading.has_fetched(voter.key.id, within, now);
+        voters.iter().filter(is_there).count() > voters.len() / 2
+    }
+
+    /// A voter says where it is reached now, and what it supports.
+    pub(super) fn update_voter(&mut self, token: Token, epoch: LeaderEpoch, voter: Voter, now: Instant) {
+        let error = match self.check_leads(epoch) {
+            ErrorCode::None => self.try_update_voter(&voter, now),
+            error => error,
+        };
+        if error == ErrorCode::None
+            && let EpochState::Leader(leading) = &mut self.state
+        {
+            leading.heard_from(voter.key, now);
+        }
+        let answer = self.tell(voter.key, error, AnswerBody::Nothing);
+        self.answer(token, answer);
+    }
+
+    fn try_update_voter(&mut self, voter: &Voter, now: Instant) -> ErrorCode {
+        let version = self.kraft_version();
+        let (lowest, highest) = (*voter.kraft_versions.start(), *voter.kraft_versions.end());
+        let is_named = !voter.key.id.is_none() && !voter.key.directory_id.is_zero();
+        if !is_named || voter.endpoints.of(&self.config.listener).is_none() || lowest < 0 || highest < lowest {
+            return ErrorCode::InvalidRequest;
+        }
+        let voters = match self.changeable_voters("updating") {
+            Ok(voters) => voters,
+            // With kraft.version 0 the log has no place for this, so the leader only remembers it.
+            Err((ErrorCode::UnsupportedVersion, _)) => return self.note_report(voter),
+            Err((error, _)) => return error,
+        };
+        if !voter.kraft_versions.contains(&version) {
+            return ErrorCode::InvalidRequest;
+        }
+        let Some(voters) = voters.updated(voter.clone()) else { return ErrorCode::VoterNotFound };
+        self.append_control(vec![ControlRecord::Voters(VoterChange::Voters(voters))], now);
+        ErrorCode::None
+    }
+
+    fn note_report(&mut self, voter: &Voter) -> ErrorCode {
+        let EpochState::Leader(leading) = &mut self.state else { unreachable!("checked before") };
+        let updated = leading.reported.as_ref().and_then(|voters| voters.updated_by_id(voter.clone()));
+        match updated {
+            Some(voters) => {
+                leading.reported = Some(voters);
+                ErrorCode::None
+            }
+            None => ErrorCode::VoterNotFound,
+        }
+    }
+
+    /// Ends the change whose record is committed now. A leader that is no voter any more resigns.
+    pub(super) fn change_committed(&mut self, high_watermark: Offset) {
+        let is_voter = self.is_voter();
+        let EpochState::Leader(leading) = &mut self.state else { return };
+        let is_done = |change: &Change| matches!(change.stage, Stage::Appended { at } if at < high_watermark);
+        if let Some(Change { token: Some(token), .. }) = leading.change.take_if(|change| is_done(change)) {
+            let answer = QuorumAnswer::VoterChanged { error: ErrorCode::None, message: None };
+            self.effects.push(Effect::Answer { token, answer });
+        }
+        // A leader that was removed resigns, whether or not somebody waits for the answer.
+        leading.is_resigning |= !is_voter && self.voters.latest_offset().is_some_and(|at| at < high_watermark);
+    }
+
+    pub(super) fn expire_change(&mut self, now: Instant) {
+        let EpochState::Leader(leading) = &mut self.state else { return };
+        if let Some(change) = leading.change.take_if(|change| change.until <= now)
+            && let Some(token) = change.token
+        {
+            self.change_refused(token, not_yet("The change took too long, and may still come about"));
+        }
+    }
+
+    /// Saves whether this directory is, or was until its removal, the voter of its node. The log forgets that with its
+    /// next snapshot.
+    pub(super) fn note_membership(&mut self) {
+        let was_voter = self.voters.was_voter(self.config.own.key, self.committed);
+        if let Some(was_voter) = was_voter.filter(|was_voter| *was_voter != self.saved.was_voter) {
+            self.saved.was_voter = was_voter;
+            self.give_out_saved();
+        }
+    }
+
+    /// The request that a follower must send: to correct its entry in the voter set, or to become a voter.
+    pub(super) fn wanted_change(&self) -> Option<(RequestKind, RequestBody)> {
+        let own = &self.config.own;
+        let voters = self.voters.latest();
+        let has_reported = matches!(&self.state, EpochState::Follower(following) if following.has_updated);
+        if self.is_voter() {
+            let is_wanted = if self.kraft_version() > 0 { voters.is_outdated(own) } else { !has_reported };
+            return is_wanted.then(|| (RequestKind::UpdateVoter, RequestBody::UpdateVoter { voter: own.clone() }));
+        }
+        // A voter that was removed stays removed until an operator adds it again.
+        if self.kraft_version() < 1 || !self.joins() || self.saved.was_voter {
+            return None;
+        }
+        // This node's entry names another directory, whose disk is gone: it is removed first.
+        Some(match voters.get(own.key.id) {
+            Some(old) => (RequestKind::RemoveVoter, RequestBody::RemoveVoter { voter: old.key }),
+            None => (RequestKind::AddVoter, RequestBody::AddVoter { voter: own.clone(), waits_for_commit: false }),
+        })
+    }
+}

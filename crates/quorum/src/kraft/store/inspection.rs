@@ -1,0 +1,129 @@
+//! The metadata log of a node that does not run, as its next start would find it; nothing in it is changed.
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::{Disk, OpenOptions};
+use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp, TopicId};
+use storage::inspect::{hold, read_log};
+
+use super::recovery::OpenError;
+use super::snapshots::SnapshotFiles;
+use super::vote_files::Votes;
+use crate::kraft::records::{Content, Control, content};
+
+#[derive(Debug)]
+pub struct Inspected {
+    /// `None` if both files with the votes are missing or damaged.
+    pub epoch: Option<LeaderEpoch>,
+    pub cluster_id: Option<Arc<str>>,
+    /// The newest sound snapshot, and what its batches say.
+    pub snapshot: Option<(OffsetAndEpoch, Vec<Said>)>,
+    /// The batches behind the snapshot. Only a quorum knows whether the last ones are committed.
+    pub batches: Vec<InspectedBatch>,
+    /// What cannot be read, and why.
+    pub damage: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct InspectedBatch {
+    pub base: Offset,
+    /// The offset behind the last record.
+    pub end: Offset,
+    pub epoch: LeaderEpoch,
+    pub append_time: Timestamp,
+    pub size_bytes: usize,
+    pub said: Said,
+}
+
+#[derive(Debug)]
+pub enum Said {
+    /// A leader has begun its epoch.
+    EpochBegan,
+    /// Another batch that only the quorum needs.
+    Quorum,
+    /// The values of the state machine's records.
+    Records(Vec<Bytes>),
+}
+
+impl Said {
+    fn of(content: Content) -> Self {
+        match content {
+            Content::Records(records) => Said::Records(records),
+            Content::Control(records) if records.contains(&Control::Other) => Said::EpochBegan,
+            Content::Control(_) => Said::Quorum,
+        }
+    }
+}
+
+/// Whether this directory holds a log of the quorum, and not one of format 1.
+pub fn is_quorum(disk: &dyn Disk, directory: &Path) -> bool {
+    disk.open(&directory.join("meta.properties"), OpenOptions::READ).is_ok()
+}
+
+/// Reads the whole log into memory. Blocks.
+pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, OpenError> {
+    let io =
+        |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
+    let held = hold(&**disk, directory).map_err(OpenError::Storage)?;
+    let election = Votes::read(&**disk, directory).map_err(io)?;
+    let (epoch, cluster_id) = election.map_or((None, None), |election| (Some(election.epoch), election.cluster_id));
+    let mut damage = Vec::new();
+    let files = SnapshotFiles::new(disk, directory);
+    let mut snapshot = None;
+    for id in files.list_whole().map_err(io)?.into_iter().rev() {
+        match read_snapshot(&files, id) {
+            Ok(said) => {
+                snapshot = Some((id, said));
+                break;
+            }
+            Err(error) => damage.push(format!("the snapshot at {} is damaged: {error}", id.offset)),
+        }
+    }
+    let mut batches: Vec<InspectedBatch> = Vec::new();
+    let mut next = snapshot.as_ref().map_or(Offset::ZERO, |(id, _)| id.offset);
+    let mut take = |bytes: Vec<u8>, end: Offset| {
+        let bytes = Bytes::from(bytes);
+        for batch in Batches::new(&bytes) {
+            let read = batch.map_err(|error| error.to_string()).and_then(|batch| {
+                if batch.base_offset() < next || batch.next_offset() > end {
+                    return Ok(None);
+                }
+                let said = Said::of(content(&batch, &bytes).map_err(|bad| bad.reason)?);
+                Ok(Some(InspectedBatch {
+                    base: batch.base_offset(),
+                    end: batch.next_offset(),
+                    epoch: batch.partition_leader_epoch(),
+                    append_time: batch.max_timestamp(),
+                    size_bytes: batch.size_bytes(),
+                    said,
+                }))
+            });
+            match read {
+                Ok(Some(batch)) => {
+                    if batch.base > next {
+                        damage.push(format!("the records between the offsets {next} and {} are lost", batch.base));
+                    }
+                    next = batch.end;
+                    batches.push(batch);
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    damage.push(format!("the log cannot be read from offset {next} on: {error}"));
+                    return;
+                }
+            }
+        }
+    };
+    read_log(disk, directory, TopicId::METADATA, &held, &mut take).map_err(OpenError::Storage)?;
+    Ok(Inspected { epoch, cluster_id, snapshot, batches, damage })
+}
+
+fn read_snapshot(files: &SnapshotFiles, id: OffsetAndEpoch) -> std::io::Result<Vec<Said>> {
+    let mut reader = files.reader(id)?;
+    let mut said = Vec::new();
+    while let Some(content) = reader.read_batch()? {
+        said.push(Said::of(content));
+    }
+    Ok(said)
+}

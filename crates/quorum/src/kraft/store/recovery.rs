@@ -1,0 +1,292 @@
+//! Reads `metadata/` at a start, and judges what can be relied on. A replica that may have lost acknowledged records
+//! saves that fact before it gives up the damaged log. Then it begins anew: the other voters have the records.
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Env;
+use parking_lot::Mutex;
+use protocol::Uuid;
+use record::{Batches, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, TopicId};
+use storage::leader_epochs::LeaderEpochs;
+use storage::{CompactionSettings, Identity, Log, LogDir, Settings, Slice};
+
+use super::io_thread::Hands;
+use super::snapshots::{SnapshotFiles, is_damage};
+use super::vote_files::Votes;
+use super::{Store, create_log};
+use crate::kraft::log_view::LogView;
+use crate::kraft::records;
+use crate::kraft::state_machine::{Election, Start};
+use crate::kraft::voters::{VoterChange, VoterHistory, VoterSet};
+
+pub struct Opened {
+    pub store: Store,
+    pub start: Start,
+    /// The id of `metadata/`, which is part of the voter's key.
+    pub directory_id: Uuid,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum OpenError {
+    /// Committed records are lost, and no other voter has them.
+    Damaged {
+        directory: String,
+        reason: String,
+    },
+    Io {
+        directory: String,
+        error: String,
+    },
+    Storage(storage::OpenError),
+}
+
+/// Settings for one small log. Its journal is written so far in advance that a full disk does not end it soon.
+pub fn settings() -> Settings {
+    Settings {
+        lane_file_bytes: 8 << 20,
+        lane_bytes_max: 64 << 20,
+        checkpoint_bytes: 4 << 20,
+        memory_bytes_max: 32 << 20,
+        piece_bytes: 64 << 10,
+        // An idle cluster writes twice a second: no group needs a seal of its own.
+        seal_after: Duration::from_millis(700),
+        // Everything goes through the journal.
+        direct_bytes: usize::MAX,
+        open_segments_max: 64,
+        syncers: 0,
+        compaction: CompactionSettings { is_enabled: false, ..CompactionSettings::default() },
+        free_bytes_min: 0,
+        ..Settings::default()
+    }
+}
+
+/// Reads everything from the newest snapshot on. Blocks: for a thread of its own. `others` says whether other nodes may
+/// have what is lost here.
+pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Result<Opened, OpenError> {
+    let io =
+        |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
+    // The id of the cluster is kept with the votes: when the directory is made, nobody knows it yet.
+    let identity = Identity { cluster_id: Some(String::new()), node_id: node_id.0 };
+    let dir = LogDir::open(env, directory, &identity, settings()).map_err(OpenError::Storage)?;
+    let files = SnapshotFiles::new(&env.disk, directory);
+    let mut snapshots = files.list_whole().map_err(io)?;
+    let found = Votes::open(&*env.disk, directory).map_err(io)?;
+    let known = dir.log(TopicId::METADATA, 0);
+    let is_blank = known.as_ref().is_none_or(|log| log.ends().log_end == Offset::ZERO) && snapshots.is_empty();
+    let mut losses = Losses::default();
+    let (mut votes, mut election) = match found.election {
+        Some(election) => (found.votes, election),
+        None if is_blank && !dir.may_lack_logs() => {
+            (Votes::create(&*env.disk, directory).map_err(io)?, Election::default())
+        }
+        None => {
+            losses.note("both files with the votes are missing or damaged");
+            (found.votes, Election::default())
+        }
+    };
+    let Sound { newest, mut changes, damaged } = newest_sound(&files, &mut snapshots).map_err(io)?;
+    if known.is_none() && dir.may_lack_logs() {
+        losses.note("the log is missing, and so is the record of its creation");
+    }
+    let mut view = match &known {
+        Some(log) => read_log(log, newest, &mut changes, &mut losses),
+        None => LogView::default(),
+    };
+    view.snapshots = snapshots.into_iter().filter(|id| id.offset >= view.start).collect();
+    // A damaged snapshot loses nothing as long as the log still has the records that it stands for.
+    if !losses.reasons.is_empty() || damaged.iter().any(|(id, _)| view.end < id.offset) {
+        damaged
+            .iter()
+            .for_each(|(id, error)| losses.note(format!("the snapshot at {} is damaged: {error}", id.offset)));
+    }
+    let is_suspect = !losses.reasons.is_empty();
+    let reason = losses.reasons.join("; ");
+    if is_suspect {
+        let mut voters = VoterHistory::new(VoterSet::default());
+        changes.iter().for_each(|(offset, change)| voters.note(*offset, change));
+        if voters.latest().len() < 2 && !others {
+            // Nothing was changed so far, so that somebody can still mend the directory.
+            return Err(OpenError::Damaged { directory: directory.display().to_string(), reason });
+        }
+        tracing::error!(directory = %directory.display(), %reason, "the metadata log may have lost records: it begins anew");
+        election.is_suspect = true;
+        votes.save_now(&election).map_err(io)?;
+    }
+    files.remove_unfinished().map_err(io)?;
+    for (id, error) in &damaged {
+        let kept = files.set_aside(*id).map_err(io)?;
+        tracing::warn!(%error, kept = %kept.display(), "a damaged snapshot of the metadata log is not used any more");
+    }
+    // A snapshot ahead of the log was fetched to replace it, and the process ended before that.
+    let is_whole = !is_suspect && newest.is_none_or(|newest| newest <= view.last());
+    let log = match known {
+        Some(log) if is_whole => log,
+        old => {
+            match old {
+                // The old log is kept for people to look at, and not used again.
+                Some(old) if is_suspect => dir.keep_stray(&old),
+                Some(old) => drop(dir.delete_log(&old)),
+                None => {}
+            }
+            view = LogView::default();
+            if let Some(newest) = newest {
+                view.reset(newest);
+            }
+            changes.retain(|(offset, _)| newest.is_some_and(|newest| *offset < newest.offset));
+            create_log(&dir, view.start).map_err(|error| offline(directory, &error))?
+        }
+    };
+    view.has_records |= newest.is_some();
+    let directory_id = Uuid(dir.id().0);
+    let store = Store {
+        env: env.clone(),
+        dir,
+        log: Mutex::new(log),
+        votes: Arc::new(Mutex::new(votes)),
+        vote_hands: Hands::new(env, "quorum-votes"),
+        hands: Hands::new(env, "quorum-files"),
+        snapshots: files,
+    };
+    Ok(Opened { store, start: Start { election, log: view, changes }, directory_id })
+}
+
+fn offline(directory: &Path, error: &storage::Offline) -> OpenError {
+    OpenError::Io { directory: directory.display().to_string(), error: error.to_string() }
+}
+
+/// What may be lost, in words.
+#[derive(Default)]
+struct Losses {
+    reasons: Vec<String>,
+}
+
+impl Losses {
+    fn note(&mut self, reason: impl Into<String>) {
+        self.reasons.push(reason.into());
+    }
+}
+
+type Changes = Vec<(Offset, VoterChange)>;
+
+#[derive(Default)]
+struct Sound {
+    /// The newest snapshot without damage.
+    newest: Option<OffsetAndEpoch>,
+    /// What that snapshot says of voters.
+    changes: Changes,
+    /// Newer snapshots that are damaged, and how.
+    damaged: Vec<(OffsetAndEpoch, std::io::Error)>,
+}
+
+/// Finds the newest snapshot without damage. Damaged ones leave the list, and their files stay as they are.
+fn newest_sound(files: &SnapshotFiles, snapshots: &mut BTreeSet<OffsetAndEpoch>) -> std::io::Result<Sound> {
+    let mut sound = Sound::default();
+    while let Some(id) = snapshots.last().copied() {
+        match files.check(id) {
+            Ok(voters) => {
+                let at = id.offset - 1;
+                let version = (voters.kraft_version > 0).then_some(VoterChange::KRaftVersion(voters.kraft_version));
+                let changes = version.into_iter().chain(voters.voters.map(VoterChange::Voters));
+                (sound.newest, sound.changes) = (Some(id), changes.map(|change| (at, change)).collect());
+                break;
+            }
+            Err(error) if is_damage(&error) => {
+                snapshots.remove(&id);
+                sound.damaged.push((id, error));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(sound)
+}
+
+/// Most bytes of one read.
+const READ_BYTES: usize = 4 << 20;
+
+fn read_log(log: &Arc<Log>, newest: Option<OffsetAndEpoch>, changes: &mut Changes, losses: &mut Losses) -> LogView {
+    let ends = log.ends();
+    let mut view = LogView {
+        start: ends.log_start,
+        end: ends.log_end,
+        durable_end: ends.durable_end,
+        epochs: epochs_of(log, ends.log_start..ends.log_end),
+        ..LogView::default()
+    };
+    let mut at = newest.map_or(Offset::ZERO, |id| id.offset);
+    if at < ends.log_start {
+        losses.note(format!("the log begins at {}, and no snapshot reaches so far", ends.log_start));
+        return view;
+    }
+    if log.faulty_ranges().iter().any(|range| range.end > at) {
+        losses.note("records that were acknowledged are damaged");
+    }
+    while at < ends.log_end {
+        match read_batches(log, at, changes, &mut view) {
+            Ok(next) => at = next,
+            Err(reason) => {
+                losses.note(format!("the log cannot be read from offset {at} on: {reason}"));
+                break;
+            }
+        }
+    }
+    view
+}
+
+/// Notes what the batches from `from` on say. Returns where the next ones begin.
+fn read_batches(log: &Arc<Log>, from: Offset, changes: &mut Changes, view: &mut LogView) -> Result<Offset, String> {
+    let read = log.read_blocking(from, READ_BYTES, Offset(i64::MAX), true).map_err(|error| error.to_string())?;
+    let mut next = from;
+    for slice in read.slices {
+        let bytes = match slice {
+            Slice::Memory(bytes) => bytes,
+            Slice::File(file) => file.read_checked().map_err(|error| error.to_string())?,
+        };
+        for batch in Batches::new(&bytes) {
+            let batch = batch.map_err(|error| error.to_string())?;
+            let summary = records::summary(&batch, &bytes).map_err(|bad| bad.reason)?;
+            view.has_records |= !summary.is_control;
+            changes.extend(summary.changes);
+            next = summary.end;
+        }
+    }
+    if next == from { Err("there is no batch".to_owned()) } else { Ok(next) }
+}
+
+/// Where each epoch begins, asked for from the end.
+fn epochs_of(log: &Log, range: Range<Offset>) -> LeaderEpochs {
+    let mut starts = Vec::new();
+    let mut end = range.end;
+    while end > range.start
+        && let Some(epoch) = log.epoch_at(end - 1)
+    {
+        let start = log.end_offset_for_epoch(LeaderEpoch(epoch.0 - 1)).map_or(range.start, |(_, end)| end);
+        starts.push((epoch, start.max(range.start)));
+        end = start.min(end - 1);
+    }
+    let mut epochs = LeaderEpochs::default();
+    for (epoch, start) in starts.into_iter().rev() {
+        epochs.assign(epoch, start);
+    }
+    epochs
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            OpenError::Damaged { directory, reason } => write!(
+                f,
+                "{directory}: {reason}. This node is the only voter, so nobody else has what is lost. Restore the \
+                 directory from a copy. If only the log's end may be lost, an empty file named accept-loss in it lets \
+                 this node start"
+            ),
+            OpenError::Io { directory, error } => write!(f, "{directory}: {error}"),
+            OpenError::Storage(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for OpenError {}

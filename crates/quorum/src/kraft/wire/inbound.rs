@@ -1,0 +1,490 @@
+//! Turns the requests of other nodes into the quorum's own types, and its answers into Kafka's. An answer names a
+//! leader only together with an address that the asker can use: without one a Kafka node ends its process.
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::Address;
+use env::Instant;
+use protocol::add_raft_voter_request::AddRaftVoterRequest;
+use protocol::add_raft_voter_response::AddRaftVoterResponse;
+use protocol::begin_quorum_epoch_request::BeginQuorumEpochRequest;
+use protocol::begin_quorum_epoch_response::{self, BeginQuorumEpochResponse};
+use protocol::describe_quorum_request::DescribeQuorumRequest;
+use protocol::describe_quorum_response::{self, DescribeQuorumResponse};
+use protocol::end_quorum_epoch_request::EndQuorumEpochRequest;
+use protocol::end_quorum_epoch_response::{self, EndQuorumEpochResponse};
+use protocol::fetch_request::FetchRequest;
+use protocol::fetch_response::{self, FetchResponse};
+use protocol::fetch_snapshot_request::FetchSnapshotRequest;
+use protocol::fetch_snapshot_response::{self, FetchSnapshotResponse};
+use protocol::remove_raft_voter_request::RemoveRaftVoterRequest;
+use protocol::remove_raft_voter_response::RemoveRaftVoterResponse;
+use protocol::update_raft_voter_request::UpdateRaftVoterRequest;
+use protocol::update_raft_voter_response::{self, UpdateRaftVoterResponse};
+use protocol::vote_request::VoteRequest;
+use protocol::vote_response::{self, VoteResponse};
+use protocol::{ErrorCode, Records, Uuid};
+use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
+
+use super::{PARTITION, TOPIC, log_report, voter_of};
+use crate::kraft::message::{
+    AnswerBody, Fetch, FetchOutcome, FetchSnapshot, Identity, Leader, QuorumAnswer, QuorumRequest, RequestBody,
+};
+use crate::kraft::replica::{Endpoints, ReplicaKey};
+use crate::kraft::state_machine::{Description, Replica};
+use crate::kraft::voters::Voter;
+
+/// The listener and the version of a request. They decide what the answer may say, and which address of the leader is
+/// of use.
+#[derive(Clone, Copy, Debug)]
+pub struct Through<'a> {
+    pub listener: &'a str,
+    pub version: i16,
+}
+
+fn request(cluster_id: &Option<String>, from: (i32, Uuid), epoch: i32, ask: Option<RequestBody>) -> QuorumRequest {
+    QuorumRequest {
+        from: ReplicaKey::new(BrokerId(from.0), from.1),
+        cluster_id: cluster_id.as_deref().map(Arc::from),
+        epoch: LeaderEpoch(epoch),
+        // Only one partition exists. A request that names another one, or several, is unreadable.
+        ask: ask.unwrap_or(RequestBody::Unreadable),
+    }
+}
+
+/// The only element.
+fn only<T>(items: &[T]) -> Option<&T> {
+    match items {
+        [item] => Some(item),
+        _ => None,
+    }
+}
+
+/// What an answer says of the leader: its id, and its address for this listener.
+fn named(leader: Option<Leader>, through: Through<'_>, has_endpoints_from: i16) -> (i32, Option<Address>) {
+    let Some(leader) = leader else { return (-1, None) };
+    if through.version < has_endpoints_from {
+        // The asker knows the voters' addresses from its configuration.
+        return (leader.id.0, None);
+    }
+    leader.endpoints.of(through.listener).map_or((-1, None), |address| (leader.id.0, Some(address.clone())))
+}
+
+fn code(error: ErrorCode) -> i16 {
+    error.code()
+}
+
+pub fn vote(wire: &VoteRequest) -> QuorumRequest {
+    let topic = only(&wire.topics).filter(|topic| topic.topic_name == TOPIC);
+    let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition_index == PARTITION);
+    let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
+    let ask = RequestBody::Vote {
+        voter: voter_of(wire.voter_id, partition.voter_directory_id),
+        last: OffsetAndEpoch { epoch: LeaderEpoch(partition.last_offset_epoch), offset: Offset(partition.last_offset) },
+        is_pre_vote: partition.pre_vote,
+    };
+    let from = (partition.replica_id, partition.replica_directory_id);
+    request(&wire.cluster_id, from, partition.replica_epoch, Some(ask))
+}
+
+pub fn voted(answer: QuorumAnswer, through: Through<'_>) -> VoteResponse {
+    let QuorumAnswer::Told { error, epoch, leader, reply } = answer else {
+        return VoteResponse { error_code: refusal(&answer), ..Default::default() };
+    };
+    let (leader_id, address) = named(leader, through, 1);
+    let partition = vote_response::PartitionData {
+        partition_index: PARTITION,
+        error_code: code(error),
+        leader_id,
+        leader_epoch: epoch.0,
+        vote_granted: reply == AnswerBody::Vote { is_granted: true },
+        ..Default::default()
+    };
+    let topic =
+        vote_response::TopicData { topic_name: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
+    let endpoint = |address: Address| vote_response::NodeEndpoint {
+        node_id: leader_id,
+        host: address.host,
+        port: address.port,
+        ..Default::default()
+    };
+    let node_endpoints = address.into_iter().map(endpoint).collect();
+    VoteResponse { topics: vec![topic], node_endpoints, ..Default::default() }
+}
+
+fn refusal(answer: &QuorumAnswer) -> i16 {
+    match answer {
+        QuorumAnswer::Refused(error) => code(*error),
+        _ => code(ErrorCode::UnknownServerError),
+    }
+}
+
+/// Kafka compares names of listeners in capital letters.
+fn endpoint(listener: &str, host: &str, port: u16) -> (String, Address) {
+    (listener.to_uppercase(), Address::new(host, port))
+}
+
+pub fn begin_epoch(wire: &BeginQuorumEpochRequest) -> QuorumRequest {
+    let topic = only(&wire.topics).filter(|topic| topic.topic_name == TOPIC);
+    let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition_index == PARTITION);
+    let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
+    let endpoints = wire.leader_endpoints.iter().map(|it| endpoint(&it.name, &it.host, it.port));
+    let voter = voter_of(wire.voter_id, partition.voter_directory_id);
+    let ask = RequestBody::BeginEpoch { voter, endpoints: Endpoints::new(endpoints) };
+    request(&wire.cluster_id, (partition.leader_id, Uuid::ZERO), partition.leader_epoch, Some(ask))
+}
+
+pub fn begun(answer: QuorumAnswer, through: Through<'_>) -> BeginQuorumEpochResponse {
+    let QuorumAnswer::Told { error, epoch, leader, .. } = answer else {
+        return BeginQuorumEpochResponse { error_code: refusal(&answer), ..Default::default() };
+    };
+    let (leader_id, address) = named(leader, through, 1);
+    let partition = begin_quorum_epoch_response::PartitionData {
+        partition_index: PARTITION,
+        error_code: code(error),
+        leader_id,
+        leader_epoch: epoch.0,
+        ..Default::default()
+    };
+    let topic = begin_quorum_epoch_response::TopicData {
+        topic_name: TOPIC.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let endpoint = |address: Address| begin_quorum_epoch_response::NodeEndpoint {
+        node_id: leader_id,
+        host: address.host,
+        port: address.port,
+        ..Default::default()
+    };
+    let node_endpoints = address.into_iter().map(endpoint).collect();
+    BeginQuorumEpochResponse { topics: vec![topic], node_endpoints, ..Default::default() }
+}
+
+pub fn end_epoch(wire: &EndQuorumEpochRequest) -> QuorumRequest {
+    let topic = only(&wire.topics).filter(|topic| topic.topic_name == TOPIC);
+    let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition_index == PARTITION);
+    let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
+    let endpoints = wire.leader_endpoints.iter().map(|it| endpoint(&it.name, &it.host, it.port));
+    // Version 0 has ids only.
+    let by_id = partition.preferred_successors.iter().map(|id| ReplicaKey::new(BrokerId(*id), Uuid::ZERO));
+    let candidates = partition.preferred_candidates.iter();
+    let by_key = candidates.map(|it| ReplicaKey::new(BrokerId(it.candidate_id), it.candidate_directory_id));
+    let successors = if partition.preferred_candidates.is_empty() { by_id.collect() } else { by_key.collect() };
+    let ask = RequestBody::EndEpoch { successors, endpoints: Endpoints::new(endpoints) };
+    request(&wire.cluster_id, (partition.leader_id, Uuid::ZERO), partition.leader_epoch, Some(ask))
+}
+
+pub fn ended(answer: QuorumAnswer, through: Through<'_>) -> EndQuorumEpochResponse {
+    let QuorumAnswer::Told { error, epoch, leader, .. } = answer else {
+        return EndQuorumEpochResponse { error_code: refusal(&answer), ..Default::default() };
+    };
+    let (leader_id, address) = named(leader, through, 1);
+    let partition = end_quorum_epoch_response::PartitionData {
+        partition_index: PARTITION,
+        error_code: code(error),
+        leader_id,
+        leader_epoch: epoch.0,
+        ..Default::default()
+    };
+    let topic = end_quorum_epoch_response::TopicData {
+        topic_name: TOPIC.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let endpoint = |address: Address| end_quorum_epoch_response::NodeEndpoint {
+        node_id: leader_id,
+        host: address.host,
+        port: address.port,
+        ..Default::default()
+    };
+    let node_endpoints = address.into_iter().map(endpoint).collect();
+    EndQuorumEpochResponse { topics: vec![topic], node_endpoints, ..Default::default() }
+}
+
+pub fn fetch(wire: &FetchRequest, version: i16) -> QuorumRequest {
+    let is_ours = |topic: &&protocol::fetch_request::FetchTopic| match version {
+        ..13 => topic.topic == TOPIC,
+        _ => topic.topic_id == Uuid::METADATA_TOPIC,
+    };
+    let topic = only(&wire.topics).filter(is_ours);
+    let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition == PARTITION);
+    let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
+    let replica_id = if version < 15 { wire.replica_id } else { wire.replica_state.replica_id };
+    let fetch = Fetch {
+        offset: Offset(partition.fetch_offset),
+        last_epoch: LeaderEpoch(partition.last_fetched_epoch),
+        high_watermark: Offset(partition.high_watermark),
+        wait_ms_max: wire.max_wait_ms,
+    };
+    let from = (replica_id, partition.replica_directory_id);
+    request(&wire.cluster_id, from, partition.current_leader_epoch, Some(RequestBody::Fetch(fetch)))
+}
+
+/// `records` are those that the answer points to.
+pub fn fetched(answer: QuorumAnswer, records: Bytes, through: Through<'_>) -> FetchResponse {
+    let QuorumAnswer::Told { error, epoch, leader, reply } = answer else {
+        return FetchResponse { error_code: refusal(&answer), ..Default::default() };
+    };
+    let (leader_id, address) = named(leader, through, 17);
+    if error == ErrorCode::None && leader_id < 0 {
+        // The leader has no address under this listener's name. An answer without a leader would end a Kafka node.
+        return FetchResponse { error_code: code(ErrorCode::UnknownServerError), ..Default::default() };
+    }
+    let mut partition = fetch_response::PartitionData {
+        partition_index: PARTITION,
+        error_code: code(error),
+        high_watermark: -1,
+        current_leader: fetch_response::LeaderIdAndEpoch { leader_id, leader_epoch: epoch.0, ..Default::default() },
+        records: Some(Records::Here(records)),
+        ..Default::default()
+    };
+    if let AnswerBody::Fetched { log_start, high_watermark, found } = reply {
+        partition.log_start_offset = log_start.0;
+        partition.high_watermark = high_watermark.map_or(-1, |known| known.0);
+        match found {
+            FetchOutcome::Records { .. } => {}
+            FetchOutcome::Diverges(end) => {
+                let (epoch, end_offset) = (end.epoch.0, end.offset.0);
+                partition.diverging_epoch = fetch_response::EpochEndOffset { epoch, end_offset, ..Default::default() };
+            }
+            FetchOutcome::Snapshot(id) => {
+                let (end_offset, epoch) = (id.offset.0, id.epoch.0);
+                partition.snapshot_id = fetch_response::SnapshotId { end_offset, epoch, ..Default::default() };
+            }
+        }
+    }
+    let topic = fetch_response::FetchableTopicResponse {
+        topic: TOPIC.to_owned(),
+        topic_id: Uuid::METADATA_TOPIC,
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let endpoint = |address: Address| fetch_response::NodeEndpoint {
+        node_id: leader_id,
+        host: address.host,
+        port: address.port.into(),
+        ..Default::default()
+    };
+    let node_endpoints = address.into_iter().map(endpoint).collect();
+    FetchResponse { responses: vec![topic], node_endpoints, ..Default::default() }
+}
+
+pub fn fetch_snapshot(wire: &FetchSnapshotRequest) -> QuorumRequest {
+    let topic = only(&wire.topics).filter(|topic| topic.name == TOPIC);
+    let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition == PARTITION);
+    let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
+    let id = OffsetAndEpoch {
+        epoch: LeaderEpoch(partition.snapshot_id.epoch),
+        offset: Offset(partition.snapshot_id.end_offset),
+    };
+    let ask = RequestBody::FetchSnapshot(FetchSnapshot { id, position: partition.position });
+    let from = (wire.replica_id, partition.replica_directory_id);
+    request(&wire.cluster_id, from, partition.current_leader_epoch, Some(ask))
+}
+
+pub fn snapshot_fetched(answer: QuorumAnswer, bytes: Bytes, through: Through<'_>) -> FetchSnapshotResponse {
+    let QuorumAnswer::Told { error, epoch, leader, reply } = answer else {
+        return FetchSnapshotResponse { error_code: refusal(&answer), ..Default::default() };
+    };
+    let (leader_id, address) = named(leader, through, 1);
+    let mut partition = fetch_snapshot_response::PartitionSnapshot {
+        index: PARTITION,
+        error_code: code(error),
+        current_leader: fetch_snapshot_response::LeaderIdAndEpoch {
+            leader_id,
+            leader_epoch: epoch.0,
+            ..Default::default()
+        },
+        unaligned_records: Records::Here(bytes),
+        ..Default::default()
+    };
+    if let (ErrorCode::None, AnswerBody::Snapshot { id, position, size_bytes }) = (error, reply) {
+        let (end_offset, epoch) = (id.offset.0, id.epoch.0);
+        partition.snapshot_id = fetch_snapshot_response::SnapshotId { end_offset, epoch, ..Default::default() };
+        (partition.position, partition.size) = (position, size_bytes);
+    }
+    let topic = fetch_snapshot_response::TopicSnapshot {
+        name: TOPIC.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let endpoint = |address: Address| fetch_snapshot_response::NodeEndpoint {
+        node_id: leader_id,
+        host: address.host,
+        port: address.port,
+        ..Default::default()
+    };
+    let node_endpoints = address.into_iter().map(endpoint).collect();
+    FetchSnapshotResponse { topics: vec![topic], node_endpoints, ..Default::default() }
+}
+
+pub fn add_voter(wire: &AddRaftVoterRequest) -> QuorumRequest {
+    let endpoints = wire.listeners.iter().map(|it| endpoint(&it.name, &it.host, it.port));
+    let voter = Voter {
+        key: ReplicaKey::new(BrokerId(wire.voter_id), wire.voter_directory_id),
+        endpoints: Endpoints::new(endpoints),
+        kraft_versions: 0..=0, // The leader asks the new voter for its versions.
+    };
+    let ask = RequestBody::AddVoter { voter, waits_for_commit: wire.ack_when_committed };
+    request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(ask))
+}
+
+pub fn voter_added(answer: QuorumAnswer) -> AddRaftVoterResponse {
+    let (error_code, error_message) = changed(answer);
+    AddRaftVoterResponse { error_code, error_message, ..Default::default() }
+}
+
+pub fn remove_voter(wire: &RemoveRaftVoterRequest) -> QuorumRequest {
+    let ask = RequestBody::RemoveVoter { voter: ReplicaKey::new(BrokerId(wire.voter_id), wire.voter_directory_id) };
+    request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(ask))
+}
+
+pub fn voter_removed(answer: QuorumAnswer) -> RemoveRaftVoterResponse {
+    let (error_code, error_message) = changed(answer);
+    RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
+}
+
+fn changed(answer: QuorumAnswer) -> (i16, Option<String>) {
+    match answer {
+        QuorumAnswer::VoterChanged { error, message } => (code(error), message),
+        other => (refusal(&other), None),
+    }
+}
+
+pub fn update_voter(wire: &UpdateRaftVoterRequest) -> QuorumRequest {
+    let endpoints = wire.listeners.iter().map(|it| endpoint(&it.name, &it.host, it.port));
+    let versions = &wire.kraft_version_feature;
+    let voter = Voter {
+        key: ReplicaKey::new(BrokerId(wire.voter_id), wire.voter_directory_id),
+        endpoints: Endpoints::new(endpoints),
+        kraft_versions: versions.min_supported_version..=versions.max_supported_version,
+    };
+    let ask = RequestBody::UpdateVoter { voter };
+    request(&wire.cluster_id, (-1, Uuid::ZERO), wire.current_leader_epoch, Some(ask))
+}
+
+pub fn voter_updated(answer: QuorumAnswer, through: Through<'_>) -> UpdateRaftVoterResponse {
+    let QuorumAnswer::Told { error, epoch, leader, .. } = answer else {
+        return UpdateRaftVoterResponse { error_code: refusal(&answer), ..Default::default() };
+    };
+    let (leader_id, address) = named(leader, through, 0);
+    let (host, port) = address.map_or((String::new(), 0), |address| (address.host, address.port));
+    let current_leader = update_raft_voter_response::CurrentLeader {
+        leader_id,
+        leader_epoch: epoch.0,
+        host,
+        port: port.into(),
+        ..Default::default()
+    };
+    UpdateRaftVoterResponse { error_code: code(error), current_leader, ..Default::default() }
+}
+
+/// Turns times of the machine's clock into times of the clock on the wall.
+#[derive(Clone, Copy, Debug)]
+pub struct WallClock {
+    pub now: Instant,
+    pub wall_ms: i64,
+}
+
+impl WallClock {
+    fn at(&self, instant: Option<Instant>) -> i64 {
+        instant.map_or(-1, |instant| self.wall_ms - (self.now - instant).as_millis() as i64)
+    }
+}
+
+/// The leader's answer: how far each voter and each observer is.
+pub fn described(
+    description: &Description,
+    leader: BrokerId,
+    clock: WallClock,
+    version: i16,
+) -> DescribeQuorumResponse {
+    let state = |replica: &Replica| describe_quorum_response::ReplicaState {
+        replica_id: replica.key.id.0,
+        replica_directory_id: if version < 2 { Uuid::ZERO } else { replica.key.directory_id },
+        log_end_offset: replica.end.map_or(-1, |end| end.0),
+        last_fetch_timestamp: clock.at(replica.fetched_at),
+        last_caught_up_timestamp: clock.at(replica.caught_up_at),
+        ..Default::default()
+    };
+    let partition = describe_quorum_response::PartitionData {
+        partition_index: PARTITION,
+        leader_id: leader.0,
+        leader_epoch: description.epoch.0,
+        high_watermark: description.high_watermark.map_or(-1, |known| known.0),
+        current_voters: description.voters.iter().map(state).collect(),
+        observers: description.observers.iter().map(state).collect(),
+        ..Default::default()
+    };
+    let listener = |(name, address): (&String, &Address)| describe_quorum_response::Listener {
+        name: name.clone(),
+        host: address.host.clone(),
+        port: address.port,
+        ..Default::default()
+    };
+    let node = |voter: &Replica| describe_quorum_response::Node {
+        node_id: voter.key.id.0,
+        listeners: voter.endpoints.iter().map(listener).collect(),
+        ..Default::default()
+    };
+    let nodes = if version < 2 { Vec::new() } else { description.voters.iter().map(node).collect() };
+    DescribeQuorumResponse { topics: vec![quorum_topic(partition)], nodes, ..Default::default() }
+}
+
+/// The answer of a node that does not lead. It lists itself, with the number of its process in the place of a time, and
+/// the replicas that it has seen at the founders' addresses. Tools look only at the error.
+pub fn identified(identity: &Identity, version: i16) -> DescribeQuorumResponse {
+    let state = |key: &ReplicaKey| describe_quorum_response::ReplicaState {
+        replica_id: key.id.0,
+        replica_directory_id: if version < 2 { Uuid::ZERO } else { key.directory_id },
+        log_end_offset: -1,
+        ..Default::default()
+    };
+    let own = |key: &ReplicaKey| describe_quorum_response::ReplicaState {
+        last_caught_up_timestamp: identity.process.unwrap_or(-1),
+        ..state(key)
+    };
+    let partition = describe_quorum_response::PartitionData {
+        partition_index: PARTITION,
+        error_code: code(ErrorCode::NotLeaderOrFollower),
+        leader_id: -1,
+        leader_epoch: -1,
+        high_watermark: -1,
+        current_voters: identity.seen.iter().map(state).collect(),
+        observers: identity.own.iter().map(own).collect(),
+        unknown_tagged_fields: log_report::encode(identity).into_iter().collect(),
+        ..Default::default()
+    };
+    DescribeQuorumResponse { topics: vec![quorum_topic(partition)], ..Default::default() }
+}
+
+/// The answer to a request for other partitions than the only one: all of them are unknown.
+pub fn unknown_partitions(wire: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+    let partition =
+        |partition: &protocol::describe_quorum_request::PartitionData| describe_quorum_response::PartitionData {
+            partition_index: partition.partition_index,
+            error_code: code(ErrorCode::UnknownTopicOrPartition),
+            error_message: Some("This server does not host this topic-partition.".to_owned()),
+            ..Default::default()
+        };
+    let topic = |topic: &protocol::describe_quorum_request::TopicData| describe_quorum_response::TopicData {
+        topic_name: topic.topic_name.clone(),
+        partitions: topic.partitions.iter().map(partition).collect(),
+        ..Default::default()
+    };
+    DescribeQuorumResponse { topics: wire.topics.iter().map(topic).collect(), ..Default::default() }
+}
+
+pub fn is_our_partition(wire: &DescribeQuorumRequest) -> bool {
+    let topic = only(&wire.topics).filter(|topic| topic.topic_name == TOPIC);
+    topic.and_then(|topic| only(&topic.partitions)).is_some_and(|it| it.partition_index == PARTITION)
+}
+
+fn quorum_topic(partition: describe_quorum_response::PartitionData) -> describe_quorum_response::TopicData {
+    describe_quorum_response::TopicData {
+        topic_name: TOPIC.to_owned(),
+        partitions: vec![partition],
+        ..Default::default()
+    }
+}
