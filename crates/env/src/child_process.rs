@@ -19,7 +19,7 @@ pub struct Handle(Pid);
 
 /// How a child has ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Ended {
+pub enum ChildExit {
     Code(i32),
     /// Ended by a signal.
     Killed,
@@ -51,7 +51,7 @@ impl Child {
     }
 
     /// Completes when the child has ended.
-    pub async fn ended(mut self) -> io::Result<Ended> {
+    pub async fn ended(mut self) -> io::Result<ChildExit> {
         Ok(of_status(self.process.wait().await?))
     }
 }
@@ -71,9 +71,9 @@ impl Handle {
     }
 }
 
-fn of_status(status: ExitStatus) -> Ended {
+fn of_status(status: ExitStatus) -> ChildExit {
     match (status.code(), status.signal()) {
-        (Some(code), _) => Ended::Code(code),
-        _ => Ended::Killed,
+        (Some(code), _) => ChildExit::Code(code),
+        _ => ChildExit::Killed,
     }
 }

@@ -14,7 +14,7 @@ pub trait Clock: Send + Sync {
     fn sleep_until(&self, at: Instant) -> BoxFuture<()>;
 
     /// What the machine's own wall clock shows, even if the cluster has found it wrong.
-    fn machine_ms(&self) -> i64 {
+    fn host_wall_ms(&self) -> i64 {
         self.wall_ms()
     }
 

@@ -50,7 +50,7 @@ pub trait File: Send + Sync {
     /// Asks the kernel to begin writing these dirty pages. Promises nothing.
     fn start_writeback(&self, range: Range<u64>) -> io::Result<()>;
     /// Drops clean pages of this range from the page cache: a hint, for bytes that are read only once.
-    fn forget_cached(&self, range: Range<u64>) -> io::Result<()>;
+    fn evict_cached(&self, range: Range<u64>) -> io::Result<()>;
     /// Milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
     /// The descriptor for `sendfile`. A simulated file has none.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub use buffer::AlignedBuffer;
 pub use clock::{Clock, ClusterTime, Instant};
 pub use disk::{Disk, File, OpenOptions};
-pub use net::{Connection, Listener, Listening, Net};
+pub use net::{Connection, ListenOptions, Listener, Net};
 pub use rng::Rng;
 pub use spawn::{Next, Spawn, Worker, WorkerHandle};
 pub use tls::{Tls, TlsClient, TlsServer};

@@ -12,14 +12,14 @@ use crate::disk::File;
 
 pub trait Net: std::marker::Send + Sync {
     /// Binds and listens at once, so that a port in use is an error here. Port 0 takes a free one.
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>>;
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>>;
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>>;
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
 }
 
 /// How a socket listens.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Listening {
+pub struct ListenOptions {
     /// Most connections that wait to be accepted; at least one.
     pub backlog: u32,
     /// The receive buffer of each accepted connection. `None` lets the system adjust it.
@@ -30,7 +30,7 @@ pub struct Listening {
     pub is_deferred: bool,
 }
 
-impl Listening {
+impl ListenOptions {
     pub fn with_backlog(backlog: u32) -> Self {
         Self { backlog, ..Self::default() }
     }

@@ -34,11 +34,11 @@ pub fn id() -> u32 {
 pub fn host_name() -> String {
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
-    whole_name(&hosts, &own).unwrap_or(own)
+    fully_qualified_name(&hosts, &own).unwrap_or(own)
 }
 
 /// The first name on the line of /etc/hosts that contains `own`.
-fn whole_name(hosts: &str, own: &str) -> Option<String> {
+fn fully_qualified_name(hosts: &str, own: &str) -> Option<String> {
     let names = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace().skip(1));
     let whole = names.filter(|names| names.clone().any(|name| name == own)).find_map(|mut names| names.next());
     whole.filter(|name| name.starts_with(&format!("{own}."))).map(str::to_owned)
@@ -71,7 +71,7 @@ pub fn stderr_is_terminal() -> bool {
 }
 
 /// Whether the reader of stdout is gone, such as a `head` that has its lines. Finds out without printing.
-pub fn stdout_is_unread() -> bool {
+pub fn stdout_is_closed() -> bool {
     let stdout = io::stdout();
     let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
     let now = Timespec { tv_sec: 0, tv_nsec: 0 };
@@ -88,7 +88,7 @@ pub fn memory_bytes() -> u64 {
 }
 
 /// Switches transparent huge pages off. With them, a few bytes could take up a page of 2 MiB.
-pub fn keep_pages_small() {
+pub fn disable_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true); // A kernel without huge pages refuses, which does not matter.
 }
 
@@ -217,11 +217,11 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_has_the_whole_name_that_its_hosts_file_has() {
+    fn the_host_name_is_the_fully_qualified_name_in_the_hosts_file() {
         let pod = "127.0.0.1 localhost\n10.1.2.3\tkafka-0.kafka.default.svc.cluster.local\tkafka-0 # mine\n";
-        assert_eq!(whole_name(pod, "kafka-0").as_deref(), Some("kafka-0.kafka.default.svc.cluster.local"));
-        assert_eq!(whole_name("127.0.0.1 localhost box\n", "box"), None, "nobody else finds it there");
-        assert_eq!(whole_name("10.0.0.1 other.lan other\n", "box"), None);
+        assert_eq!(fully_qualified_name(pod, "kafka-0").as_deref(), Some("kafka-0.kafka.default.svc.cluster.local"));
+        assert_eq!(fully_qualified_name("127.0.0.1 localhost box\n", "box"), None, "nobody else finds it there");
+        assert_eq!(fully_qualified_name("10.0.0.1 other.lan other\n", "box"), None);
     }
 
     #[test]
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_memory_files_and_a_past() {
+    fn this_process_reports_its_memory_files_and_cpu_time() {
         assert!(memory_bytes() > 64 << 20 && !host_name().is_empty());
         let limit = raise_open_files_limit().unwrap();
         assert_eq!(getrlimit(Resource::Nofile).current, limit);

@@ -18,14 +18,14 @@ pub trait Spawn: Send + Sync {
     /// Runs a worker until it answers [`Next::Stop`] or the node ends. Its first step comes at once.
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle;
     /// How busy the threads of tasks have been. `None` in the simulator, which has no threads.
-    fn busy(&self) -> Option<Busy> {
+    fn busy(&self) -> Option<ThreadUsage> {
         None
     }
 }
 
 /// The threads that run tasks, and for how long they have worked, all together, since the start.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Busy {
+pub struct ThreadUsage {
     pub threads: usize,
     pub time: Duration,
 }

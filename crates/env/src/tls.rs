@@ -14,7 +14,7 @@ pub trait Tls: Send + Sync {
     /// Prepares the side that connects.
     fn client(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String>;
     /// Makes a new authority, and certificates that it signs.
-    fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String>;
+    fn issue(&self, ca: &str, wanted: &[CertificateRequest]) -> Result<IssuedCertificates, String>;
     /// Whether this key has made the signature of the message, by an algorithm of RFC 7518 such as `RS256`.
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool;
     /// Signs by `RS256` or `ES256`. The key is PEM text. An error says what is wrong with the key: `has ...`.
@@ -92,7 +92,7 @@ pub struct TlsSettings {
     /// Only for the side that accepts: nodes of one cluster connect with the same stores, so the truststore must trust the
     /// own certificate.
     pub is_between_nodes: bool,
-    pub may_differ: MayDiffer,
+    pub allowed_changes: AllowedChanges,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -131,7 +131,7 @@ pub enum StoreSource {
 
 /// A certificate that is to be made. It is good for both sides of a connection.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct WantedCertificate {
+pub struct CertificateRequest {
     pub common_name: String,
     /// Names and addresses by which others reach the owner of the certificate.
     pub hosts: Vec<String>,
@@ -140,15 +140,15 @@ pub struct WantedCertificate {
 /// A new authority with its certificates, all as PEM.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct IssuedCertificates {
-    pub authority: String,
-    pub authority_key: Secret,
+    pub ca: String,
+    pub ca_key: Secret,
     /// The certificates, each with its key, in the order in which they were wanted.
     pub certificates: Vec<Secret>,
 }
 
 /// How a new certificate may differ from the old one: `ssl.allow.dn.changes`, `ssl.allow.san.changes`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct MayDiffer {
+pub struct AllowedChanges {
     pub subject: bool,
     pub alternative_names: bool,
 }

@@ -66,7 +66,7 @@ fn a_write_of_more_parts_than_one_call_takes_is_whole() {
 }
 
 #[test]
-fn a_cut_file_reads_zeros_where_it_grows_again() {
+fn a_truncated_file_reads_zeros_where_it_grows_again() {
     on_both("set-len", |disk, dir| {
         let file = disk.open(&dir.join("a"), OpenOptions::CREATE_NEW).unwrap();
         file.write_all_at(&[IoSlice::new(&[7; 3 * BLOCK])], 0).unwrap();
@@ -199,7 +199,7 @@ fn cached_reads(disk: &dyn Disk, dir: &Path) -> [bool; 4] {
     let (written, beyond_the_end) = (is_cached(10), is_cached(1 << 20));
     file.start_writeback(0..2 * BLOCK as u64).unwrap();
     file.sync_data().unwrap();
-    file.forget_cached(0..2 * BLOCK as u64).unwrap();
+    file.evict_cached(0..2 * BLOCK as u64).unwrap();
     let dropped = is_cached(0);
     let mut bytes = vec![0; 3 * BLOCK];
     assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 2 * BLOCK);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use env::disk::{create_dir_all, read_file, replace_file};
 use env::sim::disk::{Call, EffectKind, Fate, Fault, Tearing};
-use env::sim::{Chance, Disk};
+use env::sim::{Disk, SeededRng};
 use env::{Disk as _, File, OpenOptions};
 
 const BLOCK: usize = 4096;
@@ -28,12 +28,12 @@ fn write(file: &dyn File, bytes: &[u8], at: u64) {
 
 /// What a file holds after each of many power losses.
 fn after_losses(disk: &Disk, name: &str) -> BTreeSet<Option<Vec<u8>>> {
-    (0..200).map(|seed| disk.fork().power_loss(&mut Chance::new(seed)).visible(name)).collect()
+    (0..200).map(|seed| disk.fork().power_loss(&mut SeededRng::new(seed)).visible(name)).collect()
 }
 
 /// What a file holds after each distinct power loss.
 fn after_every_loss(disk: &Disk, name: &str, tearing: Tearing) -> BTreeSet<Option<Vec<u8>>> {
-    let fates = disk.crash_fates(tearing, 10_000, &mut Chance::new(0));
+    let fates = disk.crash_fates(tearing, 10_000, &mut SeededRng::new(0));
     assert!(fates.len() < 10_000, "not all are looked at");
     fates.iter().map(|fates| disk.restart_with(fates).visible(name)).collect()
 }
@@ -135,7 +135,7 @@ fn a_rename_is_whole_and_may_vanish_until_its_directory_is_synced() {
     disk.rename(path("/new"), path("/a")).unwrap();
     type Content = Option<Vec<u8>>;
     let outcomes: BTreeSet<(Content, Content)> = disk
-        .crash_fates(Tearing::At512, 100, &mut Chance::new(0))
+        .crash_fates(Tearing::At512, 100, &mut SeededRng::new(0))
         .iter()
         .map(|fates| disk.restart_with(fates))
         .map(|disk| (disk.visible("/a"), disk.visible("/new")))
@@ -153,7 +153,7 @@ fn changes_of_one_name_survive_in_order_and_of_different_names_in_any() {
     disk.rename(path("/b"), path("/c")).unwrap();
     drop(disk.open(path("/x"), OpenOptions::CREATE_NEW).unwrap());
     let outcomes: BTreeSet<String> = disk
-        .crash_fates(Tearing::Never, 100, &mut Chance::new(0))
+        .crash_fates(Tearing::Never, 100, &mut SeededRng::new(0))
         .iter()
         .map(|fates| disk.restart_with(fates).read_dir(path("/")).unwrap())
         .map(|entries| entries.iter().map(|entry| entry.name.as_str()).collect())
@@ -181,7 +181,7 @@ fn an_unlinked_file_may_come_back_with_its_synced_content() {
 }
 
 #[test]
-fn an_unsynced_cut_may_vanish_and_never_brings_back_what_a_synced_one_cut() {
+fn an_unsynced_truncation_may_vanish_and_a_synced_one_is_final() {
     let (disk, file) = with_file("/a");
     write(&*file, &[1; 2 * BLOCK], 0);
     file.sync_data().unwrap();
@@ -256,7 +256,7 @@ fn power_fails_inside_the_chosen_operation() {
         replace_file(&disk, path("/m"), b"one").unwrap();
         disk.crash_at(number);
         assert!(replace_file(&disk, path("/m"), b"two").is_err() && disk.is_off());
-        for fates in disk.crash_fates(Tearing::At512, 1000, &mut Chance::new(0)) {
+        for fates in disk.crash_fates(Tearing::At512, 1000, &mut SeededRng::new(0)) {
             outcomes.insert(disk.restart_with(&fates).visible("/m").expect("the name is durable"));
         }
     }
@@ -315,7 +315,7 @@ fn rot_is_read_and_the_truth_is_kept() {
     write(&*file, b"abc", 0);
     file.sync_data().unwrap();
     disk.rot("/a", 1, 0x20);
-    let disk = disk.power_loss(&mut Chance::new(0));
+    let disk = disk.power_loss(&mut SeededRng::new(0));
     assert_eq!(read_file(&disk, path("/a"), 10).unwrap(), b"aBc");
     assert_eq!(disk.visible("/a"), Some(b"abc".to_vec()));
     write(&*disk.open(path("/a"), OpenOptions::WRITE).unwrap(), b"abc", 0);
@@ -343,7 +343,7 @@ fn a_page_that_lands_elsewhere_is_seen_once_the_cache_has_forgotten_it() {
     let fork = killed.fork();
     fork.evict("/a");
     assert_eq!(both(&fork), [shown[0].clone(), meant[1].clone()], "one of them evicted");
-    let disk = killed.power_loss(&mut Chance::new(0));
+    let disk = killed.power_loss(&mut SeededRng::new(0));
     assert_eq!(both(&disk), shown);
     assert_eq!(["/a", "/b"].map(|name| disk.visible(name).unwrap()), meant, "the truth is kept");
     write(&*disk.open(path("/a"), OpenOptions::WRITE).unwrap(), &[3; BLOCK], BLOCK as u64);
@@ -356,11 +356,11 @@ fn a_file_whose_length_is_not_the_truth_ends_early_or_in_zeros() {
     write(&*file, b"abc", 0);
     file.sync_data().unwrap();
     let read = |disk: &Disk| read_file(disk, path("/a"), 10).unwrap();
-    disk.lie_about_len("/a", 2);
+    disk.misreport_len("/a", 2);
     assert_eq!((file.len().unwrap(), read(&disk)), (2, b"ab".to_vec()));
-    disk.lie_about_len("/a", 5);
+    disk.misreport_len("/a", 5);
     assert_eq!((file.len().unwrap(), read(&disk)), (5, b"abc\0\0".to_vec()));
-    let disk = disk.power_loss(&mut Chance::new(0));
+    let disk = disk.power_loss(&mut SeededRng::new(0));
     assert_eq!(read(&disk), b"abc\0\0", "the medium keeps it");
     assert_eq!(disk.visible("/a"), Some(b"abc".to_vec()), "the truth is kept");
     disk.open(path("/a"), OpenOptions::WRITE).unwrap().set_len(1).unwrap();
@@ -372,7 +372,7 @@ fn after_a_power_loss_nothing_is_cached() {
     let (disk, file) = with_file("/a");
     write(&*file, &[1; 2 * BLOCK], 0);
     file.sync_data().unwrap();
-    let disk = disk.power_loss(&mut Chance::new(0));
+    let disk = disk.power_loss(&mut SeededRng::new(0));
     let file = disk.open(path("/a"), OpenOptions::READ).unwrap();
     let mut bytes = [0; BLOCK];
     assert_eq!(file.read_cached_at(&mut bytes, 0).unwrap(), None);
@@ -402,17 +402,17 @@ fn the_same_seed_loses_the_same() {
     let run = |seed| {
         let disk = Disk::new(9);
         create_dir_all(&disk, path("/d/e")).unwrap();
-        let mut chance = Chance::new(seed);
+        let mut rng = SeededRng::new(seed);
         for number in 0..20 {
             let file = disk.open(path(&format!("/d/e/{number}")), OpenOptions::CREATE_NEW).unwrap();
-            let mut bytes = vec![0; chance.in_range(1..20_000) as usize];
-            chance.fill(&mut bytes);
-            write(&*file, &bytes, chance.in_range(0..10_000));
-            if chance.happens(0.3) {
+            let mut bytes = vec![0; rng.in_range(1..20_000) as usize];
+            rng.fill(&mut bytes);
+            write(&*file, &bytes, rng.in_range(0..10_000));
+            if rng.happens(0.3) {
                 file.sync_data().unwrap();
             }
         }
-        let disk = disk.power_loss(&mut chance);
+        let disk = disk.power_loss(&mut rng);
         let entries = disk.read_dir(path("/d/e")).unwrap();
         entries.into_iter().map(|entry| (disk.visible(format!("/d/e/{}", entry.name)), entry.name)).collect::<Vec<_>>()
     };
@@ -455,7 +455,7 @@ fn a_mark_is_durable_once_its_bytes_and_its_name_are() {
 }
 
 #[test]
-fn an_observer_is_told_of_what_succeeds() {
+fn an_observer_sees_the_calls_that_succeed() {
     let (disk, file) = with_file("/a");
     let seen = std::sync::Arc::<std::sync::Mutex<Vec<String>>>::default();
     let notes = seen.clone();

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::sim::{Disk, Machine, Settings, World, simulate};
-use env::{Connection, Env, Instant, Listening, Next, OpenOptions, Worker};
+use env::sim::{Disk, Host, Settings, World, simulate};
+use env::{Connection, Env, Instant, ListenOptions, Next, OpenOptions, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const PORT: u16 = 9092;
@@ -17,8 +17,8 @@ fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-fn address(machine: &Machine) -> SocketAddr {
-    SocketAddr::new(machine.ip(), PORT)
+fn address(host: &Host) -> SocketAddr {
+    SocketAddr::new(host.ip(), PORT)
 }
 
 /// Keeps what each connection brings, and answers each byte with its successor.
@@ -26,7 +26,7 @@ fn serve(env: Env) -> Arc<Mutex<Vec<u8>>> {
     let heard = Arc::<Mutex<Vec<u8>>>::default();
     let ours = heard.clone();
     let any = SocketAddr::new("0.0.0.0".parse().unwrap(), PORT);
-    let mut listener = env.net.listen(any, Listening::with_backlog(16)).unwrap();
+    let mut listener = env.net.listen(any, ListenOptions::with_backlog(16)).unwrap();
     let spawn = env.spawn.clone();
     env.spawn.task(
         "server",
@@ -65,9 +65,9 @@ async fn within<T>(world: &World, span: Duration, future: impl Future<Output = T
 }
 
 #[test]
-fn a_paused_machine_does_nothing_and_then_goes_on_where_it_was() {
+fn a_paused_host_does_nothing_and_then_goes_on_where_it_was() {
     simulate(Settings::seed(1), |world| async move {
-        let server = world.machine("server");
+        let server = world.host("server");
         let heard = serve(server.env());
         let timed = Arc::<AtomicU64>::default();
         let (env, shown) = (server.env(), timed.clone());
@@ -96,9 +96,9 @@ fn a_paused_machine_does_nothing_and_then_goes_on_where_it_was() {
 }
 
 #[test]
-fn a_machine_that_dies_in_a_pause_is_not_paused_when_it_boots() {
+fn a_host_that_dies_in_a_pause_is_not_paused_when_it_boots() {
     simulate(Settings::seed(2), |world| async move {
-        let server = world.machine("server");
+        let server = world.host("server");
         serve(server.env());
         world.sleep(ms(1)).await;
         server.pause();
@@ -114,28 +114,28 @@ fn a_machine_that_dies_in_a_pause_is_not_paused_when_it_boots() {
 }
 
 #[test]
-fn a_cut_in_one_direction_lets_the_other_through() {
+fn a_one_way_partition_lets_the_other_direction_through() {
     simulate(Settings::seed(3), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
-        world.cut(&server, &client);
+        world.partition_one_way(&server, &client);
         assert!(within(&world, ms(1_000), ask(&mut connection, 7)).await.is_none(), "an answer came through the cut");
         assert_eq!(heard.lock().unwrap()[..], [7]);
         assert!(within(&world, ms(1_000), client.env().net.connect(address(&server))).await.is_none());
-        world.join(&client, &server);
+        world.heal_between(&client, &server);
         assert_eq!(connection.receiver.read_u8().await.unwrap(), 8);
     });
 }
 
 #[test]
-fn who_hears_nothing_back_can_send_no_more_than_its_socket_holds() {
+fn without_acknowledgements_a_sender_fills_its_socket_and_blocks() {
     let settings = Settings { socket_bytes: 1_000..1_001, ..Settings::seed(4) };
     simulate(settings, |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
-        world.cut(&server, &client);
+        world.partition_one_way(&server, &client);
         let sending = connection.sender.write_all(&[1; 1_500]);
         assert!(within(&world, ms(1_000), sending).await.is_none());
         assert_eq!(heard.lock().unwrap().len(), 1_000);
@@ -147,9 +147,9 @@ fn who_hears_nothing_back_can_send_no_more_than_its_socket_holds() {
 }
 
 #[test]
-fn who_is_refused_keeps_the_connections_that_it_has() {
+fn refusing_new_connections_keeps_existing_ones() {
     simulate(Settings::seed(9), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.refuse(&client, &server);
@@ -163,9 +163,9 @@ fn who_is_refused_keeps_the_connections_that_it_has() {
 }
 
 #[test]
-fn a_slow_way_takes_its_time_until_it_is_healed() {
+fn a_slow_route_adds_latency_until_it_is_healed() {
     simulate(Settings::seed(5), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.slow_down(&client, &server, ms(200)..ms(300));
@@ -182,7 +182,7 @@ fn a_slow_way_takes_its_time_until_it_is_healed() {
 #[test]
 fn what_a_lost_connection_had_under_way_arrives_behind_what_came_later() {
     simulate(Settings::seed(6), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.slow_down(&client, &server, ms(500)..ms(501));
@@ -212,7 +212,7 @@ fn names(disk: &Disk) -> Vec<String> {
 #[test]
 fn a_disk_is_wiped_restored_and_cloned() {
     simulate(Settings::seed(7), |world| async move {
-        let (one, other) = (world.machine("one"), world.machine("other"));
+        let (one, other) = (world.host("one"), world.host("other"));
         write(&one.env(), "/old");
         let snapshot = one.disk().fork();
         write(&one.env(), "/new");
@@ -245,17 +245,17 @@ impl Worker for Syncer {
 }
 
 #[test]
-fn a_stalled_disk_holds_up_who_syncs_and_nobody_else() {
+fn a_stalled_disk_blocks_only_the_workers_that_sync() {
     simulate(Settings::seed(8), |world| async move {
-        let machine = world.machine("m");
-        write(&machine.env(), "/file");
-        serve(machine.env());
+        let host = world.host("m");
+        write(&host.env(), "/file");
+        serve(host.env());
         let synced = Arc::<Mutex<Vec<Instant>>>::default();
-        machine.env().spawn.worker("syncer", Box::new(Syncer(machine.env(), synced.clone())));
+        host.env().spawn.worker("syncer", Box::new(Syncer(host.env(), synced.clone())));
         world.sleep(ms(100)).await;
-        machine.stall_disk(ms(5_000));
-        let stalled_at = machine.env().clock.now();
-        let mut connection = world.env().net.connect(address(&machine)).await.unwrap();
+        host.stall_disk(ms(5_000));
+        let stalled_at = host.env().clock.now();
+        let mut connection = world.env().net.connect(address(&host)).await.unwrap();
         assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
         world.sleep(ms(6_000)).await;
         let synced = synced.lock().unwrap();
@@ -266,20 +266,20 @@ fn a_stalled_disk_holds_up_who_syncs_and_nobody_else() {
 }
 
 #[test]
-fn a_frozen_disk_holds_who_syncs_until_the_thaw_and_a_slow_one_delays_each_sync() {
+fn a_frozen_disk_blocks_syncs_until_the_thaw_and_a_slow_one_delays_each_sync() {
     simulate(Settings::seed(9), |world| async move {
-        let machine = world.machine("m");
-        write(&machine.env(), "/file");
+        let host = world.host("m");
+        write(&host.env(), "/file");
         let synced = Arc::<Mutex<Vec<Instant>>>::default();
         let syncs = || synced.lock().unwrap().len();
-        machine.freeze_disk();
-        let worker = machine.env().spawn.worker("syncer", Box::new(Syncer(machine.env(), synced.clone())));
+        host.freeze_disk();
+        let worker = host.env().spawn.worker("syncer", Box::new(Syncer(host.env(), synced.clone())));
         world.sleep(ms(5_000)).await;
         worker.wake();
         world.sleep(ms(5_000)).await;
         assert_eq!(syncs(), 1);
-        machine.slow_down_disk(ms(1_000));
-        machine.thaw_disk();
+        host.slow_down_disk(ms(1_000));
+        host.thaw_disk();
         world.sleep(ms(3_500)).await;
         assert_eq!(syncs(), 5);
     });

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::sim::{Machine, Report, Settings, World, simulate};
-use env::{Env, Listening, Next, OpenOptions, Worker};
+use env::sim::{Host, Report, Settings, World, simulate};
+use env::{Env, ListenOptions, Next, OpenOptions, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const PORT: u16 = 9092;
@@ -21,7 +21,7 @@ fn ms(count: u64) -> Duration {
 /// Answers each byte with its successor.
 fn serve(env: Env) {
     let mut listener =
-        env.net.listen(SocketAddr::new("0.0.0.0".parse().unwrap(), PORT), Listening::with_backlog(16)).unwrap();
+        env.net.listen(SocketAddr::new("0.0.0.0".parse().unwrap(), PORT), ListenOptions::with_backlog(16)).unwrap();
     let spawn = env.spawn.clone();
     env.spawn.task(
         "server",
@@ -48,8 +48,8 @@ async fn ask(connection: &mut env::Connection, byte: u8) -> std::io::Result<u8> 
     connection.receiver.read_u8().await
 }
 
-fn address(machine: &Machine) -> SocketAddr {
-    SocketAddr::new(machine.ip(), PORT)
+fn address(host: &Host) -> SocketAddr {
+    SocketAddr::new(host.ip(), PORT)
 }
 
 /// Some clients that ask, a server that is killed, a trace of all of it.
@@ -59,11 +59,11 @@ fn history(seed: u64) -> (Vec<String>, Report) {
     let trace = move |line: &str| trace.lock().unwrap().push(line.to_owned());
     let settings = Settings { trace: Some(Box::new(trace)), ..Settings::seed(seed) };
     let ((), report) = simulate(settings, |world| async move {
-        let server = world.machine("server");
+        let server = world.host("server");
         serve(server.env());
         let mut clients = Vec::new();
         for number in 0..4u8 {
-            let client = world.machine(&format!("client-{number}"));
+            let client = world.host(&format!("client-{number}"));
             let env = client.env();
             let (to, world) = (address(&server), world.clone());
             let (done, finished) = tokio::sync::oneshot::channel();
@@ -143,8 +143,8 @@ impl Worker for Beat {
 #[test]
 fn a_killed_process_does_nothing_more() {
     simulate(Settings::seed(1), |world| async move {
-        let machine = world.machine("m");
-        let old = machine.env();
+        let host = world.host("m");
+        let old = host.env();
         let (beats, dropped) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
         let worker = old.spawn.worker("beat", Box::new(Beat(beats.clone(), SetWhenDropped(dropped.clone()))));
         let held = SetWhenDropped(dropped.clone());
@@ -156,8 +156,8 @@ fn a_killed_process_does_nothing_more() {
             }),
         );
         world.sleep(ms(1)).await;
-        assert!(machine.is_up() && beats.load(Ordering::SeqCst) > 10);
-        machine.kill();
+        assert!(host.is_up() && beats.load(Ordering::SeqCst) > 10);
+        host.kill();
         let at_kill = beats.load(Ordering::SeqCst);
         assert_eq!(dropped.load(Ordering::SeqCst), 2);
         worker.wake();
@@ -165,11 +165,11 @@ fn a_killed_process_does_nothing_more() {
         world.sleep(ms(10)).await;
         assert_eq!(beats.load(Ordering::SeqCst), at_kill);
         assert!(old.disk.read_dir(Path::new("/")).is_err());
-        assert!(old.net.listen(address(&machine), Listening::with_backlog(1)).is_err());
+        assert!(old.net.listen(address(&host), ListenOptions::with_backlog(1)).is_err());
         assert!(old.net.connect("10.0.0.1:1".parse().unwrap()).await.is_err());
-        machine.down().await;
-        machine.boot();
-        assert!(machine.is_up() && old.disk.read_dir(Path::new("/")).is_err());
+        host.down().await;
+        host.boot();
+        assert!(host.is_up() && old.disk.read_dir(Path::new("/")).is_err());
     });
 }
 
@@ -191,14 +191,14 @@ fn a_kill_keeps_what_was_written_and_a_power_loss_what_was_synced() {
     let mut survived = BTreeSet::new();
     for seed in 0..60 {
         let (unsynced, _) = simulate(Settings::seed(seed), |world| async move {
-            let machine = world.machine("m");
-            write(&machine.env(), "/synced", true);
-            write(&machine.env(), "/written", false);
-            machine.kill();
-            let env = machine.boot();
+            let host = world.host("m");
+            write(&host.env(), "/synced", true);
+            write(&host.env(), "/written", false);
+            host.kill();
+            let env = host.boot();
             assert_eq!((content(&env, "/synced"), content(&env, "/written")), (b"content".into(), b"content".into()));
-            machine.power_loss();
-            let env = machine.boot();
+            host.power_loss();
+            let env = host.boot();
             assert_eq!(content(&env, "/synced"), b"content");
             content(&env, "/written")
         });
@@ -210,12 +210,13 @@ fn a_kill_keeps_what_was_written_and_a_power_loss_what_was_synced() {
 #[test]
 fn power_fails_inside_a_call_and_nothing_of_that_step_is_seen() {
     simulate(Settings::seed(5), |world| async move {
-        let machine = world.machine("m");
-        let env = machine.env();
-        let mut listener = world.env().net.listen("0.0.0.0:7".parse().unwrap(), Listening::with_backlog(1)).unwrap();
+        let host = world.host("m");
+        let env = host.env();
+        let mut listener =
+            world.env().net.listen("0.0.0.0:7".parse().unwrap(), ListenOptions::with_backlog(1)).unwrap();
         let mut connection = env.net.connect(listener.local_address_of(&world)).await.unwrap();
         let mut accepted = listener.accept().await.unwrap();
-        machine.power_loss_in(2);
+        host.power_loss_in(2);
         env.spawn.clone().task(
             "writer",
             Box::pin(async move {
@@ -225,7 +226,7 @@ fn power_fails_inside_a_call_and_nothing_of_that_step_is_seen() {
                 connection.sender.write_all(b"synced!").await.unwrap();
             }),
         );
-        machine.down().await;
+        host.down().await;
         world.sleep(ms(1000)).await;
         let mut byte = [0; 1];
         let read = tokio::select! {
@@ -234,7 +235,7 @@ fn power_fails_inside_a_call_and_nothing_of_that_step_is_seen() {
             () = world.sleep(ms(1000)) => None,
         };
         assert!(read.is_none(), "a machine without power was heard: {read:?}");
-        machine.boot();
+        host.boot();
         let error = accepted.receiver.read(&mut byte).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     });
@@ -251,10 +252,10 @@ impl LocalAddress for Box<dyn env::Listener> {
 }
 
 #[test]
-fn the_peers_of_a_killed_process_are_told() {
+fn the_peers_of_a_killed_process_see_its_connections_close() {
     for seed in 0..20 {
         simulate(Settings::seed(seed), |world| async move {
-            let server = world.machine("server");
+            let server = world.host("server");
             serve(server.env());
             let mut connection = world.env().net.connect(address(&server)).await.unwrap();
             assert_eq!(ask(&mut connection, 7).await.unwrap(), 8);
@@ -270,12 +271,12 @@ fn the_peers_of_a_killed_process_are_told() {
 }
 
 #[test]
-fn what_a_parted_network_held_back_arrives_once_it_is_whole() {
+fn bytes_held_by_a_network_partition_arrive_once_it_heals() {
     simulate(Settings::seed(2), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
-        world.part(&client, &server);
+        world.partition(&client, &server);
         let began = world.now();
         let healer = world.clone();
         world.env().spawn.task(
@@ -295,10 +296,10 @@ fn what_a_parted_network_held_back_arrives_once_it_is_whole() {
 #[test]
 fn the_wall_clock_jumps_and_the_other_does_not() {
     simulate(Settings::seed(2), |world| async move {
-        let machine = world.machine("m");
-        let env = machine.env();
+        let host = world.host("m");
+        let env = host.env();
         let (now, wall) = (env.clock.now(), env.clock.wall_ms());
-        machine.jump_wall_ms(-3_600_000);
+        host.jump_wall_ms(-3_600_000);
         assert_eq!((env.clock.now(), env.clock.wall_ms()), (now, wall - 3_600_000));
         env.clock.sleep_until(now + ms(10)).await;
         assert!((10..40).contains(&(env.clock.wall_ms() - wall + 3_600_000)));
@@ -309,7 +310,7 @@ fn the_wall_clock_jumps_and_the_other_does_not() {
 fn nothing_left_to_happen_is_an_error_that_names_who_waits() {
     let waiting = std::panic::catch_unwind(|| {
         simulate(Settings::seed(1), |world| async move {
-            let env = world.machine("m").env();
+            let env = world.host("m").env();
             env.spawn.task("patient", Box::pin(std::future::pending()));
             std::future::pending::<()>().await
         })
@@ -319,9 +320,9 @@ fn nothing_left_to_happen_is_an_error_that_names_who_waits() {
 }
 
 #[test]
-fn chance_differs_from_machine_to_machine_and_from_boot_to_boot() {
+fn random_numbers_differ_between_hosts_and_between_boots() {
     simulate(Settings::seed(1), |world| async move {
-        let (one, other) = (world.machine("one"), world.machine("other"));
+        let (one, other) = (world.host("one"), world.host("other"));
         let mut drawn = BTreeSet::from([one.env().rng.next_u64(), other.env().rng.next_u64()]);
         one.kill();
         drawn.insert(one.boot().rng.next_u64());

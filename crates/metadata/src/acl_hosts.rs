@@ -76,7 +76,7 @@ impl Host {
     }
 
     /// Whether an entry for `pattern` is about this host.
-    pub fn is_meant_by(&self, pattern: &str) -> bool {
+    pub fn matches(&self, pattern: &str) -> bool {
         pattern == ANY_NAME
             || match is_range(pattern) {
                 true => Range::parse(pattern).is_ok_and(|range| range.has(self.address)),
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_meant_by_its_address_in_java_s_form_or_by_a_range() {
+    fn a_host_matches_its_address_in_java_s_form_or_a_range() {
         for (address, pattern, is_meant) in [
             ("10.1.2.3", "*", true),
             ("10.1.2.3", "10.1.2.3", true),
@@ -110,12 +110,12 @@ mod tests {
             ("2001:db9::5", "::/0", true),
             ("10.1.2.3", "::/0", false),
         ] {
-            assert_eq!(Host::new(address.parse().unwrap()).is_meant_by(pattern), is_meant, "{address} {pattern}");
+            assert_eq!(Host::new(address.parse().unwrap()).matches(pattern), is_meant, "{address} {pattern}");
         }
     }
 
     #[test]
-    fn what_is_no_range_is_told() {
+    fn an_invalid_range_is_an_error() {
         assert!(check_range("10.0.0.0/8").is_ok());
         for wrong in ["10.0.0.0/33", "10.0.0/8", "10.0.0.0/", "10.0.0.0/+8", "2001:db8::/129", "/8", "a/8"] {
             assert!(check_range(wrong).is_err(), "{wrong}");

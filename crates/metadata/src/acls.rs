@@ -10,23 +10,23 @@ use protocol::access_control_entry_record::AccessControlEntryRecord;
 use protocol::delegation_token_record::DelegationTokenRecord;
 
 use crate::acl_types::{ANY_NAME, PatternType, ResourceType};
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls {
-    by_id: Tree<Uuid, Arc<AccessControlEntryRecord>>,
+    by_id: PersistentMap<Uuid, Arc<AccessControlEntryRecord>>,
     /// The same entries by resource type, pattern type and name.
     by_resource: Arc<BTreeMap<(i8, i8), ByName>>,
 }
 
-type ByName = Tree<Arc<str>, Entries>;
+type ByName = PersistentMap<Arc<str>, Entries>;
 
-/// The entries about one name, in the order of [`in_order`], then by id.
+/// The entries about one name, in the order of [`compare_entries`], then by id.
 type Entries = Arc<Vec<Arc<AccessControlEntryRecord>>>;
 
 /// All delegation tokens by their ids.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct DelegationTokens(Tree<String, Arc<DelegationTokenRecord>>);
+pub struct DelegationTokens(PersistentMap<String, Arc<DelegationTokenRecord>>);
 
 impl Acls {
     /// All entries in the order of their ids.
@@ -47,10 +47,10 @@ impl Acls {
     }
 
     /// Whether some entry says the same as this one, whatever its id.
-    pub fn says(&self, entry: &AccessControlEntryRecord) -> bool {
+    pub fn contains_equivalent(&self, entry: &AccessControlEntryRecord) -> bool {
         let of_type = self.by_resource.get(&(entry.resource_type, entry.pattern_type));
         let entries = of_type.and_then(|resources| resources.get(&*entry.resource_name));
-        entries.is_some_and(|entries| entries.binary_search_by(|one| in_order(one, entry)).is_ok())
+        entries.is_some_and(|entries| entries.binary_search_by(|one| compare_entries(one, entry)).is_ok())
     }
 
     /// The entries that cover this resource, in one slice for each of these names: the resource's own, [`ANY_NAME`],
@@ -64,8 +64,9 @@ impl Acls {
         let literal = of_type(PatternType::Literal);
         let own = literal.and_then(|resources| resources.get(name));
         let all = literal.filter(|_| name != ANY_NAME).and_then(|resources| resources.get(ANY_NAME));
-        let beginnings = of_type(PatternType::Prefixed).into_iter().flat_map(|patterns| beginnings(patterns, name));
-        own.into_iter().chain(all).chain(beginnings).map(|entries| &***entries)
+        let prefix_matches =
+            of_type(PatternType::Prefixed).into_iter().flat_map(|patterns| prefix_matches(patterns, name));
+        own.into_iter().chain(all).chain(prefix_matches).map(|entries| &***entries)
     }
 
     /// All entries about resources of one type, by pattern.
@@ -75,7 +76,7 @@ impl Acls {
     ) -> impl Iterator<Item = (PatternType, &str, &[Arc<AccessControlEntryRecord>])> + use<'_> {
         [PatternType::Literal, PatternType::Prefixed].into_iter().flat_map(move |pattern| {
             let resources = self.by_resource.get(&(resource.code(), pattern.code()));
-            let resources = resources.into_iter().flat_map(Tree::iter);
+            let resources = resources.into_iter().flat_map(PersistentMap::iter);
             resources.map(move |(name, entries)| (pattern, &**name, &***entries))
         })
     }
@@ -87,13 +88,14 @@ impl Acls {
     pub(crate) fn insert(&mut self, entry: AccessControlEntryRecord) {
         let entry = Arc::new(entry);
         if let Some(before) = self.by_id.insert(entry.id, entry.clone()) {
-            self.forget(&before);
+            self.unindex(&before);
         }
         let resources =
             Arc::make_mut(&mut self.by_resource).entry((entry.resource_type, entry.pattern_type)).or_default();
         match resources.get_mut(&*entry.resource_name) {
             Some(entries) => {
-                let at = entries.partition_point(|one| in_order(one, &entry).then(one.id.cmp(&entry.id)).is_lt());
+                let at =
+                    entries.partition_point(|one| compare_entries(one, &entry).then(one.id.cmp(&entry.id)).is_lt());
                 Arc::make_mut(entries).insert(at, entry);
             }
             None => drop(resources.insert((&*entry.resource_name).into(), Arc::new(vec![entry.clone()]))),
@@ -103,12 +105,12 @@ impl Acls {
     /// Removes an entry, and returns whether it was there.
     pub(crate) fn remove(&mut self, id: Uuid) -> bool {
         let removed = self.by_id.remove(&id);
-        removed.iter().for_each(|entry| self.forget(entry));
+        removed.iter().for_each(|entry| self.unindex(entry));
         removed.is_some()
     }
 
     /// Removes an entry from `by_resource`.
-    fn forget(&mut self, entry: &AccessControlEntryRecord) {
+    fn unindex(&mut self, entry: &AccessControlEntryRecord) {
         let by_resource = Arc::make_mut(&mut self.by_resource);
         let Some(resources) = by_resource.get_mut(&(entry.resource_type, entry.pattern_type)) else { return };
         let Some(entries) = resources.get_mut(&*entry.resource_name) else { return };
@@ -120,7 +122,7 @@ impl Acls {
 }
 
 /// Compares two entries about one resource. They are equal if they say the same.
-fn in_order(one: &AccessControlEntryRecord, other: &AccessControlEntryRecord) -> Ordering {
+fn compare_entries(one: &AccessControlEntryRecord, other: &AccessControlEntryRecord) -> Ordering {
     let rest = |entry: &AccessControlEntryRecord| (entry.operation, entry.permission_type);
     one.principal
         .cmp(&other.principal)
@@ -141,7 +143,10 @@ pub fn of_principal<'a>(
 }
 
 /// The entries of every pattern that is a prefix of `name`. Other patterns are skipped, however many there are.
-fn beginnings<'a>(patterns: &'a Tree<Arc<str>, Entries>, name: &'a str) -> impl Iterator<Item = &'a Entries> + use<'a> {
+fn prefix_matches<'a>(
+    patterns: &'a PersistentMap<Arc<str>, Entries>,
+    name: &'a str,
+) -> impl Iterator<Item = &'a Entries> + use<'a> {
     let mut length = 0;
     std::iter::from_fn(move || {
         while length <= name.len() {
@@ -243,7 +248,7 @@ mod tests {
             for entry in all.values() {
                 let same = AccessControlEntryRecord { id: Uuid::ZERO, ..entry.clone() };
                 let other = AccessControlEntryRecord { operation: 4, ..entry.clone() };
-                prop_assert_eq!((acls.says(&same), acls.says(&other)), (true, false));
+                prop_assert_eq!((acls.contains_equivalent(&same), acls.contains_equivalent(&other)), (true, false));
             }
             let of_one = |principal| {
                 let patterns = acls.of_type(ResourceType::Group);

@@ -8,7 +8,7 @@ use protocol::Uuid;
 use protocol::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
 use record::BrokerId;
 
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 use crate::tagged_fields::{self, HAS_LOST_RECORDS};
 use crate::{JournalPositions, MetadataVersion, replica_log};
 
@@ -56,7 +56,7 @@ impl Broker {
     }
 
     /// Whether a replica in this directory can be served (`BrokerRegistration.hasOnlineDir`).
-    pub fn has_online(&self, directory: Uuid) -> bool {
+    pub fn has_online_directory(&self, directory: Uuid) -> bool {
         match directory {
             directory_id::LOST => false,
             directory_id::UNASSIGNED | directory_id::MIGRATING => true,
@@ -65,7 +65,7 @@ impl Broker {
     }
 
     /// Whether some of its directories may get new replicas (`BrokerRegistration.hasUncordonedDirs`).
-    pub fn takes_replicas(&self) -> bool {
+    pub fn has_uncordoned_directory(&self) -> bool {
         let is_cordoned = |directory| self.cordoned.as_ref().is_some_and(|cordoned| cordoned.contains(directory));
         self.directories.is_empty() || !self.directories.iter().all(is_cordoned)
     }
@@ -175,7 +175,7 @@ pub struct Endpoint {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Brokers(Tree<BrokerId, Arc<Broker>>);
+pub struct Brokers(PersistentMap<BrokerId, Arc<Broker>>);
 
 impl Brokers {
     pub fn find(&self, id: BrokerId) -> Option<&Arc<Broker>> {

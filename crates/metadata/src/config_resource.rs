@@ -7,7 +7,7 @@ use std::sync::Arc;
 use protocol::HashOrder;
 use record::BrokerId;
 
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 /// What has configs (Kafka's `ConfigResource`).
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -98,7 +98,7 @@ impl<N: Into<String>, V: Into<String>> FromIterator<(N, V)> for Overrides {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Configs(Tree<Resource, Arc<Overrides>>);
+pub struct Configs(PersistentMap<Resource, Arc<Overrides>>);
 
 impl Configs {
     pub fn of(&self, resource: &Resource) -> Option<&Overrides> {

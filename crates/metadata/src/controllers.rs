@@ -5,10 +5,10 @@ use std::sync::Arc;
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Controllers(Tree<BrokerId, Arc<RegisterControllerRecord>>);
+pub struct Controllers(PersistentMap<BrokerId, Arc<RegisterControllerRecord>>);
 
 impl Controllers {
     pub fn find(&self, id: BrokerId) -> Option<&Arc<RegisterControllerRecord>> {

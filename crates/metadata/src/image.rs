@@ -32,7 +32,7 @@ pub struct Image {
 
 /// Why the metadata has no replica for a log that a broker holds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Unplaced {
+pub enum MissingReplica {
     Partition,
     Replica,
     Topic,
@@ -46,26 +46,26 @@ impl Image {
     }
 
     /// The log directory that a broker's replica is in.
-    pub fn place_of(&self, topic: TopicId, partition: i32, broker: BrokerId) -> Result<Uuid, Unplaced> {
-        let topic = self.topics.by_id(topic).ok_or(Unplaced::Topic)?;
-        let partition = topic.partitions.find(partition).ok_or(Unplaced::Partition)?;
-        partition.directory_of(broker).ok_or(Unplaced::Replica)
+    pub fn replica_directory(&self, topic: TopicId, partition: i32, broker: BrokerId) -> Result<Uuid, MissingReplica> {
+        let topic = self.topics.by_id(topic).ok_or(MissingReplica::Topic)?;
+        let partition = topic.partitions.find(partition).ok_or(MissingReplica::Partition)?;
+        partition.directory_of(broker).ok_or(MissingReplica::Replica)
     }
 
     /// Whether this broker cannot serve its replica: the broker is fenced or gone, or the replica's log directory is offline.
     pub fn is_offline(&self, partition: &Partition, broker: BrokerId) -> bool {
         let active = self.brokers.find(broker).filter(|broker| !broker.fenced);
         let directory = partition.directory_of(broker);
-        !active.is_some_and(|broker| directory.is_none_or(|directory| broker.has_online(directory)))
+        !active.is_some_and(|broker| directory.is_none_or(|directory| broker.has_online_directory(directory)))
     }
 }
 
-impl Unplaced {
+impl MissingReplica {
     pub fn reason(self) -> &'static str {
         match self {
-            Unplaced::Partition => "its topic has no such partition",
-            Unplaced::Replica => "the partition has no replica on this broker",
-            Unplaced::Topic => "the metadata has neither its topic nor a record that the topic was deleted",
+            MissingReplica::Partition => "its topic has no such partition",
+            MissingReplica::Replica => "the partition has no replica on this broker",
+            MissingReplica::Topic => "the metadata has neither its topic nor a record that the topic was deleted",
         }
     }
 }

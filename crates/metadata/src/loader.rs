@@ -15,7 +15,7 @@ pub struct Loader {
     /// The image and the delta from before the open transaction.
     before_transaction: Option<(Image, Delta)>,
     /// The image of the last update.
-    told: Image,
+    published: Image,
 }
 
 /// Why a record of the log cannot be applied.
@@ -24,25 +24,25 @@ pub enum LoadError {
     /// The record cannot be decoded. An image without it would be wrong.
     Unreadable(MetadataRecordError),
     /// The record contradicts earlier ones. Kafka's brokers log this and go on; its controllers stop.
-    DoesNotFit(ReplayError),
+    Inconsistent(ReplayError),
 }
 
 impl Loader {
     /// Begins a snapshot, which replaces everything that was loaded before.
     pub fn begin_snapshot(&mut self) {
         let Image { removed, .. } = std::mem::take(&mut self.image);
-        let told = std::mem::take(&mut self.told);
-        *self = Self { image: Image { removed, ..Image::default() }, told, ..Self::default() };
+        let published = std::mem::take(&mut self.published);
+        *self = Self { image: Image { removed, ..Image::default() }, published, ..Self::default() };
     }
 
     /// Ends the snapshot. The next update compares two images, since a snapshot does not name what is gone.
     pub fn end_snapshot(&mut self) {
-        self.delta = Delta::between(&self.told, &self.image);
+        self.delta = Delta::between(&self.published, &self.image);
     }
 
     /// Applies the value of one record.
     pub fn load(&mut self, value: &[u8]) -> Result<(), LoadError> {
-        self.replay(MetadataRecord::decode(value).map_err(LoadError::Unreadable)?).map_err(LoadError::DoesNotFit)
+        self.replay(MetadataRecord::decode(value).map_err(LoadError::Unreadable)?).map_err(LoadError::Inconsistent)
     }
 
     pub fn replay(&mut self, record: MetadataRecord) -> Result<(), ReplayError> {
@@ -90,7 +90,7 @@ impl Loader {
     }
 
     /// Makes the next update name everything in the image, not only what has changed.
-    pub fn tell_all(&mut self) {
+    pub fn mark_all_changed(&mut self) {
         self.delta = Delta::of_all(&self.image);
     }
 
@@ -99,7 +99,7 @@ impl Loader {
         if self.is_in_transaction() {
             return None;
         }
-        self.told = self.image.clone();
+        self.published = self.image.clone();
         let image = Arc::new(self.image.clone());
         Some(Update { delta: std::mem::take(&mut self.delta), image })
     }
@@ -109,7 +109,7 @@ impl std::fmt::Display for LoadError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             LoadError::Unreadable(error) => error.fmt(f),
-            LoadError::DoesNotFit(error) => error.fmt(f),
+            LoadError::Inconsistent(error) => error.fmt(f),
         }
     }
 }

@@ -118,8 +118,8 @@ impl Partition {
     pub fn merged(&self, change: &PartitionChangeRecord) -> Result<Partition, ReplayError> {
         let or = |changed: &Option<Vec<i32>>, old: &Replicas| optional_brokers(changed).unwrap_or_else(|| old.clone());
         let replicas = or(&change.replicas, &self.replicas);
-        let leads_anew = change.leader != NO_LEADER_CHANGE;
-        let leader_epoch = LeaderEpoch(self.leader_epoch.value().saturating_add(i32::from(leads_anew)));
+        let is_election = change.leader != NO_LEADER_CHANGE;
+        let leader_epoch = LeaderEpoch(self.leader_epoch.value().saturating_add(i32::from(is_election)));
         // A broker leaves the ISR when it restarts, so only a running leader's ISR surely has every acknowledged record.
         // The record that ends a reassignment may add a replica to that ISR and elect it at once.
         let joins_isr = |leader| change.replicas.is_some() && !self.elr.contains(&leader) && !self.is_recovering;
@@ -135,7 +135,7 @@ impl Partition {
             last_known_elr: or(&change.last_known_elr, &self.last_known_elr),
             adding: or(&change.adding_replicas, &self.adding),
             removing: or(&change.removing_replicas, &self.removing),
-            leader: if leads_anew { broker(change.leader) } else { self.leader },
+            leader: if is_election { broker(change.leader) } else { self.leader },
             is_recovering: match change.leader_recovery_state {
                 0 => false,
                 1 => true,

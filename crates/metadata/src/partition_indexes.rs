@@ -5,14 +5,14 @@
 use record::{BrokerId, TopicId};
 
 use crate::Partition;
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 /// A partition by its topic's id and its own number.
 pub type PartitionId = (TopicId, i32);
 
 /// Why a broker has every acknowledged record of a partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Standing {
+pub enum ReplicaMembership {
     /// The broker is in `Partition::isr`.
     InSync,
     /// The broker is in `Partition::elr`.
@@ -20,18 +20,19 @@ pub enum Standing {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PartitionSets {
-    of_brokers: Tree<(BrokerId, TopicId, i32), Standing>,
-    leaderless: Tree<PartitionId, ()>,
+pub(crate) struct PartitionIndexes {
+    of_brokers: PersistentMap<(BrokerId, TopicId, i32), ReplicaMembership>,
+    leaderless: PersistentMap<PartitionId, ()>,
     /// The partitions whose leader is not the first of their replicas.
-    not_led_as_preferred: Tree<PartitionId, ()>,
-    reassigning: Tree<PartitionId, ()>,
+    imbalanced: PersistentMap<PartitionId, ()>,
+    reassigning: PersistentMap<PartitionId, ()>,
 }
 
-impl PartitionSets {
+impl PartitionIndexes {
     /// Takes note of a changed partition. `before` is `None` for a new one, and `after` for a deleted one.
     pub fn update(&mut self, id: PartitionId, before: Option<&Partition>, after: Option<&Partition>) {
-        let of = |partition: Option<&Partition>, broker: BrokerId| partition.and_then(|known| standing(known, broker));
+        let of =
+            |partition: Option<&Partition>, broker: BrokerId| partition.and_then(|known| membership(known, broker));
         let members = |partition: &Partition| -> Vec<BrokerId> {
             partition.isr.iter().chain(&partition.elr).copied().collect() // A partition seldom has ten or more.
         };
@@ -39,34 +40,35 @@ impl PartitionSets {
             match (of(before, broker), of(after, broker)) {
                 (before, after) if before == after => {}
                 (_, None) => drop(self.of_brokers.remove(&(broker, id.0, id.1))),
-                (_, Some(standing)) => drop(self.of_brokers.insert((broker, id.0, id.1), standing)),
+                (_, Some(membership)) => drop(self.of_brokers.insert((broker, id.0, id.1), membership)),
             }
         }
-        let mut note = |set: fn(&mut Self) -> &mut Tree<PartitionId, ()>, belongs: fn(&Partition) -> bool| match (
-            before.is_some_and(belongs),
-            after.is_some_and(belongs),
-        ) {
-            (false, true) => drop(set(self).insert(id, ())),
-            (true, false) => drop(set(self).remove(&id)),
-            _ => {}
-        };
+        let mut note =
+            |set: fn(&mut Self) -> &mut PersistentMap<PartitionId, ()>, belongs: fn(&Partition) -> bool| match (
+                before.is_some_and(belongs),
+                after.is_some_and(belongs),
+            ) {
+                (false, true) => drop(set(self).insert(id, ())),
+                (true, false) => drop(set(self).remove(&id)),
+                _ => {}
+            };
         note(|sets| &mut sets.leaderless, |partition| partition.leader.is_none());
-        note(|sets| &mut sets.not_led_as_preferred, |partition| partition.leader != partition.preferred_leader());
+        note(|sets| &mut sets.imbalanced, |partition| partition.leader != partition.preferred_leader());
         note(|sets| &mut sets.reassigning, Partition::is_reassigning);
     }
 
-    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, Standing)> + use<'_> {
+    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaMembership)> + use<'_> {
         let from = (broker, TopicId([0; 16]), i32::MIN);
         let all = self.of_brokers.range_from(&from).take_while(move |((of, ..), _)| *of == broker);
-        all.map(|((_, topic, index), standing)| ((*topic, *index), *standing))
+        all.map(|((_, topic, index), membership)| ((*topic, *index), *membership))
     }
 
     pub fn leaderless(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.leaderless.iter().map(|(id, ())| *id)
     }
 
-    pub fn not_led_as_preferred(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
-        self.not_led_as_preferred.iter().map(|(id, ())| *id)
+    pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.imbalanced.iter().map(|(id, ())| *id)
     }
 
     pub fn reassigning(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
@@ -74,10 +76,10 @@ impl PartitionSets {
     }
 }
 
-fn standing(partition: &Partition, broker: BrokerId) -> Option<Standing> {
+fn membership(partition: &Partition, broker: BrokerId) -> Option<ReplicaMembership> {
     match partition {
-        partition if partition.isr.contains(&broker) => Some(Standing::InSync),
-        partition if partition.elr.contains(&broker) => Some(Standing::Eligible),
+        partition if partition.isr.contains(&broker) => Some(ReplicaMembership::InSync),
+        partition if partition.elr.contains(&broker) => Some(ReplicaMembership::Eligible),
         _ => None,
     }
 }
@@ -107,7 +109,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn the_sets_are_what_a_walk_over_all_partitions_finds(
+        fn the_indexes_agree_with_a_scan_of_all_partitions(
             steps in proptest::collection::vec((0u8..10, 0u8..3, 0i32..3, any::<[u8; 5]>()), 1..200),
         ) {
             let mut topics = Topics::default();
@@ -124,15 +126,15 @@ mod tests {
                 };
                 for broker in (0..4).map(BrokerId) {
                     let of = |wanted| {
-                        let all = topics.of_broker(broker).filter(|(_, standing)| *standing == wanted);
+                        let all = topics.of_broker(broker).filter(|(_, membership)| *membership == wanted);
                         all.map(|(id, _)| id).collect::<BTreeSet<_>>()
                     };
-                    prop_assert_eq!(of(Standing::InSync), found(&|partition| partition.isr.contains(&broker)));
-                    prop_assert_eq!(of(Standing::Eligible), found(&|partition| partition.elr.contains(&broker)));
+                    prop_assert_eq!(of(ReplicaMembership::InSync), found(&|partition| partition.isr.contains(&broker)));
+                    prop_assert_eq!(of(ReplicaMembership::Eligible), found(&|partition| partition.elr.contains(&broker)));
                 }
                 prop_assert_eq!(topics.leaderless().collect::<BTreeSet<_>>(), found(&|p| p.leader.is_none()));
                 prop_assert_eq!(
-                    topics.not_led_as_preferred().collect::<BTreeSet<_>>(),
+                    topics.imbalanced().collect::<BTreeSet<_>>(),
                     found(&|p| p.leader != p.preferred_leader())
                 );
                 prop_assert_eq!(topics.reassigning().collect::<BTreeSet<_>>(), found(&|p| p.is_reassigning()));

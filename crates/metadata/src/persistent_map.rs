@@ -12,7 +12,7 @@ const ENTRIES_MAX: usize = 32;
 /// Below this, a node is joined with a neighbour if both fit into one.
 const ENTRIES_LOW: usize = ENTRIES_MAX / 4;
 
-pub struct Tree<K, V> {
+pub struct PersistentMap<K, V> {
     root: Arc<Node<K, V>>,
     len: usize,
 }
@@ -26,19 +26,19 @@ enum Node<K, V> {
 
 type Child<K, V> = (K, Arc<Node<K, V>>);
 
-impl<K, V> Clone for Tree<K, V> {
+impl<K, V> Clone for PersistentMap<K, V> {
     fn clone(&self) -> Self {
         Self { root: self.root.clone(), len: self.len }
     }
 }
 
-impl<K, V> Default for Tree<K, V> {
+impl<K, V> Default for PersistentMap<K, V> {
     fn default() -> Self {
         Self { root: Arc::new(Node::Leaf(Vec::new())), len: 0 }
     }
 }
 
-impl<K, V> Tree<K, V> {
+impl<K, V> PersistentMap<K, V> {
     pub fn len(&self) -> usize {
         self.len
     }
@@ -63,7 +63,7 @@ impl<K, V> Tree<K, V> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone> Tree<K, V> {
+impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -301,7 +301,7 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
     }
 }
 
-impl<'a, K, V> IntoIterator for &'a Tree<K, V> {
+impl<'a, K, V> IntoIterator for &'a PersistentMap<K, V> {
     type Item = (&'a K, &'a V);
     type IntoIter = Iter<'a, K, V>;
 
@@ -310,7 +310,7 @@ impl<'a, K, V> IntoIterator for &'a Tree<K, V> {
     }
 }
 
-impl<K: Ord + Clone + Borrow<Q>, V: Clone, Q: Ord + ?Sized> Index<&Q> for Tree<K, V> {
+impl<K: Ord + Clone + Borrow<Q>, V: Clone, Q: Ord + ?Sized> Index<&Q> for PersistentMap<K, V> {
     type Output = V;
 
     /// Panics if there is no such key.
@@ -319,13 +319,13 @@ impl<K: Ord + Clone + Borrow<Q>, V: Clone, Q: Ord + ?Sized> Index<&Q> for Tree<K
     }
 }
 
-impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Tree<K, V> {
+impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for PersistentMap<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
 }
 
-impl<K: PartialEq, V: PartialEq> PartialEq for Tree<K, V> {
+impl<K: PartialEq, V: PartialEq> PartialEq for PersistentMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
     }
@@ -339,7 +339,7 @@ mod tests {
 
     use super::*;
 
-    impl<K: Ord + Clone, V: Clone> Tree<K, V> {
+    impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         /// Asserts the order of the keys, the size of the nodes, and that all leaves are at one depth.
         fn check(&self) {
             fn walk<K: Ord + Clone, V: Clone>(node: &Node<K, V>, least: Option<&K>) -> usize {
@@ -369,7 +369,7 @@ mod tests {
         fn a_tree_is_an_ordered_map_and_its_clones_keep_what_they_held(
             steps in proptest::collection::vec((0u8..10, 0u16..400, any::<u8>()), 1..1500),
         ) {
-            let (mut tree, mut map) = (Tree::default(), BTreeMap::new());
+            let (mut tree, mut map) = (PersistentMap::default(), BTreeMap::new());
             let mut kept = Vec::new();
             for (action, key, value) in steps {
                 match action {
@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn a_change_copies_one_path_however_large_the_tree_is() {
-        let mut tree = Tree::default();
+        let mut tree = PersistentMap::default();
         for key in 0..100_000 {
             tree.insert(key, 0);
         }
@@ -436,7 +436,7 @@ mod tests {
 
     #[test]
     fn keys_in_order_fill_their_nodes() {
-        let mut tree = Tree::default();
+        let mut tree = PersistentMap::default();
         for key in 0..10_000 {
             tree.insert(key, ());
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 /// Whose quota it is: one dimension of a [`QuotaEntity`].
 #[derive(Clone, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -78,7 +78,7 @@ impl Limit {
 pub type Limits = BTreeMap<String, Limit>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Quotas(Tree<QuotaEntity, Arc<Limits>>);
+pub struct Quotas(PersistentMap<QuotaEntity, Arc<Limits>>);
 
 impl Quotas {
     pub fn limit(&self, entity: &QuotaEntity, key: &str) -> Option<Limit> {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use protocol::TaggedField;
 use record::TopicId;
 
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 /// Most topics that are remembered; the oldest are forgotten first. Their logs have long gone, unless their directory
 /// was offline all the time.
@@ -16,7 +16,7 @@ const TAG: u32 = 0x0774_6c6b;
 
 #[derive(Clone, Debug, Default)]
 pub struct RemovedTopics {
-    by_age: Tree<u64, TopicId>,
+    by_age: PersistentMap<u64, TopicId>,
     next: u64,
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::persistent_map::Tree;
+use crate::persistent_map::PersistentMap;
 
 /// Kafka's `ScramMechanism`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -58,9 +58,9 @@ impl ScramShape {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScramCredentials {
-    by_key: Tree<ScramKey, Arc<ScramCredential>>,
+    by_key: PersistentMap<ScramKey, Arc<ScramCredential>>,
     /// How many credentials have each shape.
-    shapes: Tree<ScramShape, u64>,
+    shapes: PersistentMap<ScramShape, u64>,
     pub(crate) decoy_secret: Option<Arc<str>>,
 }
 

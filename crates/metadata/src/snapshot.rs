@@ -20,7 +20,7 @@ const FIRST_CREDENTIAL: ScramKey = (String::new(), ScramMechanism::Sha256);
 
 /// The values of the records that make this image out of an empty one, batch by batch.
 pub fn batches(image: Image) -> impl Iterator<Item = Vec<Bytes>> + Send {
-    let mut next = Some(Place::Cluster);
+    let mut next = Some(SnapshotCursor::Cluster);
     std::iter::from_fn(move || {
         let mut batch = Batch { version: image.metadata_version(), values: Vec::new(), size_bytes: 0 };
         while let Some(place) = next.take() {
@@ -53,7 +53,7 @@ impl Batch {
 }
 
 /// Where the next record is taken from.
-enum Place {
+enum SnapshotCursor {
     Cluster,
     /// The topic at or after this name, from this partition on.
     Topic(String, i32),
@@ -65,12 +65,12 @@ enum Place {
     DelegationToken(String),
 }
 
-impl Place {
+impl SnapshotCursor {
     /// Writes some records and says where the next ones are.
-    fn write(self, image: &Image, batch: &mut Batch) -> Option<Place> {
+    fn write(self, image: &Image, batch: &mut Batch) -> Option<SnapshotCursor> {
         let version = batch.version;
         match self {
-            Place::Cluster => {
+            SnapshotCursor::Cluster => {
                 // The metadata version comes first, since it says in which versions the other records are.
                 let feature = |name, feature_level| FeatureLevelRecord { name, feature_level, ..Default::default() };
                 batch.push(FeatureLevelRecord {
@@ -86,11 +86,11 @@ impl Place {
                 if version.has_controller_registration() {
                     image.controllers.iter().for_each(|(_, controller)| batch.push((**controller).clone()));
                 }
-                Some(Place::Topic(String::new(), 0))
+                Some(SnapshotCursor::Topic(String::new(), 0))
             }
-            Place::Topic(name, from) => {
+            SnapshotCursor::Topic(name, from) => {
                 let mut topics = image.topics.iter_from(&name);
-                let Some(topic) = topics.next() else { return Some(Place::Config(Resource::LEAST)) };
+                let Some(topic) = topics.next() else { return Some(SnapshotCursor::Config(Resource::LEAST)) };
                 if from == 0 {
                     let (name, topic_id) = (topic.name.to_string(), Uuid(topic.id.0));
                     batch.push(TopicRecord { name, topic_id, ..Default::default() });
@@ -98,17 +98,19 @@ impl Place {
                 for (index, partition) in topic.partitions.iter_from(from) {
                     batch.push(partition.to_record(topic.id, index, version));
                     if batch.is_full() {
-                        return Some(Place::Topic(topic.name.to_string(), index + 1));
+                        return Some(SnapshotCursor::Topic(topic.name.to_string(), index + 1));
                     }
                 }
                 Some(match topics.next() {
-                    Some(next) => Place::Topic(next.name.to_string(), 0),
-                    None => Place::Config(Resource::LEAST),
+                    Some(next) => SnapshotCursor::Topic(next.name.to_string(), 0),
+                    None => SnapshotCursor::Config(Resource::LEAST),
                 })
             }
-            Place::Config(from) => {
+            SnapshotCursor::Config(from) => {
                 let mut all = image.configs.iter_from(&from);
-                let Some((resource, overrides)) = all.next() else { return Some(Place::Quota(QuotaEntity::default())) };
+                let Some((resource, overrides)) = all.next() else {
+                    return Some(SnapshotCursor::Quota(QuotaEntity::default()));
+                };
                 let topic = match resource {
                     Resource::Topic(name) => image.topics.by_name(name).map(|topic| topic.id),
                     _ => None,
@@ -117,54 +119,54 @@ impl Place {
                     batch.push(config_record(resource, topic, name, Some(value)));
                 }
                 Some(match all.next() {
-                    Some((resource, _)) => Place::Config(resource.clone()),
-                    None => Place::Quota(QuotaEntity::default()),
+                    Some((resource, _)) => SnapshotCursor::Config(resource.clone()),
+                    None => SnapshotCursor::Quota(QuotaEntity::default()),
                 })
             }
-            Place::Quota(from) => {
+            SnapshotCursor::Quota(from) => {
                 let mut all = image.quotas.iter_from(&from);
-                let Some((entity, limits)) = all.next() else { return Some(Place::ProducerIds) };
+                let Some((entity, limits)) = all.next() else { return Some(SnapshotCursor::ProducerIds) };
                 for (key, limit) in limits {
                     batch.push(quota_record(entity, key, Some(limit.value())));
                 }
                 Some(match all.next() {
-                    Some((entity, _)) => Place::Quota(entity.clone()),
-                    None => Place::ProducerIds,
+                    Some((entity, _)) => SnapshotCursor::Quota(entity.clone()),
+                    None => SnapshotCursor::ProducerIds,
                 })
             }
-            Place::ProducerIds => {
+            SnapshotCursor::ProducerIds => {
                 let next_producer_id = image.next_producer_id.value();
                 if next_producer_id > 0 {
                     let (broker_id, broker_epoch) = (-1, -1);
                     batch.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id, ..Default::default() });
                 }
-                Some(Place::Acl(Uuid::ZERO))
+                Some(SnapshotCursor::Acl(Uuid::ZERO))
             }
-            Place::Acl(from) => {
+            SnapshotCursor::Acl(from) => {
                 for entry in image.acls.iter_from(&from) {
                     if batch.is_full() {
-                        return Some(Place::Acl(entry.id));
+                        return Some(SnapshotCursor::Acl(entry.id));
                     }
                     batch.push((**entry).clone());
                 }
                 if let secret @ Some(_) = image.scram.decoy_secret() {
                     batch.push(config_record(&Resource::BrokerDefault, None, ScramCredentials::DECOY_SECRET, secret));
                 }
-                Some(Place::Scram(FIRST_CREDENTIAL))
+                Some(SnapshotCursor::Scram(FIRST_CREDENTIAL))
             }
-            Place::Scram(from) => {
+            SnapshotCursor::Scram(from) => {
                 for (key, credential) in image.scram.iter_from(&from).filter(|_| version.has_scram()) {
                     if batch.is_full() {
-                        return Some(Place::Scram(key.clone()));
+                        return Some(SnapshotCursor::Scram(key.clone()));
                     }
                     batch.push(credential.to_record(key));
                 }
-                Some(Place::DelegationToken(String::new()))
+                Some(SnapshotCursor::DelegationToken(String::new()))
             }
-            Place::DelegationToken(from) => {
+            SnapshotCursor::DelegationToken(from) => {
                 for token in image.delegation_tokens.iter_from(&from).filter(|_| version.has_delegation_tokens()) {
                     if batch.is_full() {
-                        return Some(Place::DelegationToken(token.token_id.clone()));
+                        return Some(SnapshotCursor::DelegationToken(token.token_id.clone()));
                     }
                     batch.push((**token).clone());
                 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use record::{BrokerId, TopicId};
 
 use crate::Partition;
-use crate::partition_indexes::{PartitionId, PartitionSets, Standing};
-use crate::persistent_map::Tree;
+use crate::partition_indexes::{PartitionId, PartitionIndexes, ReplicaMembership};
+use crate::persistent_map::PersistentMap;
 
 pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
@@ -33,7 +33,7 @@ impl Topic {
 
 /// The partitions of a topic. They are numbered from 0 without a gap once the topic's creation has been applied whole.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Partitions(Tree<i32, Arc<Partition>>);
+pub struct Partitions(PersistentMap<i32, Arc<Partition>>);
 
 impl Eq for Partitions {}
 
@@ -63,12 +63,12 @@ impl Partitions {
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
     // Only `by_id` holds the topics, so that the change of a partition touches no map by name.
-    by_id: Tree<TopicId, Arc<Topic>>,
-    ids: Tree<Arc<str>, TopicId>,
+    by_id: PersistentMap<TopicId, Arc<Topic>>,
+    ids: PersistentMap<Arc<str>, TopicId>,
     /// The names that contain `.` or `_`, by the name in which each `.` is replaced by `_`.
-    colliding: Tree<Arc<str>, BTreeSet<Arc<str>>>,
+    colliding: PersistentMap<Arc<str>, BTreeSet<Arc<str>>>,
     partitions: usize,
-    sets: PartitionSets,
+    sets: PartitionIndexes,
 }
 
 impl Topics {
@@ -104,7 +104,7 @@ impl Topics {
     }
 
     /// The partitions that a broker is in sync with, or eligible to lead, by id.
-    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, Standing)> + use<'_> {
+    pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaMembership)> + use<'_> {
         self.sets.of_broker(broker)
     }
 
@@ -114,8 +114,8 @@ impl Topics {
     }
 
     /// The partitions whose leader is not the first of their replicas, by id. Partitions without a leader are among them.
-    pub fn not_led_as_preferred(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
-        self.sets.not_led_as_preferred()
+    pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.sets.imbalanced()
     }
 
     /// The partitions that are being reassigned, by id.

@@ -122,7 +122,7 @@ fn described(
 }
 
 #[test]
-fn segments_for_tests_count_and_are_told_only_where_they_are_set() {
+fn internal_segment_bytes_applies_and_is_described_only_where_it_is_set() {
     let told = |configs: &[(&str, &str)]| {
         let set: Vec<_> = configs.iter().map(|(name, value)| (Resource::topic("t"), *name, *value)).collect();
         let (image, fixed) = (image(&set), BrokerConfigs::default());

@@ -85,7 +85,7 @@ impl crate::disk::Disk for Disk {
         if !dir.metadata()?.is_dir() {
             return Err(io::ErrorKind::NotADirectory.into());
         }
-        dir.sync_all().map_err(why_not_synced)
+        dir.sync_all().map_err(explain_sync_error)
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -149,7 +149,7 @@ impl OpenFile {
 }
 
 /// Explains the error of a file system that cannot sync directories.
-fn why_not_synced(error: io::Error) -> io::Error {
+fn explain_sync_error(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::InvalidInput => io::Error::new(
             io::ErrorKind::Unsupported,
@@ -175,7 +175,7 @@ impl File for OpenFile {
                 Ok(read) if self.direct && !read.is_multiple_of(BLOCK) => return Ok(done + read),
                 Ok(read) => done += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.raw_os_error() == Some(libc::EINVAL) && self.gives_up_direct()? => {}
+                Err(error) if error.raw_os_error() == Some(libc::EINVAL) && self.disable_direct()? => {}
                 Err(error) => return Err(error),
             }
         }
@@ -210,7 +210,7 @@ impl File for OpenFile {
         for parts in parts.chunks(PARTS_MAX) {
             let len = parts.iter().map(|part| part.len()).sum::<usize>();
             let written = match pwritev(&self.file, parts, at) {
-                Err(Errno::INVAL) if self.gives_up_direct()? => pwritev(&self.file, parts, at)?,
+                Err(Errno::INVAL) if self.disable_direct()? => pwritev(&self.file, parts, at)?,
                 other => other?,
             };
             if written < len {
@@ -236,7 +236,7 @@ impl File for OpenFile {
         Ok(())
     }
 
-    fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {
+    fn evict_cached(&self, range: Range<u64>) -> io::Result<()> {
         let Some(len) = NonZeroU64::new(range.end.saturating_sub(range.start)) else { return Ok(()) };
         let _ = rustix::fs::fadvise(&self.file, range.start, Some(len), rustix::fs::Advice::DontNeed);
         Ok(())
@@ -258,7 +258,7 @@ impl File for OpenFile {
 impl OpenFile {
     /// Switches from O_DIRECT to the page cache. Some file systems accept O_DIRECT but refuse the writes, since they want a
     /// larger alignment than a block. False if the file was not open with O_DIRECT.
-    fn gives_up_direct(&self) -> io::Result<bool> {
+    fn disable_direct(&self) -> io::Result<bool> {
         let flags = rustix::fs::fcntl_getfl(&self.file)?;
         if !flags.contains(OFlags::DIRECT) {
             return Ok(false);

@@ -49,7 +49,7 @@ impl Runtime {
     }
 
     /// Ends without waiting for threads that are blocked in the kernel, such as by the look-up of a name.
-    pub fn leave(self) {
+    pub fn shutdown_in_background(self) {
         drop(self.shutdown);
         self.tokio.shutdown_background();
     }

@@ -17,7 +17,7 @@ use super::resolver::Resolver;
 use super::syscalls;
 use crate::BoxFuture;
 use crate::disk::File;
-use crate::net::{Connection, Listening};
+use crate::net::{Connection, ListenOptions};
 
 /// Most bytes that one call of [`crate::net::Send::poll_send_file`] moves if it has to copy.
 const COPY_BYTES: usize = 64 * 1024;
@@ -35,7 +35,7 @@ impl Net {
 }
 
 impl crate::Net for Net {
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn crate::Listener>> {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn crate::Listener>> {
         let kind = Type::STREAM.nonblocking().cloexec();
         let socket = Socket::new(Domain::for_address(address), kind, Some(Protocol::TCP))?;
         // A restarted broker binds although connections of the last one linger in TIME_WAIT.

@@ -10,7 +10,7 @@ use std::thread::{self, Thread};
 use tokio::runtime::Handle;
 
 use super::Clock;
-use crate::spawn::{Busy, Next, Worker, WorkerHandle};
+use crate::spawn::{Next, ThreadUsage, Worker, WorkerHandle};
 use crate::{BoxFuture, Clock as _};
 
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ impl crate::Spawn for Spawn {
     fn connection(&self, future: BoxFuture<()>) {
         self.tokio.spawn(async move {
             if panics(future).await {
-                tell(format_args!(
+                report(format_args!(
                     "the task of a connection panicked; that connection is closed, and the others go on"
                 ));
             }
@@ -61,12 +61,12 @@ impl crate::Spawn for Spawn {
     }
 
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle {
-        let doorbell = Arc::new(Doorbell::default());
-        let (handle, stopped) = WorkerHandle::new(doorbell.clone().into());
+        let signal = Arc::new(WakeSignal::default());
+        let (handle, stopped) = WorkerHandle::new(signal.clone().into());
         let run = move || {
-            doorbell.thread.get_or_init(thread::current);
+            signal.thread.get_or_init(thread::current);
             // Nothing of the worker is used after a panic: the process ends.
-            if catch_unwind(AssertUnwindSafe(|| run(worker, &doorbell))).is_err() {
+            if catch_unwind(AssertUnwindSafe(|| run(worker, &signal))).is_err() {
                 abort("worker", name);
             }
             stopped();
@@ -76,21 +76,21 @@ impl crate::Spawn for Spawn {
         handle
     }
 
-    fn busy(&self) -> Option<Busy> {
+    fn busy(&self) -> Option<ThreadUsage> {
         let metrics = self.tokio.metrics();
         let threads = metrics.num_workers();
-        Some(Busy { threads, time: (0..threads).map(|thread| metrics.worker_total_busy_duration(thread)).sum() })
+        Some(ThreadUsage { threads, time: (0..threads).map(|thread| metrics.worker_total_busy_duration(thread)).sum() })
     }
 }
 
-fn run(mut worker: Box<dyn Worker>, doorbell: &Doorbell) {
+fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
     loop {
         // Reset before the step, so that a ring during the step leads to another one.
-        doorbell.rung.swap(false, Ordering::AcqRel);
+        signal.is_woken.swap(false, Ordering::AcqRel);
         match worker.step() {
             Next::Again => {}
             Next::At(at) => {
-                while !doorbell.rung.load(Ordering::Acquire) {
+                while !signal.is_woken.load(Ordering::Acquire) {
                     let left = at.since(Clock.now());
                     if left.is_zero() {
                         break;
@@ -99,7 +99,7 @@ fn run(mut worker: Box<dyn Worker>, doorbell: &Doorbell) {
                 }
             }
             Next::Idle => {
-                while !doorbell.rung.load(Ordering::Acquire) {
+                while !signal.is_woken.load(Ordering::Acquire) {
                     thread::park();
                 }
             }
@@ -109,20 +109,20 @@ fn run(mut worker: Box<dyn Worker>, doorbell: &Doorbell) {
 }
 
 #[derive(Default)]
-struct Doorbell {
-    rung: AtomicBool,
+struct WakeSignal {
+    is_woken: AtomicBool,
     /// Empty until the thread has begun. The first step needs no ring.
     thread: OnceLock<Thread>,
 }
 
-impl Wake for Doorbell {
+impl Wake for WakeSignal {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
         // Only the first ring since the step began needs the system call; the others see that it was rung.
-        if !self.rung.swap(true, Ordering::AcqRel)
+        if !self.is_woken.swap(true, Ordering::AcqRel)
             && let Some(thread) = self.thread.get()
         {
             thread.unpark();
@@ -131,12 +131,12 @@ impl Wake for Doorbell {
 }
 
 /// Writes to stderr if possible. `eprintln!` would panic if not, and the process would go on without its worker.
-fn tell(text: std::fmt::Arguments<'_>) {
+fn report(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stderr(), "ottla: {text}");
 }
 
 fn abort(kind: &str, name: &str) -> ! {
-    tell(format_args!("the {kind} `{name}` panicked; the process ends, since it cannot keep its promises"));
+    report(format_args!("the {kind} `{name}` panicked; the process ends, since it cannot keep its promises"));
     std::process::abort()
 }
 

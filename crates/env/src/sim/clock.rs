@@ -3,12 +3,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use super::event_queue::{Core, Event, Key};
-use super::host::Boot;
+use super::event_queue::{Event, Key, SimCore};
+use super::host::HostProcess;
 use crate::{BoxFuture, Instant};
 
 pub struct Clock {
-    pub boot: Arc<Boot>,
+    pub boot: Arc<HostProcess>,
 }
 
 impl crate::Clock for Clock {
@@ -17,7 +17,7 @@ impl crate::Clock for Clock {
     }
 
     fn wall_ms(&self) -> i64 {
-        self.boot.machine.wall_ms()
+        self.boot.host.wall_ms()
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<()> {
@@ -27,13 +27,13 @@ impl crate::Clock for Clock {
 
 /// Completes at the time `at` of the world, or never if `at` is `None`.
 pub struct Sleep {
-    core: Arc<Core>,
+    core: Arc<SimCore>,
     at: Option<u64>,
     waiting: Option<(Key, Waker)>,
 }
 
 impl Sleep {
-    pub fn until(core: &Arc<Core>, at: Option<u64>) -> Self {
+    pub fn until(core: &Arc<SimCore>, at: Option<u64>) -> Self {
         Self { core: core.clone(), at, waiting: None }
     }
 }

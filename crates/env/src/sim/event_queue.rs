@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-use super::host::MachineCore;
+use super::host::HostCore;
 use super::net::{Link, Network, Side};
-use super::random::{Chance, mix};
+use super::random::{SeededRng, mix};
 use super::settings::{Settings, Trace};
 use super::thread::Thread;
 
@@ -18,22 +18,22 @@ pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub struct Core {
+pub struct SimCore {
     now: AtomicU64,
     numbers: AtomicU64,
     pub settings: Settings,
     queue: Mutex<Queue>,
     /// Forks of the seed, so that what one part of the world draws does not shift what another draws.
-    seeds: Mutex<Chance>,
+    seeds: Mutex<SeededRng>,
     pub network: Network,
-    pub machines: Mutex<Vec<Arc<MachineCore>>>,
+    pub hosts: Mutex<Vec<Arc<HostCore>>>,
     trace: Mutex<Option<Trace>>,
 }
 
 struct Queue {
     events: BTreeMap<Key, Event>,
     next_number: u64,
-    chance: Chance,
+    rng: SeededRng,
     happened: u64,
     digest: u64,
 }
@@ -53,7 +53,7 @@ pub enum Event {
     /// This side learns that its connection is broken.
     Reset(Arc<Link>, Side),
     /// This side learns that its bytes were read, after a cut has held back the news.
-    Heard(Arc<Link>, Side),
+    Ack(Arc<Link>, Side),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -63,17 +63,17 @@ pub struct Progress {
     pub digest: u64,
 }
 
-impl Core {
+impl SimCore {
     pub fn new(mut settings: Settings) -> Arc<Self> {
-        let mut seeds = Chance::new(settings.seed);
-        let queue = Queue { events: BTreeMap::new(), next_number: 0, chance: seeds.fork(), happened: 0, digest: 0 };
+        let mut seeds = SeededRng::new(settings.seed);
+        let queue = Queue { events: BTreeMap::new(), next_number: 0, rng: seeds.fork(), happened: 0, digest: 0 };
         Arc::new(Self {
             now: AtomicU64::new(settings.begins_ns),
             numbers: AtomicU64::new(1),
             queue: Mutex::new(queue),
             network: Network::new(seeds.fork()),
             seeds: Mutex::new(seeds),
-            machines: Mutex::default(),
+            hosts: Mutex::default(),
             trace: Mutex::new(settings.trace.take()),
             settings,
         })
@@ -88,7 +88,7 @@ impl Core {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub fn fork_chance(&self) -> Chance {
+    pub fn fork_rng(&self) -> SeededRng {
         lock(&self.seeds).fork()
     }
 
@@ -111,15 +111,15 @@ impl Core {
     pub fn soon(&self) -> u64 {
         let Settings { wake_ns, hiccup_probability, hiccup_ns, .. } = &self.settings;
         let mut queue = lock(&self.queue);
-        self.now() + queue.chance.span(wake_ns, *hiccup_probability, hiccup_ns)
+        self.now() + queue.rng.span(wake_ns, *hiccup_probability, hiccup_ns)
     }
 
-    /// Like [`Core::soon`], but the thread that [`Settings::starved`] names may come late.
+    /// Like [`SimCore::soon`], but the thread that [`Settings::starved`] names may come late.
     pub fn soon_for(&self, name: &str) -> u64 {
         let soon = self.soon();
         match &self.settings.starved {
             Some((starved, probability, late_ns)) if *starved == name => {
-                soon + lock(&self.queue).chance.span(&(0..1), *probability, late_ns)
+                soon + lock(&self.queue).rng.span(&(0..1), *probability, late_ns)
             }
             _ => soon,
         }
@@ -127,11 +127,11 @@ impl Core {
 
     pub fn sync_ns(&self) -> u64 {
         let Settings { sync_ns, slow_sync_probability, slow_sync_ns, .. } = &self.settings;
-        lock(&self.queue).chance.span(sync_ns, *slow_sync_probability, slow_sync_ns)
+        lock(&self.queue).rng.span(sync_ns, *slow_sync_probability, slow_sync_ns)
     }
 
     pub fn span_ns(&self, span: &Range<u64>) -> u64 {
-        lock(&self.queue).chance.in_range(span.clone())
+        lock(&self.queue).rng.in_range(span.clone())
     }
 
     /// Moves the time to the next event and takes it.
@@ -184,7 +184,7 @@ impl Event {
             Event::Wake(_) => 1,
             Event::Deliver(link, side) => (link.number << 3) | ((*side as u64) << 2) | 2,
             Event::Reset(link, side) => (link.number << 3) | ((*side as u64) << 2) | 3,
-            Event::Heard(link, side) => (link.number << 3) | ((*side as u64) << 2) | 1,
+            Event::Ack(link, side) => (link.number << 3) | ((*side as u64) << 2) | 1,
         }
     }
 }
@@ -196,7 +196,7 @@ impl fmt::Display for Event {
             Event::Wake(_) => write!(formatter, "timer"),
             Event::Deliver(link, side) => write!(formatter, "deliver {}.{}", link.number, *side as usize),
             Event::Reset(link, side) => write!(formatter, "reset {}.{}", link.number, *side as usize),
-            Event::Heard(link, side) => write!(formatter, "heard {}.{}", link.number, *side as usize),
+            Event::Ack(link, side) => write!(formatter, "ack {}.{}", link.number, *side as usize),
         }
     }
 }

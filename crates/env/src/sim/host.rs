@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::disk::{Call, Disk};
-use super::event_queue::{Core, Event, lock};
+use super::event_queue::{Event, SimCore, lock};
 use super::net::{Link, Net, Side};
-use super::random::Chance;
+use super::random::SeededRng;
 use super::thread::{Spawn, Thread};
 use crate::{Env, Instant};
 
@@ -20,12 +20,12 @@ const WALL_START_MS: i64 = 1_700_000_000_000;
 
 /// Cheap to clone; every clone is the same machine.
 #[derive(Clone)]
-pub struct Machine {
-    pub(super) core: Arc<MachineCore>,
+pub struct Host {
+    pub(super) core: Arc<HostCore>,
 }
 
-pub struct MachineCore {
-    core: Arc<Core>,
+pub struct HostCore {
+    core: Arc<SimCore>,
     pub id: usize,
     pub name: String,
     wall_jump_ms: AtomicI64,
@@ -34,29 +34,29 @@ pub struct MachineCore {
     sync_delay_ns: AtomicU64,
     /// While the disk is frozen, the workers that wait for it.
     frozen: Mutex<Option<Vec<Arc<Thread>>>>,
-    state: Mutex<State>,
+    state: Mutex<HostState>,
 }
 
-struct State {
-    boot: Option<Arc<Boot>>,
+struct HostState {
+    boot: Option<Arc<HostProcess>>,
     /// While the machine is down, the disk that the next boot finds.
     disk: Disk,
     /// How a planned crash inside a call of the disk ends the process: [`KILLED`] or [`WITHOUT_POWER`].
     ends_by: u8,
     /// The last process's view of the disk.
     ended: Option<Disk>,
-    chance: Chance,
+    rng: SeededRng,
     waiting_for_down: Vec<Waker>,
     /// Connections that a power loss cut: their peers do not know yet.
     cut: Vec<(Arc<Link>, Side)>,
 }
 
 /// One process of a machine, from its start to its end.
-pub struct Boot {
-    pub machine: Arc<MachineCore>,
+pub struct HostProcess {
+    pub host: Arc<HostCore>,
     state: AtomicU8,
     pub disk: Disk,
-    rng: Mutex<Chance>,
+    rng: Mutex<SeededRng>,
     /// What the monotonic clock of this process shows when the world begins.
     clock_base: u64,
     pub threads: Mutex<BTreeMap<u64, Arc<Thread>>>,
@@ -71,13 +71,13 @@ const UP: u8 = 0;
 const KILLED: u8 = 1;
 const WITHOUT_POWER: u8 = 2;
 
-impl MachineCore {
-    pub fn new(core: &Arc<Core>, id: usize, name: &str, disk: Option<Disk>) -> Arc<Self> {
-        let mut chance = core.fork_chance();
-        let empty = Disk::new(chance.next_u64());
+impl HostCore {
+    pub fn new(core: &Arc<SimCore>, id: usize, name: &str, disk: Option<Disk>) -> Arc<Self> {
+        let mut rng = core.fork_rng();
+        let empty = Disk::new(rng.next_u64());
         let disk = disk.unwrap_or(empty);
         let (boot, ended, ends_by) = (None, None, WITHOUT_POWER);
-        let state = State { boot, disk, ends_by, ended, chance, waiting_for_down: Vec::new(), cut: Vec::new() };
+        let state = HostState { boot, disk, ends_by, ended, rng, waiting_for_down: Vec::new(), cut: Vec::new() };
         Arc::new(Self {
             core: core.clone(),
             id,
@@ -100,7 +100,7 @@ impl MachineCore {
         WALL_START_MS + (self.core.now() / 1_000_000) as i64 + self.wall_jump_ms.load(Ordering::Relaxed)
     }
 
-    pub fn boot(&self) -> Option<Arc<Boot>> {
+    pub fn boot(&self) -> Option<Arc<HostProcess>> {
         lock(&self.state).boot.clone()
     }
 
@@ -117,7 +117,7 @@ impl MachineCore {
         state.ended = Some(boot.disk.clone());
         state.disk = match how {
             KILLED => boot.disk.kill(),
-            _ => boot.disk.power_loss(&mut state.chance),
+            _ => boot.disk.power_loss(&mut state.rng),
         };
         drop(state);
         self.core.network.forget_listeners(self.id);
@@ -151,7 +151,7 @@ impl MachineCore {
     }
 }
 
-impl Machine {
+impl Host {
     pub fn name(&self) -> &str {
         &self.core.name
     }
@@ -173,12 +173,12 @@ impl Machine {
     pub fn boot(&self) -> Env {
         let mut state = lock(&self.core.state);
         assert!(state.boot.is_none(), "{} is up already", self.core.name);
-        let boot = Arc::new(Boot {
-            machine: self.core.clone(),
+        let boot = Arc::new(HostProcess {
+            host: self.core.clone(),
             state: AtomicU8::new(UP),
             disk: state.disk.clone(),
-            rng: Mutex::new(state.chance.fork()),
-            clock_base: state.chance.in_range(0..1 << 50),
+            rng: Mutex::new(state.rng.fork()),
+            clock_base: state.rng.in_range(0..1 << 50),
             threads: Mutex::default(),
             paused: Mutex::default(),
         });
@@ -205,12 +205,12 @@ impl Machine {
         self.core.go_down(KILLED);
     }
 
-    /// Cuts the power. Only what was synced stays for sure, and a part of the rest by chance. Peers are not told.
+    /// Cuts the power. Only what was synced stays for sure, and a part of the rest by rng. Peers are not told.
     pub fn power_loss(&self) {
         self.core.go_down(WITHOUT_POWER);
     }
 
-    /// Stops all threads until [`Machine::resume`], like a SIGSTOP. The kernel lives: connections stay, and take what arrives.
+    /// Stops all threads until [`Host::resume`], like a SIGSTOP. The kernel lives: connections stay, and take what arrives.
     pub fn pause(&self) {
         if let Some(boot) = self.core.boot() {
             lock(&boot.paused).get_or_insert_default();
@@ -245,7 +245,7 @@ impl Machine {
         self.core.disk_stalls_until.store(0, Ordering::Relaxed);
     }
 
-    /// Like [`Machine::stall_disk`], but until [`Machine::thaw_disk`].
+    /// Like [`Host::stall_disk`], but until [`Host::thaw_disk`].
     pub fn freeze_disk(&self) {
         lock(&self.core.frozen).get_or_insert_default();
     }
@@ -271,7 +271,7 @@ impl Machine {
         self.disk().crash_in(call, path_part, skip);
     }
 
-    /// Like [`Machine::power_loss_in_call`], but kills the process. The effect of a sync is unknown then.
+    /// Like [`Host::power_loss_in_call`], but kills the process. The effect of a sync is unknown then.
     pub fn kill_in_call(&self, call: Call, path_part: &str, skip: u64) {
         lock(&self.core.state).ends_by = KILLED;
         self.disk().crash_in(call, path_part, skip);
@@ -307,9 +307,9 @@ impl Machine {
     }
 }
 
-impl Boot {
-    pub fn core(&self) -> &Arc<Core> {
-        &self.machine.core
+impl HostProcess {
+    pub fn core(&self) -> &Arc<SimCore> {
+        &self.host.core
     }
 
     fn env(self: &Arc<Self>) -> Env {
@@ -353,7 +353,7 @@ impl Boot {
 
     /// Keeps a worker until the frozen disk thaws.
     pub fn wait_for_thaw(&self, thread: &Arc<Thread>) {
-        lock(&self.machine.frozen).iter_mut().for_each(|waiting| waiting.push(thread.clone()));
+        lock(&self.host.frozen).iter_mut().for_each(|waiting| waiting.push(thread.clone()));
     }
 
     /// Ends a step. Returns how long the disk takes for the step's work: [`FROZEN`] if it is frozen.
@@ -361,10 +361,10 @@ impl Boot {
         if !self.is_up() {
             return 0;
         }
-        let (work, off) = self.disk.step_ended(self.machine.wall_ms());
+        let (work, off) = self.disk.step_ended(self.host.wall_ms());
         if off {
-            let how = lock(&self.machine.state).ends_by;
-            self.machine.go_down(how);
+            let how = lock(&self.host.state).ends_by;
+            self.host.go_down(how);
             return 0;
         }
         let (core, settings) = (self.core(), &self.core().settings);
@@ -376,20 +376,20 @@ impl Boot {
             busy_ns += core.span_ns(&settings.cold_read_ns);
         }
         for _ in 0..work.syncs {
-            busy_ns += core.sync_ns() + self.machine.sync_delay_ns.load(Ordering::Relaxed);
+            busy_ns += core.sync_ns() + self.host.sync_delay_ns.load(Ordering::Relaxed);
         }
         if work.writes + work.syncs > 0 {
-            if lock(&self.machine.frozen).is_some() {
+            if lock(&self.host.frozen).is_some() {
                 return FROZEN;
             }
-            busy_ns += self.machine.disk_stalls_until.load(Ordering::Relaxed).saturating_sub(core.now());
+            busy_ns += self.host.disk_stalls_until.load(Ordering::Relaxed).saturating_sub(core.now());
         }
         busy_ns
     }
 }
 
 struct Rng {
-    boot: Arc<Boot>,
+    boot: Arc<HostProcess>,
 }
 
 impl crate::Rng for Rng {

@@ -11,7 +11,7 @@ mod thread;
 mod world;
 
 pub use disk::Disk;
-pub use host::Machine;
-pub use random::Chance;
+pub use host::Host;
+pub use random::SeededRng;
 pub use settings::{Settings, Trace};
 pub use world::{Report, World, simulate};

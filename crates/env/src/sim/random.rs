@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 #[derive(Clone, Debug)]
-pub struct Chance {
+pub struct SeededRng {
     state: u64,
 }
 
-impl Chance {
+impl SeededRng {
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
@@ -18,8 +18,8 @@ impl Chance {
     }
 
     /// A generator of its own, so that what one part of the world draws does not shift what another part draws.
-    pub fn fork(&mut self) -> Chance {
-        Chance::new(self.next_u64())
+    pub fn fork(&mut self) -> SeededRng {
+        SeededRng::new(self.next_u64())
     }
 
     /// The range must not be empty.

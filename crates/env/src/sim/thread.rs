@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
-use super::event_queue::{Core, Event, Key, lock};
-use super::host::{Boot, FROZEN};
+use super::event_queue::{Event, Key, SimCore, lock};
+use super::host::{FROZEN, HostProcess};
 use crate::BoxFuture;
 use crate::spawn::{Next, Worker, WorkerHandle};
 
 pub struct Thread {
-    boot: Arc<Boot>,
+    boot: Arc<HostProcess>,
     pub number: u64,
     name: &'static str,
     body: Mutex<Option<Body>>,
@@ -26,14 +26,14 @@ enum Body {
 struct Schedule {
     running: bool,
     /// Woken since its step began.
-    rung: bool,
+    is_woken: bool,
     due: Option<Key>,
     /// The disk is busy with the work of the last step until this time.
     busy_until: u64,
 }
 
 pub struct Spawn {
-    pub boot: Arc<Boot>,
+    pub boot: Arc<HostProcess>,
 }
 
 impl crate::Spawn for Spawn {
@@ -57,7 +57,7 @@ impl crate::Spawn for Spawn {
 }
 
 impl Thread {
-    fn new(boot: &Arc<Boot>, name: &'static str) -> Option<Arc<Self>> {
+    fn new(boot: &Arc<HostProcess>, name: &'static str) -> Option<Arc<Self>> {
         if !boot.is_up() {
             return None;
         }
@@ -69,20 +69,20 @@ impl Thread {
     fn start(self: &Arc<Self>, body: Body) {
         *lock(&self.body) = Some(body);
         lock(&self.boot.threads).insert(self.number, self.clone());
-        self.ring();
+        self.wake_up();
     }
 
-    fn core(&self) -> &Arc<Core> {
+    fn core(&self) -> &Arc<SimCore> {
         self.boot.core()
     }
 
-    fn ring(self: &Arc<Self>) {
+    fn wake_up(self: &Arc<Self>) {
         if !self.boot.is_up() {
             return;
         }
         let mut schedule = lock(&self.schedule);
         if schedule.running {
-            schedule.rung = true;
+            schedule.is_woken = true;
             return;
         }
         let soonest = (self.core().now() + self.core().settings.wake_ns.end).max(schedule.busy_until);
@@ -131,17 +131,17 @@ impl Thread {
         match busy_ns {
             // The step counts as running until the thaw, so no wake starts another one.
             FROZEN => self.boot.wait_for_thaw(self),
-            _ => self.rest(next, busy_ns),
+            _ => self.end_step(next, busy_ns),
         }
     }
 
-    fn rest(self: &Arc<Self>, next: Next, busy_ns: u64) {
+    fn end_step(self: &Arc<Self>, next: Next, busy_ns: u64) {
         let core = self.core();
         let mut schedule = lock(&self.schedule);
         schedule.running = false;
         schedule.busy_until = core.now() + busy_ns;
         let at = match next {
-            _ if schedule.rung => Some(core.soon_for(self.name)),
+            _ if schedule.is_woken => Some(core.soon_for(self.name)),
             Next::Again => Some(core.soon_for(self.name)),
             Next::At(at) => self.boot.world_time(at),
             Next::Idle | Next::Stop => None,
@@ -154,13 +154,13 @@ impl Thread {
 
     /// Ends the step of a worker that has waited for a frozen disk.
     pub fn thaw(self: &Arc<Self>) {
-        self.rest(Next::Again, 0);
+        self.end_step(Next::Again, 0);
     }
 
     /// Lets a thread run again that a pause has held.
     pub fn resume(self: &Arc<Self>) {
         lock(&self.schedule).due = None;
-        self.ring();
+        self.wake_up();
     }
 
     /// Drops the task or worker, and cancels its next step.
@@ -175,16 +175,16 @@ impl Thread {
 
 impl Wake for Thread {
     fn wake(self: Arc<Self>) {
-        self.ring();
+        self.wake_up();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.ring();
+        self.wake_up();
     }
 }
 
 impl fmt::Display for Thread {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}/{}#{}", self.boot.machine.name, self.name, self.number)
+        write!(formatter, "{}/{}#{}", self.boot.host.name, self.name, self.number)
     }
 }

@@ -4,19 +4,19 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::clock::Sleep;
-use super::event_queue::{Core, Event, lock};
-use super::host::MachineCore;
+use super::event_queue::{Event, SimCore, lock};
+use super::host::HostCore;
 use super::net::{Route, Side};
 use super::settings::Settings;
-use super::{Disk, Machine};
+use super::{Disk, Host};
 use crate::{Env, Instant};
 
 /// The world as a scenario sees it. Cheap to clone; every clone is the same world.
 #[derive(Clone)]
 pub struct World {
-    core: Arc<Core>,
+    core: Arc<SimCore>,
     /// Where the scenario itself runs; it never fails.
-    scenario: Machine,
+    scenario: Host,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -35,73 +35,73 @@ where
     T: Send + 'static,
     F: Future<Output = T> + Send + 'static,
 {
-    let core = Core::new(settings);
-    let _end = End { core: &core };
-    let machine = new_machine(&core, "scenario", None);
-    let world = World { core: core.clone(), scenario: machine.clone() };
-    let answer = Arc::new(Mutex::new(None));
+    let core = SimCore::new(settings);
+    let _end = TearDownGuard { core: &core };
+    let host = new_host(&core, "scenario", None);
+    let world = World { core: core.clone(), scenario: host.clone() };
+    let output = Arc::new(Mutex::new(None));
     let future = scenario(world);
-    let result = answer.clone();
-    machine.env().spawn.task(
+    let result = output.clone();
+    host.env().spawn.task(
         "scenario",
         Box::pin(async move {
             let value = future.await;
             *lock(&result) = Some(value);
         }),
     );
-    let answer = run(&core, &answer);
+    let output = run(&core, &output);
     let progress = core.progress();
-    (answer, Report { events: progress.events, now: Instant(progress.now_ns), digest: progress.digest })
+    (output, Report { events: progress.events, now: Instant(progress.now_ns), digest: progress.digest })
 }
 
-fn run<T>(core: &Arc<Core>, answer: &Mutex<Option<T>>) -> T {
+fn run<T>(core: &Arc<SimCore>, output: &Mutex<Option<T>>) -> T {
     loop {
-        let Some(event) = core.next() else { panic!("nothing is left to happen; {}", who_waits(core)) };
+        let Some(event) = core.next() else { panic!("nothing is left to happen; {}", waiting_threads(core)) };
         match event {
             Event::Run(thread) => {
                 thread.run();
-                if let Some(answer) = lock(answer).take() {
-                    return answer;
+                if let Some(output) = lock(output).take() {
+                    return output;
                 }
             }
             Event::Wake(waker) => waker.wake(),
             Event::Deliver(link, side) => link.deliver(side),
             Event::Reset(link, side) => link.reset_arrived(side),
-            Event::Heard(link, side) => link.heard_arrived(side),
+            Event::Ack(link, side) => link.ack_arrived(side),
         }
     }
 }
 
-fn who_waits(core: &Arc<Core>) -> String {
-    let machines = lock(&core.machines).clone();
-    let threads = machines.into_iter().flat_map(|core| Machine { core }.threads());
+fn waiting_threads(core: &Arc<SimCore>) -> String {
+    let hosts = lock(&core.hosts).clone();
+    let threads = hosts.into_iter().flat_map(|core| Host { core }.threads());
     format!("these wait: {}", threads.collect::<Vec<_>>().join(", "))
 }
 
-fn new_machine(core: &Arc<Core>, name: &str, disk: Option<Disk>) -> Machine {
-    let mut machines = lock(&core.machines);
-    let machine = Machine { core: MachineCore::new(core, machines.len(), name, disk) };
-    machines.push(machine.core.clone());
-    drop(machines);
-    machine.boot();
-    machine
+fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>) -> Host {
+    let mut hosts = lock(&core.hosts);
+    let host = Host { core: HostCore::new(core, hosts.len(), name, disk) };
+    hosts.push(host.core.clone());
+    drop(hosts);
+    host.boot();
+    host
 }
 
 impl World {
     /// A new machine, booted, with an empty disk.
-    pub fn machine(&self, name: &str) -> Machine {
-        new_machine(&self.core, name, None)
+    pub fn host(&self, name: &str) -> Host {
+        new_host(&self.core, name, None)
     }
 
     /// A new machine, booted, with `disk`.
-    pub fn machine_with(&self, name: &str, disk: Disk) -> Machine {
-        new_machine(&self.core, name, Some(disk))
+    pub fn host_with_disk(&self, name: &str, disk: Disk) -> Host {
+        new_host(&self.core, name, Some(disk))
     }
 
     /// Kills a machine that nobody needs any more and forgets its disk.
-    pub fn discard(&self, machine: &Machine) {
-        machine.kill();
-        machine.core.forget_disk();
+    pub fn discard(&self, host: &Host) {
+        host.kill();
+        host.core.forget_disk();
     }
 
     /// The environment of the scenario itself.
@@ -117,25 +117,25 @@ impl World {
         Sleep::until(&self.core, Some((self.now() + span).0))
     }
 
-    /// Nothing gets through between these two machines until [`World::heal`] or [`World::join`].
-    pub fn part(&self, one: &Machine, other: &Machine) {
-        self.cut(one, other);
-        self.cut(other, one);
+    /// Nothing gets through between these two machines until [`World::heal`] or [`World::heal_between`].
+    pub fn partition(&self, one: &Host, other: &Host) {
+        self.partition_one_way(one, other);
+        self.partition_one_way(other, one);
     }
 
     /// Nothing that `from` sends gets through to `to`. What `to` sends arrives, as far as its socket has room for it:
     /// nobody tells it that anything was read.
-    pub fn cut(&self, from: &Machine, to: &Machine) {
+    pub fn partition_one_way(&self, from: &Host, to: &Host) {
         self.core.network.cut(Route { from: from.core.id, to: to.core.id });
     }
 
     /// Refuses new connections from one machine to the other, though somebody listens there, as a firewall may do.
-    pub fn refuse(&self, from: &Machine, to: &Machine) {
+    pub fn refuse(&self, from: &Host, to: &Host) {
         self.core.network.refuse(Route { from: from.core.id, to: to.core.id });
     }
 
     /// Everything between these two machines takes longer, by a time from `by`.
-    pub fn slow_down(&self, one: &Machine, other: &Machine, by: Range<Duration>) {
+    pub fn slow_down(&self, one: &Host, other: &Host, by: Range<Duration>) {
         let there = Route { from: one.core.id, to: other.core.id };
         let by_ns = by.start.as_nanos() as u64..by.end.as_nanos() as u64;
         self.core.network.slow_down(there, by_ns.clone());
@@ -147,23 +147,23 @@ impl World {
     }
 
     /// The network between these two machines is whole again, and as fast as ever.
-    pub fn join(&self, one: &Machine, other: &Machine) {
+    pub fn heal_between(&self, one: &Host, other: &Host) {
         let there = Route { from: one.core.id, to: other.core.id };
         self.core.network.heal(&self.core, |route| route == there || route == there.back());
     }
 
     /// Every connection of this machine breaks, for both sides.
-    pub fn reset_connections(&self, machine: &Machine) {
-        for link in self.core.network.links_of(machine.core.id) {
+    pub fn reset_connections(&self, host: &Host) {
+        for link in self.core.network.links_of(host.core.id) {
             link.clone().reset(Side::Connecting);
             link.reset(Side::Accepting);
         }
     }
 
     /// One machine loses its connections with another. What it has sent still arrives there, however late.
-    pub fn lose_connections(&self, one: &Machine, other: &Machine) {
+    pub fn lose_connections(&self, one: &Host, other: &Host) {
         for link in self.core.network.links_of(one.core.id) {
-            match link.machines() {
+            match link.hosts() {
                 [connecting, accepting] if (connecting, accepting) == (one.core.id, other.core.id) => {
                     link.reset(Side::Connecting);
                 }
@@ -186,16 +186,16 @@ impl World {
 }
 
 /// Takes the world apart also when it ends in a panic: its parts refer to each other.
-struct End<'a> {
-    core: &'a Arc<Core>,
+struct TearDownGuard<'a> {
+    core: &'a Arc<SimCore>,
 }
 
-impl Drop for End<'_> {
+impl Drop for TearDownGuard<'_> {
     fn drop(&mut self) {
-        let machines = std::mem::take(&mut *lock(&self.core.machines));
-        machines.iter().for_each(|machine| machine.tear_down());
+        let hosts = std::mem::take(&mut *lock(&self.core.hosts));
+        hosts.iter().for_each(|host| host.tear_down());
         self.core.network.clear();
         self.core.clear();
-        machines.iter().for_each(|machine| machine.tear_down());
+        hosts.iter().for_each(|host| host.tear_down());
     }
 }

@@ -66,17 +66,17 @@ fn is_match(element: &str) -> bool {
 
 /// The metrics that one client is asked to send.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Subscribed {
+pub struct MetricsSubscription {
     /// The prefixes of the metrics' names; `*` stands for all metrics.
     pub metrics: BTreeSet<String>,
     pub interval_ms: i32,
 }
 
 /// Joins all subscriptions that match the known properties of a client (`ClientMetricsManager.createClientInstance`).
-pub fn subscribed(configs: &Configs, client: &BTreeMap<&str, String>) -> Subscribed {
+pub fn subscribed(configs: &Configs, client: &BTreeMap<&str, String>) -> MetricsSubscription {
     let own = configs.iter().filter(|(resource, _)| matches!(resource, Resource::ClientMetrics(_)));
     let matching = own.map(|(_, subscription)| subscription).filter(|subscription| is_for(subscription, client));
-    let mut subscribed = Subscribed { metrics: BTreeSet::new(), interval_ms: INTERVAL_MS_DEFAULT };
+    let mut subscribed = MetricsSubscription { metrics: BTreeSet::new(), interval_ms: INTERVAL_MS_DEFAULT };
     for subscription in matching {
         subscribed.metrics.extend(elements(subscription.value(METRICS)).map(str::to_owned));
         let interval = subscription.value(INTERVAL).and_then(|text| text.trim().parse().ok());

@@ -11,8 +11,8 @@ use protocol::create_topics_response::CreatableTopicConfigs;
 use protocol::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use record::BrokerId;
 
-use super::precedence::{BrokerConfigs, Layers, OF_BROKERS, Source};
-use super::topic::SEGMENT_BYTES_OF_TESTS;
+use super::precedence::{BROKER_SOURCES, BrokerConfigs, Layers, Source};
+use super::topic::INTERNAL_SEGMENT_BYTES;
 use crate::{Image, Overrides, Resource, check_topic_name};
 
 /// Which configs of a resource are asked for, and how much about them.
@@ -31,7 +31,7 @@ impl ConfigSelection<'_> {
 }
 
 /// Kafka's `DynamicBrokerConfig.LISTENER_MECHANISM_CONFIGS`.
-const OF_MECHANISMS: [&str; 5] = [
+const LISTENER_MECHANISM_CONFIGS: [&str; 5] = [
     "connections.max.reauth.ms",
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
@@ -39,7 +39,7 @@ const OF_MECHANISMS: [&str; 5] = [
     "sasl.server.callback.handler.class",
 ];
 
-type Described = Vec<DescribeConfigsResourceResult>;
+type DescribedConfigs = Vec<DescribeConfigsResourceResult>;
 
 /// The configs of one resource by name, as this broker sees them; the error is Kafka's. A topic must be there; other resources have
 /// configs whether they exist or not.
@@ -48,8 +48,8 @@ pub fn describe(
     node: BrokerId,
     brokers: &BrokerConfigs,
     (resource_type, name): (i8, &str),
-    asked: &ConfigSelection<'_>,
-) -> Result<Described, (ErrorCode, String)> {
+    selection: &ConfigSelection<'_>,
+) -> Result<DescribedConfigs, (ErrorCode, String)> {
     let invalid = |text: &str| Err((ErrorCode::InvalidRequest, text.to_owned()));
     let layers = Layers::of_topic(&image.configs, name, node, brokers);
     let own = Resource::of(resource_type, name).and_then(|resource| image.configs.of(&resource));
@@ -57,22 +57,22 @@ pub fn describe(
         Resource::TOPIC_TYPE => {
             check_topic_name(name).map_err(|text| (ErrorCode::InvalidTopicException, text))?;
             match image.topics.by_name(name) {
-                Some(_) => Ok(of_topic(&layers, asked)),
+                Some(_) => Ok(of_topic(&layers, selection)),
                 None => Err((ErrorCode::UnknownTopicOrPartition, String::new())),
             }
         }
         Resource::BROKER_TYPE => match name.parse::<i32>() {
-            _ if name.is_empty() => Ok(of_all_brokers(own, asked)),
-            Ok(_) if name == node.to_string() => Ok(of_broker(&layers, asked)),
+            _ if name.is_empty() => Ok(of_all_brokers(own, selection)),
+            Ok(_) if name == node.to_string() => Ok(of_broker(&layers, selection)),
             Ok(_) => invalid(&format!("Unexpected broker id, expected {node} or empty string, but received {name}")),
             Err(_) => invalid(&format!("Broker id must be an integer, but it is: {name}")),
         },
         Resource::CLIENT_METRICS_TYPE if name.is_empty() => {
             invalid("Client metrics subscription name must not be empty")
         }
-        Resource::CLIENT_METRICS_TYPE => Ok(of_client_metrics(own, asked)),
+        Resource::CLIENT_METRICS_TYPE => Ok(of_client_metrics(own, selection)),
         Resource::GROUP_TYPE if name.is_empty() => invalid("Group name must not be empty"),
-        Resource::GROUP_TYPE => Ok(of_group(own, &layers, asked)),
+        Resource::GROUP_TYPE => Ok(of_group(own, &layers, selection)),
         _ => invalid("Unknown resource type"),
     }
 }
@@ -81,7 +81,7 @@ pub fn describe(
 fn entry(
     key: &ConfigKey,
     values: Vec<DescribeConfigsSynonym>,
-    asked: &ConfigSelection<'_>,
+    selection: &ConfigSelection<'_>,
 ) -> DescribeConfigsResourceResult {
     let (value, source) = match values.first() {
         Some(first) => (first.value.clone(), first.source),
@@ -93,8 +93,8 @@ fn entry(
         config_source: source,
         is_sensitive: key.is_sensitive(),
         config_type: key.kind.code(),
-        documentation: asked.documentation.then(|| key.documentation.to_owned()),
-        synonyms: if asked.synonyms { values } else { Vec::new() },
+        documentation: selection.documentation.then(|| key.documentation.to_owned()),
+        synonyms: if selection.synonyms { values } else { Vec::new() },
         ..Default::default()
     }
 }
@@ -118,7 +118,7 @@ fn broker_values(key: &ConfigKey, layers: &Layers<'_>) -> Vec<DescribeConfigsSyn
     let alone = [key.name];
     let names = family.unwrap_or(&alone).iter().skip_while(|name| **name != key.name);
     let mut values = Vec::new();
-    for source in OF_BROKERS {
+    for source in BROKER_SOURCES {
         // Kafka has no default for node.id.
         if source != Source::Default || key.name != "node.id" {
             let set = names.clone().filter_map(|name| Some((name, layers.of_source(source, name)?)));
@@ -130,20 +130,20 @@ fn broker_values(key: &ConfigKey, layers: &Layers<'_>) -> Vec<DescribeConfigsSyn
 
 /// The keys of topics by name. A key that Kafka has for its tests is shown only where it is set.
 fn shown_topic_keys(layers: &Layers<'_>) -> Vec<&'static ConfigKey> {
-    let is_shown = |key: &&ConfigKey| key.name != SEGMENT_BYTES_OF_TESTS || layers.set(key).is_some();
+    let is_shown = |key: &&ConfigKey| key.name != INTERNAL_SEGMENT_BYTES || layers.set(key).is_some();
     let mut keys: Vec<&ConfigKey> = topic_keys().iter().filter(is_shown).collect();
     keys.sort_unstable_by_key(|key| key.name);
     keys
 }
 
-fn of_topic(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
-    let keys = shown_topic_keys(layers).into_iter().filter(|key| asked.wants(key.name));
+fn of_topic(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
+    let keys = shown_topic_keys(layers).into_iter().filter(|key| selection.wants(key.name));
     let describe = |key: &ConfigKey| {
         let text = layers.resolve(key).0.text();
         let own = layers.topic.and_then(|topic| topic.value(key.name)).map(|_| value(key.name, &text, Source::Topic));
         let of_brokers = key.synonyms.first().and_then(|name| broker_key(name)).map(|key| broker_values(key, layers));
         let values = own.into_iter().chain(of_brokers.unwrap_or_default()).collect();
-        DescribeConfigsResourceResult { value: Some(text), ..entry(key, values, asked) }
+        DescribeConfigsResourceResult { value: Some(text), ..entry(key, values, selection) }
     };
     keys.map(describe).collect()
 }
@@ -164,7 +164,7 @@ pub fn create_topic_configs(layers: &Layers<'_>) -> Vec<CreatableTopicConfigs> {
     shown_topic_keys(layers).into_iter().map(describe).collect()
 }
 
-fn of_group(group: Option<&Overrides>, layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
+fn of_group(group: Option<&Overrides>, layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
     let describe = |key: &ConfigKey| {
         let own = group.and_then(|group| group.value(key.name));
         let own = own.map(|text| value(key.name, &key.shown(text), Source::Group));
@@ -178,56 +178,56 @@ fn of_group(group: Option<&Overrides>, layers: &Layers<'_>, asked: &ConfigSelect
             let first = |text: String| text.split(',').next().unwrap_or_default().trim().to_owned();
             values.iter_mut().for_each(|value| value.value = value.value.take().map(first));
         }
-        entry(key, values, asked)
+        entry(key, values, selection)
     };
-    group_keys().iter().filter(|key| asked.wants(key.name)).map(describe).collect()
+    group_keys().iter().filter(|key| selection.wants(key.name)).map(describe).collect()
 }
 
-fn of_client_metrics(subscription: Option<&Overrides>, asked: &ConfigSelection<'_>) -> Described {
+fn of_client_metrics(subscription: Option<&Overrides>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
     let describe = |key: &ConfigKey| {
         let own = subscription.and_then(|subscription| subscription.value(key.name));
         let own = own.map(|text| value(key.name, &key.shown(text), Source::ClientMetrics));
-        entry(key, own.into_iter().collect(), asked)
+        entry(key, own.into_iter().collect(), selection)
     };
-    client_metrics_keys().iter().filter(|key| asked.wants(key.name)).map(describe).collect()
+    client_metrics_keys().iter().filter(|key| selection.wants(key.name)).map(describe).collect()
 }
 
 /// Describes all keys of this broker, each unknown key that is set, and each key that is set for a single listener. There
 /// the listener's own values come first.
-fn of_broker(layers: &Layers<'_>, asked: &ConfigSelection<'_>) -> Described {
+fn of_broker(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
     let is_shown = |key: &ConfigKey| match key.runtime_only {
         true => layers.broker_value(key.name).is_some(),
         false => !key.internal || layers.of_source(Source::Static, key.name).is_some(),
     };
-    let keys = broker_keys().iter().filter(|key| asked.wants(key.name) && is_shown(key));
+    let keys = broker_keys().iter().filter(|key| selection.wants(key.name) && is_shown(key));
     let entries = keys.map(|key| DescribeConfigsResourceResult {
         read_only: key.update_mode == UpdateMode::ReadOnly,
-        ..entry(key, broker_values(key, layers), asked)
+        ..entry(key, broker_values(key, layers), selection)
     });
     let set = [layers.dynamic, layers.dynamic_default, layers.fixed].into_iter().flatten().flat_map(Overrides::iter);
-    let names: BTreeSet<&str> = set.map(|(name, _)| name).filter(|name| asked.wants(name)).collect();
+    let names: BTreeSet<&str> = set.map(|(name, _)| name).filter(|name| selection.wants(name)).collect();
     let others = names.into_iter().filter(|name| broker_key(name).is_none()).map(|name| {
-        let Some(key) = key_of_listener(name) else { return unknown(name, layers.broker_values(name), asked) };
+        let Some(key) = key_of_listener(name) else { return unknown(name, layers.broker_values(name), selection) };
         let own = layers.broker_values(name).map(|(text, source)| broker_value(key, name, text, source));
         DescribeConfigsResourceResult {
             name: name.to_owned(),
             read_only: true, // Kafka looks for the whole name among the keys that may be altered, and does not find it.
             documentation: None,
-            ..entry(key, own.chain(broker_values(key, layers)).collect(), asked)
+            ..entry(key, own.chain(broker_values(key, layers)).collect(), selection)
         }
     });
     entries.chain(others).collect()
 }
 
 /// Describes the configs that are set for all brokers, and no others.
-fn of_all_brokers(set: Option<&Overrides>, asked: &ConfigSelection<'_>) -> Described {
-    let set = set.into_iter().flat_map(Overrides::iter).filter(|(name, _)| asked.wants(name));
+fn of_all_brokers(set: Option<&Overrides>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
+    let set = set.into_iter().flat_map(Overrides::iter).filter(|(name, _)| selection.wants(name));
     let describe = |(name, text): (&str, &str)| {
         let of_listener = key_of_listener(name);
         let Some(key) = broker_key(name).or(of_listener) else {
-            return unknown(name, [(text, Source::DynamicDefault)].into_iter(), asked);
+            return unknown(name, [(text, Source::DynamicDefault)].into_iter(), selection);
         };
-        let entry = entry(key, vec![broker_value(key, name, text, Source::DynamicDefault)], asked);
+        let entry = entry(key, vec![broker_value(key, name, text, Source::DynamicDefault)], selection);
         DescribeConfigsResourceResult {
             name: name.to_owned(),
             read_only: of_listener.is_some(),
@@ -241,14 +241,14 @@ fn of_all_brokers(set: Option<&Overrides>, asked: &ConfigSelection<'_>) -> Descr
 /// The key of which `name` is a listener's own value. Some keys may have the name of a SASL mechanism in front.
 fn key_of_listener(name: &str) -> Option<&'static ConfigKey> {
     let (_, base) = of_listener(name)?;
-    broker_key(OF_MECHANISMS.into_iter().find(|key| base.ends_with(key)).unwrap_or(base))
+    broker_key(LISTENER_MECHANISM_CONFIGS.into_iter().find(|key| base.ends_with(key)).unwrap_or(base))
 }
 
 /// Describes a key that no table has, so that a typing mistake can be found. Its value may be a secret.
 fn unknown<'a>(
     name: &str,
     values: impl Iterator<Item = (&'a str, Source)>,
-    asked: &ConfigSelection<'_>,
+    selection: &ConfigSelection<'_>,
 ) -> DescribeConfigsResourceResult {
     let without_value = |(_, source)| DescribeConfigsSynonym { value: None, ..value(name, "", source) };
     let values: Vec<DescribeConfigsSynonym> = values.map(without_value).collect();
@@ -259,7 +259,7 @@ fn unknown<'a>(
         config_source: values.first().map_or(Source::Default as i8, |first| first.source),
         is_sensitive: true,
         documentation: None,
-        synonyms: if asked.synonyms { values } else { Vec::new() },
+        synonyms: if selection.synonyms { values } else { Vec::new() },
         ..Default::default()
     }
 }

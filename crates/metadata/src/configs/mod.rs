@@ -8,7 +8,7 @@ mod group;
 mod precedence;
 mod topic;
 
-pub use client_metrics::{Subscribed, check_client_metrics, subscribed};
+pub use client_metrics::{MetricsSubscription, check_client_metrics, subscribed};
 pub use describe_configs::{ConfigSelection, create_topic_configs, describe};
 pub use group::{OffsetReset, check_group};
 pub use precedence::{BrokerConfigs, Layers};

@@ -22,7 +22,7 @@ pub enum Source {
 }
 
 /// The layers of brokers, the strongest first.
-pub(super) const OF_BROKERS: [Source; 4] =
+pub(super) const BROKER_SOURCES: [Source; 4] =
     [Source::DynamicBroker, Source::DynamicDefault, Source::Static, Source::Default];
 
 /// The layers in which a value is looked for, the strongest first.
@@ -67,7 +67,7 @@ impl<'a> Layers<'a> {
 
     /// The brokers' values for one of their own keys, by layer, the default last.
     pub fn broker_values(&self, name: &str) -> impl Iterator<Item = (&'a str, Source)> {
-        OF_BROKERS.into_iter().filter_map(|source| Some((self.of_source(source, name)?, source)))
+        BROKER_SOURCES.into_iter().filter_map(|source| Some((self.of_source(source, name)?, source)))
     }
 
     /// The brokers' value that counts for one of their own keys.

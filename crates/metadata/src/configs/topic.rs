@@ -7,7 +7,7 @@ use super::precedence::{BrokerConfigs, Layers};
 use crate::{Image, Overrides};
 
 /// Kafka has this config for its tests. It has no default, and counts instead of `segment.bytes` where a topic sets it.
-pub(super) const SEGMENT_BYTES_OF_TESTS: &str = "internal.segment.bytes";
+pub(super) const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
 /// In each of these fields `None` means that there is no limit.
 #[derive(Clone, Debug, PartialEq)]
@@ -86,9 +86,9 @@ impl TopicConfig {
         // The table's rules keep every size within u32.
         let size = |name: &str| u32::try_from(number(name)).unwrap_or(u32::MAX);
         let size_of_tests =
-            topic_key(SEGMENT_BYTES_OF_TESTS).and_then(|key| layers.set(key)).map(|value| match value {
+            topic_key(INTERNAL_SEGMENT_BYTES).and_then(|key| layers.set(key)).map(|value| match value {
                 Value::Number(number) => u32::try_from(number).unwrap_or(0), // Below 0 no batch is small enough, as in Kafka.
-                _ => unreachable!("{SEGMENT_BYTES_OF_TESTS} is a number"),
+                _ => unreachable!("{INTERNAL_SEGMENT_BYTES} is a number"),
             });
         let policies = match value("cleanup.policy") {
             Value::List(policies) => policies,

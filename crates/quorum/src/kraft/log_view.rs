@@ -20,8 +20,8 @@ pub struct LogView {
 
 /// Whether a follower's log continues into the leader's.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Fit {
-    Fits,
+pub enum FetchValidation {
+    Valid,
     /// The newest epoch that both logs may have, and where it ends in the leader's log.
     Diverges(OffsetAndEpoch),
     /// The leader has the next records only in this snapshot.
@@ -52,11 +52,11 @@ impl LogView {
 
     /// How the log of a follower fits this one. The follower holds everything below `offset`, and its last record is of
     /// `epoch` (`RaftLog.validateOffsetAndEpoch`).
-    pub fn fit(&self, offset: Offset, epoch: LeaderEpoch) -> Fit {
+    pub fn validate_fetch(&self, offset: Offset, epoch: LeaderEpoch) -> FetchValidation {
         let newest = self.snapshots.last().copied();
         if offset == Offset::ZERO {
             // For an empty log a snapshot is the shorter way.
-            return newest.map_or(Fit::Fits, Fit::NeedsSnapshot);
+            return newest.map_or(FetchValidation::Valid, FetchValidation::NeedsSnapshot);
         }
         if let (Some(oldest), Some(newest)) = (self.snapshots.first(), newest)
             && (offset < self.start || offset == self.start && epoch != oldest.epoch || epoch < oldest.epoch)
@@ -64,15 +64,15 @@ impl LogView {
             // A Kafka follower ends its process at a snapshot that is not ahead of its log. If it has uncommitted
             // records of another epoch, it must cut them first.
             let is_ahead = newest > OffsetAndEpoch { epoch, offset };
-            return if is_ahead { Fit::NeedsSnapshot(newest) } else { Fit::Diverges(*oldest) };
+            return if is_ahead { FetchValidation::NeedsSnapshot(newest) } else { FetchValidation::Diverges(*oldest) };
         }
         let end = self.end_of(epoch);
-        if end.epoch != epoch || end.offset < offset { Fit::Diverges(end) } else { Fit::Fits }
+        if end.epoch != epoch || end.offset < offset { FetchValidation::Diverges(end) } else { FetchValidation::Valid }
     }
 
     /// Where to cut this log, if the leader has answered that the logs diverge at `leader`
     /// (`RaftLog.truncateToEndOffset`).
-    pub fn cut_for(&self, leader: OffsetAndEpoch) -> Offset {
+    pub fn truncation_offset(&self, leader: OffsetAndEpoch) -> Offset {
         if leader.epoch == LeaderEpoch(0) {
             return leader.offset.min(self.end);
         }
@@ -86,7 +86,7 @@ impl LogView {
         self.end = end;
     }
 
-    pub fn cut(&mut self, end: Offset) {
+    pub fn truncate(&mut self, end: Offset) {
         assert!(self.start <= end && end <= self.end, "a cut leaves the beginning of the log");
         self.end = end;
         self.durable_end = self.durable_end.min(end);
@@ -107,7 +107,7 @@ impl LogView {
     }
 
     /// Drops all records and snapshots below `snapshot`.
-    pub fn forget_below(&mut self, snapshot: OffsetAndEpoch) {
+    pub fn advance_log_start(&mut self, snapshot: OffsetAndEpoch) {
         assert!(snapshot.offset <= self.durable_end, "the log goes on behind the snapshot");
         self.start = self.start.max(snapshot.offset);
         self.epochs.truncate_from_start(self.start);
@@ -132,18 +132,18 @@ mod tests {
         view
     }
 
-    fn fit(view: &LogView, epoch: i32, offset: i64) -> Fit {
-        view.fit(Offset(offset), LeaderEpoch(epoch))
+    fn fit(view: &LogView, epoch: i32, offset: i64) -> FetchValidation {
+        view.validate_fetch(Offset(offset), LeaderEpoch(epoch))
     }
 
     #[test]
     fn a_follower_fits_where_both_logs_have_the_same_past() {
         let view = view(&[(1, 0), (3, 50), (4, 70)], 90);
-        assert_eq!(fit(&view, 0, 0), Fit::Fits);
-        assert_eq!(fit(&view, 3, 60), Fit::Fits);
-        assert_eq!(fit(&view, 3, 71), Fit::Diverges(id(3, 70)));
-        assert_eq!(fit(&view, 2, 60), Fit::Diverges(id(1, 50)));
-        assert_eq!(fit(&view, 4, 91), Fit::Diverges(id(4, 90)));
+        assert_eq!(fit(&view, 0, 0), FetchValidation::Valid);
+        assert_eq!(fit(&view, 3, 60), FetchValidation::Valid);
+        assert_eq!(fit(&view, 3, 71), FetchValidation::Diverges(id(3, 70)));
+        assert_eq!(fit(&view, 2, 60), FetchValidation::Diverges(id(1, 50)));
+        assert_eq!(fit(&view, 4, 91), FetchValidation::Diverges(id(4, 90)));
     }
 
     #[test]
@@ -151,24 +151,26 @@ mod tests {
         let mut view = view(&[(3, 40), (4, 70)], 90);
         view.start = Offset(40);
         view.snapshots = BTreeSet::from([id(3, 40), id(4, 80)]);
-        assert_eq!(fit(&view, 0, 0), Fit::NeedsSnapshot(id(4, 80)));
-        assert_eq!(fit(&view, 3, 39), Fit::NeedsSnapshot(id(4, 80)));
-        assert_eq!(fit(&view, 2, 40), Fit::NeedsSnapshot(id(4, 80)));
-        assert_eq!(fit(&view, 3, 40), Fit::Fits);
-        assert_eq!(fit(&view, 3, 75), Fit::Diverges(id(3, 70)));
+        assert_eq!(fit(&view, 0, 0), FetchValidation::NeedsSnapshot(id(4, 80)));
+        assert_eq!(fit(&view, 3, 39), FetchValidation::NeedsSnapshot(id(4, 80)));
+        assert_eq!(fit(&view, 2, 40), FetchValidation::NeedsSnapshot(id(4, 80)));
+        assert_eq!(fit(&view, 3, 40), FetchValidation::Valid);
+        assert_eq!(fit(&view, 3, 75), FetchValidation::Diverges(id(3, 70)));
     }
 
     /// Epoch 7 wrote from offset 38 on, and nothing of that was committed. The records of epoch 5 were, and a snapshot
     /// took their place.
     #[test]
-    fn a_follower_that_must_cut_first_is_not_sent_to_an_older_snapshot() {
+    fn a_follower_that_must_truncate_first_is_not_sent_to_an_older_snapshot() {
         let mut leader = LogView::default();
         leader.reset(id(5, 40));
         leader.append(LeaderEpoch(8), Offset(60));
         let follower = view(&[(5, 0), (7, 38)], 40);
-        let Fit::Diverges(end) = fit(&leader, 7, 40) else { panic!("Kafka's follower would end its process") };
-        assert_eq!(follower.cut_for(end), Offset(38));
-        assert_eq!(fit(&leader, 5, 38), Fit::NeedsSnapshot(id(5, 40)));
+        let FetchValidation::Diverges(end) = fit(&leader, 7, 40) else {
+            panic!("Kafka's follower would end its process")
+        };
+        assert_eq!(follower.truncation_offset(end), Offset(38));
+        assert_eq!(fit(&leader, 5, 38), FetchValidation::NeedsSnapshot(id(5, 40)));
     }
 
     #[test]
@@ -179,17 +181,17 @@ mod tests {
         assert_eq!(view.last(), id(5, 80));
         view.append(LeaderEpoch(6), Offset(90));
         assert_eq!(view.last(), id(6, 90));
-        view.cut(Offset(80));
+        view.truncate(Offset(80));
         assert_eq!(view.last(), id(5, 80));
         assert!(!view.holds(id(5, 80)) && view.snapshots.contains(&id(5, 80)));
     }
 
     #[test]
-    fn a_cut_keeps_what_both_logs_have_of_the_epoch() {
+    fn a_truncation_keeps_what_both_logs_have_of_the_epoch() {
         let view = view(&[(1, 0), (3, 50), (4, 70)], 90);
-        assert_eq!(view.cut_for(id(3, 60)), Offset(60));
-        assert_eq!(view.cut_for(id(3, 80)), Offset(70));
-        assert_eq!(view.cut_for(id(2, 60)), Offset(50));
-        assert_eq!(view.cut_for(id(0, 10)), Offset(10));
+        assert_eq!(view.truncation_offset(id(3, 60)), Offset(60));
+        assert_eq!(view.truncation_offset(id(3, 80)), Offset(70));
+        assert_eq!(view.truncation_offset(id(2, 60)), Offset(50));
+        assert_eq!(view.truncation_offset(id(0, 10)), Offset(10));
     }
 }

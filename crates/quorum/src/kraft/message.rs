@@ -15,7 +15,7 @@ pub struct QuorumRequest {
     /// `None` if the sender names no cluster.
     pub cluster_id: Option<Arc<str>>,
     pub epoch: LeaderEpoch,
-    pub ask: RequestBody,
+    pub body: RequestBody,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -74,9 +74,9 @@ pub struct FetchSnapshot {
 /// `Refused` is an error of the whole request, which Kafka's nodes only log. An error in `Told` is one of the
 /// partition: at some of these a Kafka node ends its process.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum QuorumAnswer {
-    Refused(ErrorCode),
-    Told { error: ErrorCode, epoch: LeaderEpoch, leader: Option<Leader>, reply: AnswerBody },
+pub enum QuorumResponse {
+    Error(ErrorCode),
+    Partition { error: ErrorCode, epoch: LeaderEpoch, leader: Option<Leader>, body: ResponseBody },
     VoterChanged { error: ErrorCode, message: Option<String> },
     KRaftVersions(Option<std::ops::RangeInclusive<i16>>),
     Identity(Identity),
@@ -90,7 +90,7 @@ pub struct Leader {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum AnswerBody {
+pub enum ResponseBody {
     /// The answer only says who leads.
     Nothing,
     Vote {

@@ -10,13 +10,18 @@ mod store;
 mod voters;
 mod wire;
 
-pub use message::{QuorumAnswer, QuorumRequest};
+pub use message::{QuorumRequest, QuorumResponse};
 pub use quorum::{
-    Answered, Event, Events, Members, Network, Proposal, ProposeError, Quorum, Role, Settings, SnapshotPieces, Sockets,
-    Unknown,
+    Event, Events, Members, Network, OutcomeUnknown, Proposal, ProposeError, Quorum, ReceivedResponse, Role, Settings,
+    SnapshotStream, SocketNetwork,
 };
 pub use replica::{Endpoints, ReplicaKey};
-pub use state_machine::{Alone, Founder, RECOVERY_EPOCH_GAP, Reason, Timing, Unanswered, Waiting};
-pub use store::{Beginning, Inspected, InspectedBatch, OpenError, Pieces, Prepared, Said, inspect, is_quorum};
+pub use state_machine::{
+    BlockerReason, FormationBlocker, InitialVoter, RECOVERY_EPOCH_GAP, RequestFailure, Standalone, Timing,
+};
+pub use store::{
+    BatchContent, BootstrapCheckpoint, InitialSnapshot, InspectedBatch, InspectedLog, OpenError, SnapshotRecords,
+    inspect, is_quorum,
+};
 pub use voters::{Voter, VoterSet};
-pub use wire::inbound::Through;
+pub use wire::inbound::RequestContext;

@@ -21,7 +21,7 @@ impl ReplicaKey {
     }
 
     /// Whether this entry of a list stands for `replica`. One without a directory stands for the node, whatever its disk.
-    pub fn stands_for(&self, replica: ReplicaKey) -> bool {
+    pub fn matches(&self, replica: ReplicaKey) -> bool {
         self.id == replica.id && (self.directory_id.is_zero() || self.directory_id == replica.directory_id)
     }
 }
@@ -33,9 +33,9 @@ impl fmt::Display for ReplicaKey {
 }
 
 /// As Kafka writes it in texts for people.
-pub struct InKafkaWords(pub ReplicaKey);
+pub struct KafkaDisplay(pub ReplicaKey);
 
-impl fmt::Display for InKafkaWords {
+impl fmt::Display for KafkaDisplay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ReplicaKey(id={}, directoryId={})", self.0.id, self.0.directory_id)
     }

@@ -48,7 +48,7 @@ impl VoterSet {
     }
 
     pub fn contains(&self, replica: ReplicaKey) -> bool {
-        self.get(replica.id).is_some_and(|voter| voter.key.stands_for(replica))
+        self.get(replica.id).is_some_and(|voter| voter.key.matches(replica))
     }
 
     pub fn is_only(&self, replica: ReplicaKey) -> bool {
@@ -57,7 +57,7 @@ impl VoterSet {
 
     /// Whether the set has this voter with other endpoints or versions.
     pub fn is_outdated(&self, voter: &Voter) -> bool {
-        self.get(voter.key.id).is_some_and(|known| known.key.stands_for(voter.key) && known != voter)
+        self.get(voter.key.id).is_some_and(|known| known.key.matches(voter.key) && known != voter)
     }
 
     /// `None` if the node has a voter already.
@@ -141,7 +141,7 @@ impl VoterHistory {
     /// has the node. A set with a single voter does not count, since that voter cannot be removed.
     pub fn was_voter(&self, replica: ReplicaKey, committed: Offset) -> Option<bool> {
         let sets = self.sets.iter().rev().filter(|(offset, voters)| *offset < committed && voters.len() > 1);
-        sets.filter_map(|(_, voters)| voters.get(replica.id)).map(|voter| voter.key.stands_for(replica)).next()
+        sets.filter_map(|(_, voters)| voters.get(replica.id)).map(|voter| voter.key.matches(replica)).next()
     }
 
     /// Where the latest set stands in the log. `None` if it is the configured one.
@@ -160,13 +160,13 @@ impl VoterHistory {
     }
 
     /// The log was cut at `end`: forgets all changes from there on.
-    pub fn cut(&mut self, end: Offset) {
+    pub fn truncate(&mut self, end: Offset) {
         self.sets.retain(|(offset, _)| *offset < end);
         self.versions.retain(|(offset, _)| *offset < end);
     }
 
     /// The log begins at `start` now: of the changes below, only the newest is kept.
-    pub fn forget_below(&mut self, start: Offset) {
+    pub fn advance_log_start(&mut self, start: Offset) {
         let forget = |offsets: Vec<Offset>| offsets.iter().filter(|offset| **offset < start).count().saturating_sub(1);
         let gone = forget(self.sets.iter().map(|(offset, _)| *offset).collect());
         self.sets.drain(..gone);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_counts_from_its_append_until_it_is_cut_off() {
+    fn a_voter_set_applies_from_its_append_until_it_is_truncated() {
         let set = |ids: &[i32]| VoterChange::Voters(VoterSet::new(ids.iter().map(|id| voter(*id, 1))));
         let mut history = VoterHistory::new(VoterSet::new([voter(7, 0)]));
         assert_eq!((ids(history.latest()), history.latest_offset()), (vec![7], None));
@@ -230,10 +230,10 @@ mod tests {
         let without_2 = VoterChange::Voters(history.latest().without(voter(2, 1).key).unwrap());
         history.note(Offset(12), &without_2);
         assert!(history.may_lead(voter(2, 1).key, Offset(12)) && !history.may_lead(voter(2, 1).key, Offset(13)));
-        history.cut(Offset(9));
+        history.truncate(Offset(9));
         assert_eq!(ids(history.latest()), [1, 2]);
         assert_eq!(ids(&history.below(Offset(2)).1.unwrap()), [1]);
-        history.forget_below(Offset(5));
+        history.advance_log_start(Offset(5));
         assert_eq!(history.below(Offset(2)).1, None, "forgotten");
         assert_eq!(ids(history.latest()), [1, 2]);
         history.reset(Offset(39), &[VoterChange::KRaftVersion(1), set(&[4])]);

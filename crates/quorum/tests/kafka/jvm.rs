@@ -29,9 +29,9 @@ fn java(jars: &Path) -> Command {
 
 fn run(command: &mut Command) -> String {
     let Output { status, stdout, stderr } = command.output().unwrap();
-    let said = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
-    assert!(status.success(), "{command:?}: {said}");
-    said
+    let content = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
+    assert!(status.success(), "{command:?}: {content}");
+    content
 }
 
 impl Kafka {
@@ -83,21 +83,21 @@ impl Kafka {
     }
 
     pub fn start(&mut self) {
-        let said = File::options().create(true).append(true).open(self.file("said")).unwrap();
+        let content = File::options().create(true).append(true).open(self.file("said")).unwrap();
         let mut java = self.java("kafka.Kafka");
-        java.arg(self.file("properties")).stdin(Stdio::null()).stdout(said.try_clone().unwrap()).stderr(said);
+        java.arg(self.file("properties")).stdin(Stdio::null()).stdout(content.try_clone().unwrap()).stderr(content);
         self.process = Some(java.spawn().unwrap());
     }
 
     /// A Kafka node ends its process at anything that surprises it.
     pub fn assert_runs(&mut self) {
         let status = self.process.as_mut().expect("it was started").try_wait().unwrap();
-        assert!(status.is_none(), "Kafka's node {} has ended:\n{}", self.id, self.last_words());
+        assert!(status.is_none(), "Kafka's node {} has ended:\n{}", self.id, self.log_tail());
     }
 
-    pub fn last_words(&self) -> String {
-        let said = fs::read_to_string(self.file("said")).unwrap_or_default();
-        let lines: Vec<&str> = said.lines().filter(|line| !line.starts_with("\t")).collect();
+    pub fn log_tail(&self) -> String {
+        let content = fs::read_to_string(self.file("said")).unwrap_or_default();
+        let lines: Vec<&str> = content.lines().filter(|line| !line.starts_with("\t")).collect();
         lines[lines.len().saturating_sub(40)..].join("\n")
     }
 
@@ -110,7 +110,7 @@ impl Kafka {
             if begun.elapsed() > Duration::from_secs(90) {
                 process.kill().unwrap();
                 process.wait().unwrap();
-                panic!("Kafka's node {} does not end:\n{}", self.id, self.last_words());
+                panic!("Kafka's node {} does not end:\n{}", self.id, self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(20));
         }

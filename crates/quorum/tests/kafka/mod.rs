@@ -14,7 +14,7 @@ use java::Directory;
 use jvm::{Kafka, free_port};
 use node::{Node, config, metadata_version, no_op};
 use protocol::MetadataRecord;
-use quorum::kraft::{Founder, Members};
+use quorum::kraft::{InitialVoter, Members};
 use record::BrokerId;
 
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
@@ -29,8 +29,8 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
     let Some(jars) = java::jars("broker", "kafka-raft") else { return };
     let directory = Directory::new("kraft-leads");
     let [ours, kafkas, brokers] = [(); 3].map(|()| free_port());
-    let founder = Founder { id: BrokerId(1), address: node::address(ours) };
-    let members = Members::Founders(vec![founder]);
+    let initial = InitialVoter { id: BrokerId(1), address: node::address(ours) };
+    let members = Members::InitialVoters(vec![initial]);
     let mut node = Node::start(&directory.0, 1, ours, members.clone(), |settings| {
         settings.cluster_id = Some(CLUSTER_ID.to_owned());
     });

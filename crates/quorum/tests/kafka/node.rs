@@ -12,11 +12,11 @@ use protocol::config_record::ConfigRecord;
 use protocol::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::no_op_record::NoOpRecord;
-use quorum::kraft::{Members, Quorum, Settings, Through, Timing};
+use quorum::kraft::{Members, Quorum, RequestContext, Settings, Timing};
 use record::BrokerId;
 
 use super::jvm::Kafka;
-use crate::kraft::event_listener::{Seen, follow};
+use crate::kraft::event_listener::{Observed, follow};
 use crate::kraft::server::{LISTENER, listen, serve};
 
 /// Longer than anything takes, even on a busy machine.
@@ -24,7 +24,7 @@ const LONGEST: Duration = Duration::from_secs(60);
 
 pub struct Node {
     quorum: Quorum,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Observed>>,
     runtime: Runtime,
 }
 
@@ -70,7 +70,7 @@ impl Node {
         let listener = runtime.block_on(async { listen(&env, ([127, 0, 0, 1], port).into()) });
         let (quorum, events) = runtime.block_on(Quorum::open(&env, &metadata, settings)).unwrap();
         runtime.block_on(async { serve(&env, &quorum, listener) });
-        let seen: Arc<Mutex<Seen>> = Arc::default();
+        let seen: Arc<Mutex<Observed>> = Arc::default();
         env.spawn.task("follow", Box::pin(follow(events, seen.clone())));
         Node { quorum, seen, runtime }
     }
@@ -116,7 +116,7 @@ impl Node {
             ..Default::default()
         };
         let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-        let response = self.quorum.describe_quorum(&request, Through { listener: LISTENER, version: 2 });
+        let response = self.quorum.describe_quorum(&request, RequestContext { listener: LISTENER, version: 2 });
         let partition = &response.topics[0].partitions[0];
         let replicas = partition.current_voters.iter().chain(&partition.observers);
         replicas.map(|replica| (replica.replica_id, replica.log_end_offset)).collect()
@@ -132,7 +132,7 @@ impl Node {
         while !is_so(self) {
             kafkas.iter_mut().for_each(|kafka| kafka.assert_runs());
             if begun.elapsed() > LONGEST {
-                let words: Vec<String> = kafkas.iter().map(|kafka| kafka.last_words()).collect();
+                let words: Vec<String> = kafkas.iter().map(|kafka| kafka.log_tail()).collect();
                 panic!(
                     "{what}: not within a minute. {:?} {:?}\n{}",
                     self.quorum.role(),

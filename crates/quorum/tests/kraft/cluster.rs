@@ -4,7 +4,7 @@ use std::time::Duration;
 use env::sim::{Settings, simulate};
 use record::OffsetAndEpoch;
 
-use super::nodes::{Node, founders, nodes, record, until};
+use super::nodes::{Node, initial_voters, nodes, record, until};
 
 fn leader(nodes: &[Node]) -> Option<usize> {
     nodes.iter().position(Node::leads)
@@ -12,18 +12,18 @@ fn leader(nodes: &[Node]) -> Option<usize> {
 
 /// Whether all nodes that run have seen the same.
 fn agree(nodes: &[Node]) -> bool {
-    let up: Vec<_> = nodes.iter().filter(|node| node.machine.is_up()).collect();
+    let up: Vec<_> = nodes.iter().filter(|node| node.host.is_up()).collect();
     let end = |node: &Node| -> OffsetAndEpoch { node.seen.lock().unwrap().end };
     let newest = up.iter().map(|node| end(node)).max();
     up.iter().all(|node| Some(end(node)) == newest)
 }
 
 #[test]
-fn three_nodes_found_a_cluster_and_lose_any_one_of_them() {
+fn three_nodes_form_a_cluster_and_lose_any_one_of_them() {
     for seed in 0..5 {
         simulate(Settings::seed(seed), |world| async move {
             let mut nodes = nodes(&world, 3);
-            let members = founders(&nodes);
+            let members = initial_voters(&nodes);
             for node in &mut nodes {
                 node.start(members.clone()).await;
             }
@@ -42,9 +42,9 @@ fn three_nodes_found_a_cluster_and_lose_any_one_of_them() {
                     _ => round / 2,
                 };
                 if round % 3 == 0 {
-                    nodes[victim].machine.kill()
+                    nodes[victim].host.kill()
                 } else {
-                    nodes[victim].machine.power_loss()
+                    nodes[victim].host.power_loss()
                 }
                 until(&world, "another one leads", || leader(&nodes).is_some()).await;
                 let writer = leader(&nodes).expect("somebody leads");
@@ -66,7 +66,7 @@ fn three_nodes_found_a_cluster_and_lose_any_one_of_them() {
 fn a_node_alone_leads_without_waiting_for_any_timeout() {
     simulate(Settings::seed(1), |world| async move {
         let mut nodes = nodes(&world, 1);
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         for round in 0..3 {
             let begun = world.now();
             nodes[0].start(members.clone()).await;
@@ -75,9 +75,9 @@ fn a_node_alone_leads_without_waiting_for_any_timeout() {
             assert!(nodes[0].write(&format!("{round}")).await);
             match round {
                 0 => nodes[0].quorum().close().await,
-                _ => nodes[0].machine.power_loss(),
+                _ => nodes[0].host.power_loss(),
             }
-            nodes[0].machine.kill();
+            nodes[0].host.kill();
         }
         nodes[0].start(members).await;
         until(&world, "it leads", || nodes[0].leads()).await;
@@ -89,7 +89,7 @@ fn a_node_alone_leads_without_waiting_for_any_timeout() {
 fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
     simulate(Settings::seed(3), |world| async move {
         let mut nodes = nodes(&world, 3);
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         for node in &mut nodes {
             node.start(members.clone()).await;
         }
@@ -97,7 +97,7 @@ fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
         let first = leader(&nodes).unwrap();
         let late = (first + 1) % 3;
         assert!(nodes[first].write("0").await);
-        nodes[late].machine.kill();
+        nodes[late].host.kill();
         for round in 1..=3 {
             for number in 0..20 {
                 assert!(nodes[first].write(&format!("{round}-{number}")).await);
@@ -119,7 +119,7 @@ fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
         assert_eq!((seen(late).0, seen(late).1.len()), (1, 61));
         assert_eq!(seen(late).1, seen(first).1);
         // After a restart the node reads the same from its own disk.
-        nodes[late].machine.power_loss();
+        nodes[late].host.power_loss();
         nodes[late].start(members).await;
         until(&world, "it has everything", || agree(&nodes)).await;
         assert_eq!(nodes[late].seen.lock().unwrap().snapshots, 1);

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use env::sim::{Settings, simulate};
 
-use super::nodes::{Node, founders, nodes, until};
+use super::nodes::{Node, initial_voters, nodes, until};
 
 #[test]
 fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {
     simulate(Settings::seed(4), |world| async move {
         let mut nodes = nodes(&world, 3);
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         for node in &mut nodes {
             node.start(members.clone()).await;
         }
         until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
         for original in 0..3 {
-            let machine = world.machine_with(&format!("copy {original}"), nodes[original].machine.disk().fork());
-            let mut copy = Node { id: nodes[original].id, machine, quorum: None, seen: Arc::default() };
+            let host = world.host_with_disk(&format!("copy {original}"), nodes[original].host.disk().fork());
+            let mut copy = Node { id: nodes[original].id, host, quorum: None, seen: Arc::default() };
             copy.start(members.clone()).await;
             until(&world, "it gives up", || copy.seen.lock().unwrap().failed.is_some()).await;
             let reason = copy.seen.lock().unwrap().failed.take().expect("just seen");
@@ -34,14 +34,14 @@ fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {
 fn a_voter_that_starts_again_finds_only_itself_and_loses_no_time() {
     simulate(Settings::seed(5), |world| async move {
         let mut nodes = nodes(&world, 3);
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         for node in &mut nodes {
             node.start(members.clone()).await;
         }
         until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
         for again in 0..3 {
             until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
-            nodes[again].machine.kill();
+            nodes[again].host.kill();
             until(&world, "somebody else leads", || nodes.iter().any(Node::leads)).await;
             nodes[again].start(members.clone()).await;
             let begun = world.now();

@@ -1,13 +1,13 @@
 //! What a disk can do to a replica: lose power at any moment, be full, rot.
-use env::sim::{Chance, Settings, World, simulate};
-use quorum::kraft::{Beginning, OpenError, Quorum};
+use env::sim::{SeededRng, Settings, World, simulate};
+use quorum::kraft::{InitialSnapshot, OpenError, Quorum};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::nodes::{Node, founders, nodes, record, until};
+use super::nodes::{Node, initial_voters, nodes, record, until};
 
 async fn three(world: &World) -> Vec<Node> {
     let mut nodes = nodes(world, 3);
-    let members = founders(&nodes);
+    let members = initial_voters(&nodes);
     for node in &mut nodes {
         node.start(members.clone()).await;
     }
@@ -31,9 +31,9 @@ fn a_node_alone_comes_back_from_a_power_loss_at_any_moment() {
     for operation in 0..80 {
         simulate(Settings::seed(operation), move |world| async move {
             let mut nodes = nodes(&world, 1);
-            let members = founders(&nodes);
-            nodes[0].machine.power_loss_in(operation);
-            let env = nodes[0].machine.env();
+            let members = initial_voters(&nodes);
+            nodes[0].host.power_loss_in(operation);
+            let env = nodes[0].host.env();
             let opened = quorum::kraft::Quorum::open(
                 &env,
                 std::path::Path::new("/data/metadata"),
@@ -42,16 +42,16 @@ fn a_node_alone_comes_back_from_a_power_loss_at_any_moment() {
             let soon = world.sleep(std::time::Duration::from_millis(300));
             tokio::select! {
                 biased;
-                () = nodes[0].machine.down() => {}
+                () = nodes[0].host.down() => {}
                 _ = async { drop(opened.await); std::future::pending::<()>().await } => {}
                 () = soon => {}
             }
-            nodes[0].machine.kill();
+            nodes[0].host.kill();
             for round in 0..3 {
                 nodes[0].start(members.clone()).await;
                 until(&world, "it leads", || nodes[0].leads()).await;
                 assert!(nodes[0].write(&format!("{round}")).await);
-                nodes[0].machine.power_loss();
+                nodes[0].host.power_loss();
             }
             nodes[0].start(members).await;
             until(&world, "it leads", || nodes[0].leads()).await;
@@ -64,12 +64,12 @@ fn a_node_alone_comes_back_from_a_power_loss_at_any_moment() {
 fn full_disks_do_not_end_it() {
     simulate(Settings::seed(5), |world| async move {
         let nodes = three(&world).await;
-        nodes.iter().for_each(|node| node.machine.disk().set_free_bytes(0));
+        nodes.iter().for_each(|node| node.host.disk().set_free_bytes(0));
         for number in 0..3_000 {
             assert!(leader(&nodes).write(&format!("{number}")).await, "{number}");
         }
         all_have(&world, &nodes, "2999").await;
-        nodes.iter().for_each(|node| node.machine.disk().set_free_bytes(1 << 40));
+        nodes.iter().for_each(|node| node.host.disk().set_free_bytes(1 << 40));
         world.sleep(std::time::Duration::from_secs(5)).await;
         assert!(leader(&nodes).write("there is room again").await);
         all_have(&world, &nodes, "there is room again").await;
@@ -77,14 +77,14 @@ fn full_disks_do_not_end_it() {
 }
 
 /// Flips a byte of what a file of the metadata log has.
-fn rot(node: &Node, part: &str, chance: &mut Chance) {
-    let disk = node.machine.disk();
+fn rot(node: &Node, part: &str, rng: &mut SeededRng) {
+    let disk = node.host.disk();
     let used = |path: &str| disk.visible(path).and_then(|bytes| bytes.iter().rposition(|byte| *byte != 0));
     let files = disk.files();
     let files = files.iter().filter(|(path, _)| path.contains(part));
     let (path, last) = files.filter_map(|(path, _)| Some((path, used(path)?))).next().expect("there is something");
     disk.evict(path);
-    disk.rot(path, chance.in_range(0..last as u64 + 1), 0x55);
+    disk.rot(path, rng.in_range(0..last as u64 + 1), 0x55);
 }
 
 #[test]
@@ -92,22 +92,22 @@ fn a_damaged_log_is_had_again_from_the_others() {
     let mut recovered = 0;
     for seed in 0..30 {
         recovered += simulate(Settings::seed(seed), move |world| async move {
-            let mut chance = Chance::new(seed);
+            let mut rng = SeededRng::new(seed);
             let mut nodes = three(&world).await;
-            let members = founders(&nodes);
+            let members = initial_voters(&nodes);
             for number in 0..20 {
                 assert!(leader(&nodes).write(&format!("{number}")).await);
             }
             all_have(&world, &nodes, "19").await;
             // By now everything is in the segments.
             world.sleep(std::time::Duration::from_secs(3)).await;
-            let victim = chance.index(3);
-            if chance.happens(0.5) {
+            let victim = rng.index(3);
+            if rng.happens(0.5) {
                 nodes[victim].quorum().close().await;
             }
-            nodes[victim].machine.kill();
-            let part = *chance.pick(&["__cluster_metadata-0", "lane-0", "vote-0"]);
-            rot(&nodes[victim], part, &mut chance);
+            nodes[victim].host.kill();
+            let part = *rng.pick(&["__cluster_metadata-0", "lane-0", "vote-0"]);
+            rot(&nodes[victim], part, &mut rng);
             nodes[victim].start(members).await;
             let was_suspect = nodes[victim].quorum().is_suspect();
             until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
@@ -130,25 +130,25 @@ fn a_damaged_log_is_had_again_from_the_others() {
 fn the_only_voter_refuses_to_start_without_its_snapshot_and_deletes_nothing() {
     simulate(Settings::seed(2), |world| async move {
         let mut nodes = nodes(&world, 1);
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         let end = OffsetAndEpoch { epoch: LeaderEpoch(3), offset: Offset(70) };
-        let beginning = Beginning { node_id: BrokerId(1), cluster_id: "one".to_owned(), end };
+        let initial = InitialSnapshot { node_id: BrokerId(1), cluster_id: "one".to_owned(), end };
         let directory = std::path::Path::new("/data/metadata");
         let pieces = Box::new(["a", "b"].map(record).into_iter());
-        beginning.write(&nodes[0].machine.env(), directory, pieces).expect("there is nothing yet");
-        let disk = nodes[0].machine.disk();
+        initial.write(&nodes[0].host.env(), directory, pieces).expect("there is nothing yet");
+        let disk = nodes[0].host.disk();
         let (snapshot, _) = disk.files().into_iter().find(|(path, _)| path.ends_with(".checkpoint")).expect("written");
         disk.evict(&snapshot);
         disk.rot(&snapshot, 200, 0x55);
         for _ in 0..3 {
-            let opened = Quorum::open(&nodes[0].machine.env(), directory, nodes[0].settings(members.clone())).await;
+            let opened = Quorum::open(&nodes[0].host.env(), directory, nodes[0].settings(members.clone())).await;
             let Err(error @ OpenError::Damaged { .. }) = opened.map(drop) else { panic!("it starts without it") };
             assert!(error.to_string().contains("the snapshot at 70 is damaged"), "{error}");
-            nodes[0].machine.kill();
-            nodes[0].machine.boot();
+            nodes[0].host.kill();
+            nodes[0].host.boot();
         }
         // Somebody mends the file.
-        nodes[0].machine.disk().rot(&snapshot, 200, 0x55);
+        nodes[0].host.disk().rot(&snapshot, 200, 0x55);
         nodes[0].start(members).await;
         until(&world, "it leads", || nodes[0].leads()).await;
         assert_eq!(nodes[0].seen.lock().unwrap().values, ["a", "b"].map(record));
@@ -159,7 +159,7 @@ fn the_only_voter_refuses_to_start_without_its_snapshot_and_deletes_nothing() {
 fn a_damaged_snapshot_costs_nothing_as_long_as_the_log_has_the_same() {
     simulate(Settings::seed(3), |world| async move {
         let mut nodes = nodes(&world, 1);
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         nodes[0].start(members.clone()).await;
         until(&world, "it leads", || nodes[0].leads()).await;
         assert!(nodes[0].write("0").await);
@@ -167,15 +167,15 @@ fn a_damaged_snapshot_costs_nothing_as_long_as_the_log_has_the_same() {
         nodes[0].quorum().take_snapshot(at, Box::new([record("0")].into_iter()));
         world.sleep(std::time::Duration::from_secs(1)).await;
         assert!(nodes[0].write("1").await);
-        nodes[0].machine.kill();
-        rot(&nodes[0], ".checkpoint", &mut Chance::new(3));
+        nodes[0].host.kill();
+        rot(&nodes[0], ".checkpoint", &mut SeededRng::new(3));
         for _ in 0..2 {
             nodes[0].start(members.clone()).await;
             until(&world, "it leads", || nodes[0].leads()).await;
-            let (seen, kept) = (nodes[0].seen.lock().unwrap().values.clone(), nodes[0].machine.disk().files());
+            let (seen, kept) = (nodes[0].seen.lock().unwrap().values.clone(), nodes[0].host.disk().files());
             assert_eq!(seen, ["0", "1"].map(record));
             assert!(kept.iter().any(|(path, _)| path.ends_with(".checkpoint.damaged")), "people may look at it");
-            nodes[0].machine.power_loss();
+            nodes[0].host.power_loss();
         }
     });
 }
@@ -184,12 +184,12 @@ fn a_damaged_snapshot_costs_nothing_as_long_as_the_log_has_the_same() {
 fn a_node_that_has_lost_its_votes_waits_for_a_leader() {
     simulate(Settings::seed(7), |world| async move {
         let mut nodes = three(&world).await;
-        let members = founders(&nodes);
+        let members = initial_voters(&nodes);
         assert!(leader(&nodes).write("before").await);
         all_have(&world, &nodes, "before").await;
-        nodes.iter().for_each(|node| node.machine.kill());
+        nodes.iter().for_each(|node| node.host.kill());
         for file in ["vote-0", "vote-1"] {
-            nodes[0].machine.disk().rot(format!("/data/metadata/{file}"), 20, 0x55);
+            nodes[0].host.disk().rot(format!("/data/metadata/{file}"), 20, 0x55);
         }
         // The first node does not vote, so nobody leads with one of the others.
         nodes[0].start(members.clone()).await;

@@ -7,7 +7,7 @@ use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
 /// What the state machine above has: the values that are committed, and whether it may decide.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Observed {
     pub values: Vec<Bytes>,
     pub end: OffsetAndEpoch,
     pub snapshots: usize,
@@ -15,7 +15,7 @@ pub struct Seen {
     pub failed: Option<String>,
 }
 
-pub async fn follow(mut events: Events, seen: Arc<Mutex<Seen>>) {
+pub async fn follow(mut events: Events, seen: Arc<Mutex<Observed>>) {
     while let Some(event) = events.next().await {
         match event {
             Event::Batch { base, end, records, .. } => {
@@ -25,9 +25,9 @@ pub async fn follow(mut events: Events, seen: Arc<Mutex<Seen>>) {
                 seen.values.extend(records);
                 seen.end = end;
             }
-            Event::Snapshot { id, mut pieces } => {
+            Event::Snapshot { id, mut records } => {
                 let mut values = Vec::new();
-                while let Some(piece) = pieces.next().await {
+                while let Some(piece) = records.next().await {
                     values.extend(piece.expect("the snapshot can be read"));
                 }
                 let mut seen = seen.lock().unwrap();

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Address;
-use env::sim::{Machine, World};
+use env::sim::{Host, World};
 use protocol::MetadataRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
-use quorum::kraft::{Founder, Members, Quorum, Settings, Timing};
+use quorum::kraft::{InitialVoter, Members, Quorum, Settings, Timing};
 use record::BrokerId;
 
-use super::event_listener::{Seen, follow};
+use super::event_listener::{Observed, follow};
 use super::server::{LISTENER, listen, serve};
 
 pub const PORT: u16 = 9093;
@@ -19,10 +19,10 @@ const DIRECTORY: &str = "/data/metadata";
 
 pub struct Node {
     pub id: i32,
-    pub machine: Machine,
+    pub host: Host,
     pub quorum: Option<Quorum>,
     /// What the present process has seen.
-    pub seen: Arc<Mutex<Seen>>,
+    pub seen: Arc<Mutex<Observed>>,
 }
 
 /// A record that says nothing but `name`.
@@ -32,20 +32,20 @@ pub fn record(name: &str) -> Bytes {
 }
 
 pub fn address(node: &Node) -> Address {
-    Address::new(node.machine.ip().to_string(), PORT)
+    Address::new(node.host.ip().to_string(), PORT)
 }
 
 pub fn nodes(world: &World, count: i32) -> Vec<Node> {
     let node = |id: i32| {
-        let machine = world.machine(&format!("n{id}"));
-        Node { id, machine, quorum: None, seen: Arc::default() }
+        let host = world.host(&format!("n{id}"));
+        Node { id, host, quorum: None, seen: Arc::default() }
     };
     (1..=count).map(node).collect()
 }
 
-pub fn founders(nodes: &[Node]) -> Members {
-    let founder = |node: &Node| Founder { id: BrokerId(node.id), address: address(node) };
-    Members::Founders(nodes.iter().map(founder).collect())
+pub fn initial_voters(nodes: &[Node]) -> Members {
+    let initial = |node: &Node| InitialVoter { id: BrokerId(node.id), address: address(node) };
+    Members::InitialVoters(nodes.iter().map(initial).collect())
 }
 
 impl Node {
@@ -64,11 +64,11 @@ impl Node {
 
     /// Starts its process, if none runs, and follows its events.
     pub async fn start(&mut self, members: Members) {
-        if !self.machine.is_up() {
-            self.machine.boot();
+        if !self.host.is_up() {
+            self.host.boot();
         }
-        let env = self.machine.env();
-        let listener = listen(&env, (self.machine.ip(), PORT).into());
+        let env = self.host.env();
+        let listener = listen(&env, (self.host.ip(), PORT).into());
         let opened = Quorum::open(&env, Path::new(DIRECTORY), self.settings(members)).await;
         let (quorum, events) = opened.unwrap_or_else(|error| panic!("node {}: {error}", self.id));
         serve(&env, &quorum, listener);
@@ -83,7 +83,7 @@ impl Node {
     }
 
     pub fn leads(&self) -> bool {
-        self.machine.is_up() && self.seen.lock().unwrap().leading.is_some()
+        self.host.is_up() && self.seen.lock().unwrap().leading.is_some()
     }
 
     /// Writes one record, if this node leads. False if the record was refused, or if nobody knows what became of it.

@@ -1,28 +1,28 @@
-//! Three nodes with all their files and sockets, and chance: what was acknowledged is there, once and in order.
+//! Three nodes with all their files and sockets, and rng: what was acknowledged is there, once and in order.
 use std::time::Duration;
 
-use env::sim::{Chance, Settings, World, simulate};
+use env::sim::{SeededRng, Settings, World, simulate};
 
-use super::nodes::{Node, founders, nodes, record, until};
+use super::nodes::{Node, initial_voters, nodes, record, until};
 
-async fn live(world: World, seed: u64) {
-    let mut chance = Chance::new(seed);
+async fn run_scenario(world: World, seed: u64) {
+    let mut rng = SeededRng::new(seed);
     let mut nodes = nodes(&world, 3);
-    let members = founders(&nodes);
+    let members = initial_voters(&nodes);
     let mut acknowledged = Vec::new();
     for node in &mut nodes {
         node.start(members.clone()).await;
     }
     until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
     for turn in 0..150 {
-        let node = chance.index(3);
-        match chance.in_range(0..40) {
-            0 => nodes[node].machine.kill(),
-            1 => nodes[node].machine.power_loss(),
-            2 if nodes[node].machine.is_up() => nodes[node].machine.power_loss_in(chance.in_range(0..30)),
-            3 => world.part(&nodes[node].machine, &nodes[(node + 1) % 3].machine),
+        let node = rng.index(3);
+        match rng.in_range(0..40) {
+            0 => nodes[node].host.kill(),
+            1 => nodes[node].host.power_loss(),
+            2 if nodes[node].host.is_up() => nodes[node].host.power_loss_in(rng.in_range(0..30)),
+            3 => world.partition(&nodes[node].host, &nodes[(node + 1) % 3].host),
             4 | 5 => world.heal(),
-            6 | 7 if nodes[node].machine.is_up() => {
+            6 | 7 if nodes[node].host.is_up() => {
                 let (at, values) = {
                     let seen = nodes[node].seen.lock().unwrap();
                     (seen.end, seen.values.clone())
@@ -32,7 +32,7 @@ async fn live(world: World, seed: u64) {
             _ => {}
         }
         for node in &mut nodes {
-            if !node.machine.is_up() && chance.happens(0.2) {
+            if !node.host.is_up() && rng.happens(0.2) {
                 node.start(members.clone()).await;
             }
         }
@@ -50,12 +50,12 @@ async fn live(world: World, seed: u64) {
                 acknowledged.push(record(&name));
             }
         }
-        world.sleep(Duration::from_millis(chance.in_range(1..400))).await;
+        world.sleep(Duration::from_millis(rng.in_range(1..400))).await;
     }
     world.heal();
     for node in &mut nodes {
         // A power loss may still be under way.
-        node.machine.kill();
+        node.host.kill();
         node.start(members.clone()).await;
     }
     until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
@@ -86,7 +86,7 @@ async fn live(world: World, seed: u64) {
 fn what_was_acknowledged_is_there_once_and_in_order() {
     let seeds = std::env::var("OTTLA_QUORUM_SEEDS").ok().map_or(20, |seeds| seeds.parse().expect("a number"));
     for seed in 0..seeds {
-        let told = std::panic::catch_unwind(|| simulate(Settings::seed(seed), |world| live(world, seed)));
+        let told = std::panic::catch_unwind(|| simulate(Settings::seed(seed), |world| run_scenario(world, seed)));
         assert!(told.is_ok(), "seed {seed}");
     }
 }

@@ -1,12 +1,12 @@
 //! A controller's listener with nothing behind it but the quorum: what a test needs so that other nodes can talk to it.
-use env::{Env, Listener, Listening};
+use env::{Env, ListenOptions, Listener};
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse, SupportedFeatureKey};
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_response::BrokerRegistrationResponse;
 use protocol::controller_registration_response::ControllerRegistrationResponse;
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::{ApiKey, ErrorCode, Message, RequestFrame, encode_response};
-use quorum::kraft::{Quorum, Through};
+use quorum::kraft::{Quorum, RequestContext};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub const LISTENER: &str = "CONTROLLER";
@@ -33,7 +33,7 @@ const SERVED: [ApiKey; 15] = [
 
 /// Listens, as a node does before it opens its quorum: whoever connects waits until somebody serves.
 pub fn listen(env: &Env, address: std::net::SocketAddr) -> Box<dyn Listener> {
-    env.net.listen(address, Listening::with_backlog(64)).expect("the port is free")
+    env.net.listen(address, ListenOptions::with_backlog(64)).expect("the port is free")
 }
 
 /// Serves until the node ends.
@@ -59,23 +59,23 @@ async fn talk(mut connection: env::net::Connection, quorum: Quorum) {
             return;
         }
         // What is not served ends the connection, as in Kafka.
-        let Some(answer) = answer(&quorum, &RequestFrame::parse(&frame).expect("a request")).await else { return };
-        if connection.sender.write_all(&answer).await.is_err() || connection.sender.flush().await.is_err() {
+        let Some(response) = response(&quorum, &RequestFrame::parse(&frame).expect("a request")).await else { return };
+        if connection.sender.write_all(&response).await.is_err() || connection.sender.flush().await.is_err() {
             return;
         }
     }
 }
 
-async fn answer(quorum: &Quorum, frame: &RequestFrame<'_>) -> Option<Vec<u8>> {
+async fn response(quorum: &Quorum, frame: &RequestFrame<'_>) -> Option<Vec<u8>> {
     let version = frame.api_version;
-    let through = Through { listener: LISTENER, version };
+    let context = RequestContext { listener: LISTENER, version };
     fn read<M: Message>(frame: &RequestFrame<'_>) -> M {
         M::decode(frame.api_version, frame.body).expect("a request that can be read")
     }
     macro_rules! ask {
         ($method:ident) => {{
             let request = read(frame);
-            write(frame, version, &quorum.$method(&request, through).await)
+            write(frame, version, &quorum.$method(&request, context).await)
         }};
     }
     Some(match frame.api_key {
@@ -92,7 +92,7 @@ async fn answer(quorum: &Quorum, frame: &RequestFrame<'_>) -> Option<Vec<u8>> {
         ApiKey::UpdateRaftVoter => ask!(update_raft_voter),
         ApiKey::AddRaftVoter => write(frame, version, &quorum.add_raft_voter(&read(frame)).await),
         ApiKey::RemoveRaftVoter => write(frame, version, &quorum.remove_raft_voter(&read(frame)).await),
-        ApiKey::DescribeQuorum => write(frame, version, &quorum.describe_quorum(&read(frame), through)),
+        ApiKey::DescribeQuorum => write(frame, version, &quorum.describe_quorum(&read(frame), context)),
         ApiKey::DescribeCluster => {
             let cluster_id = quorum.cluster_id().unwrap_or_default();
             let leader = quorum.role().leader_id.map_or(-1, |id| id.0);

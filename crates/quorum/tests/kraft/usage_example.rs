@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use env::sim::{Settings as Simulated, simulate};
-use quorum::kraft::{Event, Founder, Members, Quorum, Settings, Timing};
+use quorum::kraft::{Event, InitialVoter, Members, Quorum, Settings, Timing};
 use record::{BrokerId, Offset};
 
 use super::nodes::record;
@@ -12,8 +12,8 @@ use super::server::LISTENER;
 #[test]
 fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
     simulate(Simulated::seed(1), |world| async move {
-        let machine = world.machine("n1");
-        let env = machine.env();
+        let host = world.host("n1");
+        let env = host.env();
         let address = client::Address::new("localhost", 9093);
         let settings = Settings {
             node_id: BrokerId(1),
@@ -21,7 +21,7 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
             listener: LISTENER.to_owned(),
             is_controller: true,
             joins: true,
-            members: Members::Founders(vec![Founder { id: BrokerId(1), address }]),
+            members: Members::InitialVoters(vec![InitialVoter { id: BrokerId(1), address }]),
             cluster_id: None,
             timing: Timing::default(),
         };
@@ -57,9 +57,9 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
 
         // The next start begins with the snapshot.
         let (_quorum, mut events) = Quorum::open(&env, Path::new("/metadata"), settings).await.expect("it opens");
-        let Some(Event::Snapshot { id, mut pieces }) = events.next().await else { panic!("it was taken") };
+        let Some(Event::Snapshot { id, mut records }) = events.next().await else { panic!("it was taken") };
         let mut loaded = Vec::new();
-        while let Some(piece) = pieces.next().await {
+        while let Some(piece) = records.next().await {
             loaded.extend(piece.expect("it can be read"));
         }
         assert_eq!((id, loaded), (end, image));

@@ -3,12 +3,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Numbers {
+pub struct BitSet {
     /// Words of 64 bits, by the upper bits of a number. No word is zero.
     words: BTreeMap<u64, u64>,
 }
 
-impl Numbers {
+impl BitSet {
     /// Adds a number. Returns whether the set lacked it.
     pub fn insert(&mut self, number: u64) -> bool {
         let word = self.words.entry(number / 64).or_default();
@@ -31,7 +31,7 @@ impl Numbers {
     }
 
     /// Keeps only numbers below `end`.
-    pub fn cut(&mut self, end: u64) {
+    pub fn truncate(&mut self, end: u64) {
         let rest = self.words.split_off(&(end / 64));
         if let Some(word) = rest.get(&(end / 64)).map(|word| word & ((1 << (end % 64)) - 1)).filter(|word| *word != 0) {
             self.words.insert(end / 64, word);
@@ -57,26 +57,26 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::sim::Chance;
+    use crate::sim::SeededRng;
 
     #[test]
     fn it_is_a_set() {
-        let mut chance = Chance::new(1);
-        let (mut numbers, mut truth) = (Numbers::default(), BTreeSet::new());
+        let mut rng = SeededRng::new(1);
+        let (mut numbers, mut truth) = (BitSet::default(), BTreeSet::new());
         for _ in 0..10_000 {
-            let number = chance.in_range(0..300);
-            match chance.index(40) {
+            let number = rng.in_range(0..300);
+            match rng.index(40) {
                 0..20 => assert_eq!(numbers.insert(number), truth.insert(number)),
                 20..39 => {
                     numbers.remove(number);
                     truth.remove(&number);
                 }
                 _ => {
-                    numbers.cut(number);
+                    numbers.truncate(number);
                     truth.split_off(&number);
                 }
             }
-            let (one, other) = (chance.in_range(0..310), chance.in_range(0..310));
+            let (one, other) = (rng.in_range(0..310), rng.in_range(0..310));
             let range = one.min(other)..one.max(other);
             assert!(numbers.within(range.clone()).eq(truth.range(range).copied()));
             assert_eq!(numbers.contains(number), truth.contains(&number));
@@ -84,6 +84,6 @@ mod tests {
         numbers.insert(u64::MAX);
         assert!(numbers.contains(u64::MAX) && numbers.within(0..u64::MAX).count() == truth.len());
         numbers.clear();
-        assert_eq!(numbers, Numbers::default());
+        assert_eq!(numbers, BitSet::default());
     }
 }

@@ -4,43 +4,43 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::bit_set::Numbers;
+use super::bit_set::BitSet;
 use super::file_system::{DiskState, Inode, InodeId, ROOT};
 use super::pages::{PAGE, Page};
 
 /// A mark has a prefix of eight bytes and a number of eight bytes (big-endian).
 pub const MARK_BYTES: usize = 16;
-const LOOK_BYTES: usize = 64;
-/// Marks whose numbers differ only in this many lowest bits share one [`Part`].
-const PART_BITS: u32 = 8;
+const SCAN_BYTES: usize = 64;
+/// Marks whose numbers differ only in this many lowest bits share one [`MarkBlock`].
+const BLOCK_BITS: u32 = 8;
 /// Most marks are in at most this many files: one where it was logged, others to which it was moved or compacted.
-const FILES_MOSTLY: usize = 4;
+const INLINE_FILES: usize = 4;
 
 /// The marks that have become durable, each with the files that contain it. The disks of all boots share the parts that do
 /// not change.
 #[derive(Clone)]
 pub struct Marks {
     prefix: [u8; 8],
-    found: BTreeMap<u64, Arc<Part>>,
+    found: BTreeMap<u64, Arc<MarkBlock>>,
 }
 
 /// The files of neighbouring marks, by the lowest bits of a mark's number. Free places have [`NO_FILE`].
 #[derive(Clone)]
-struct Part {
-    files: [[u32; FILES_MOSTLY]; 1 << PART_BITS],
+struct MarkBlock {
+    files: [[u32; INLINE_FILES]; 1 << BLOCK_BITS],
     /// Mark and file, if `files` has no room for them.
     others: BTreeSet<(u8, u32)>,
 }
 
 const NO_FILE: u32 = ROOT as u32;
 
-impl Default for Part {
+impl Default for MarkBlock {
     fn default() -> Self {
-        Self { files: [[NO_FILE; FILES_MOSTLY]; 1 << PART_BITS], others: BTreeSet::new() }
+        Self { files: [[NO_FILE; INLINE_FILES]; 1 << BLOCK_BITS], others: BTreeSet::new() }
     }
 }
 
-impl Part {
+impl MarkBlock {
     fn in_files(&self, at: u8) -> impl Iterator<Item = u32> {
         let files = self.files[usize::from(at)].iter().copied().filter(|file| *file != NO_FILE);
         files.chain(self.others.range((at, 0)..=(at, u32::MAX)).map(|(_, file)| *file))
@@ -64,32 +64,38 @@ impl Marks {
 
     fn put(&mut self, number: u64, inode: InodeId, inodes: &BTreeMap<InodeId, Arc<Inode>>) {
         let file = u32::try_from(inode).expect("fewer files than 4,294,967,295 are made");
-        let part = self.found.entry(number >> PART_BITS).or_default();
+        let part = self.found.entry(number >> BLOCK_BITS).or_default();
         if !part.in_files(number as u8).any(|before| before == file) {
             Arc::make_mut(part).put(number as u8, file, |before| inodes.contains_key(&before.into()));
         }
     }
 
     fn in_files(&self, number: u64) -> impl Iterator<Item = InodeId> {
-        let part = self.found.get(&(number >> PART_BITS)).into_iter();
+        let part = self.found.get(&(number >> BLOCK_BITS)).into_iter();
         part.flat_map(move |part| part.in_files(number as u8).map(InodeId::from))
     }
 
     /// Notes the marks that these bytes contain whole.
-    fn look(&mut self, inode: InodeId, bytes: &[u8], inodes: &BTreeMap<InodeId, Arc<Inode>>) {
+    fn scan(&mut self, inode: InodeId, bytes: &[u8], inodes: &BTreeMap<InodeId, Arc<Inode>>) {
         let first = self.prefix[0];
         // Most bytes belong to no mark. In an array, and without an early end, the compiler compares many bytes at once.
-        let (parts, rest) = bytes.as_chunks::<LOOK_BYTES>();
+        let (parts, rest) = bytes.as_chunks::<SCAN_BYTES>();
         for (index, part) in parts.iter().enumerate() {
             if part.iter().fold(0, |any, byte| any | u8::from(*byte == first)) != 0 {
-                self.look_from(inode, bytes, index * LOOK_BYTES..(index + 1) * LOOK_BYTES, inodes);
+                self.scan_range(inode, bytes, index * SCAN_BYTES..(index + 1) * SCAN_BYTES, inodes);
             }
         }
-        self.look_from(inode, bytes, bytes.len() - rest.len()..bytes.len(), inodes);
+        self.scan_range(inode, bytes, bytes.len() - rest.len()..bytes.len(), inodes);
     }
 
     /// Notes the marks that begin in this range.
-    fn look_from(&mut self, inode: InodeId, bytes: &[u8], range: Range<usize>, inodes: &BTreeMap<InodeId, Arc<Inode>>) {
+    fn scan_range(
+        &mut self,
+        inode: InodeId,
+        bytes: &[u8],
+        range: Range<usize>,
+        inodes: &BTreeMap<InodeId, Arc<Inode>>,
+    ) {
         let first = self.prefix[0];
         for at in range.filter(|at| bytes[*at] == first) {
             let Some(mark) = bytes.get(at..at + MARK_BYTES) else { return };
@@ -101,19 +107,24 @@ impl Marks {
     }
 
     /// Notes the marks that begin in one page and end in the next.
-    fn look_between(&mut self, inode: InodeId, pages: [Option<&Arc<Page>>; 2], inodes: &BTreeMap<InodeId, Arc<Inode>>) {
+    fn scan_boundary(
+        &mut self,
+        inode: InodeId,
+        pages: [Option<&Arc<Page>>; 2],
+        inodes: &BTreeMap<InodeId, Arc<Inode>>,
+    ) {
         let [Some(before), Some(after)] = pages else { return };
         let mut bytes = [0; 2 * (MARK_BYTES - 1)];
         let (end, start) = bytes.split_at_mut(MARK_BYTES - 1);
         end.copy_from_slice(&before[PAGE - end.len()..]);
         start.copy_from_slice(&after[..start.len()]);
-        self.look(inode, &bytes, inodes);
+        self.scan(inode, &bytes, inodes);
     }
 }
 
 impl DiskState {
     /// Takes note of the marks in pages that have just become durable.
-    pub fn look_for_marks(&mut self, inode: InodeId, pages: &BTreeSet<u64>) {
+    pub fn scan_for_marks(&mut self, inode: InodeId, pages: &BTreeSet<u64>) {
         let Some(mut marks) = self.marks.take() else { return };
         let found = Arc::make_mut(&mut marks);
         let content = &self.file(inode).durable;
@@ -123,10 +134,10 @@ impl DiskState {
             // Of a mark across a border, the first part may have become durable earlier.
             if end != Some(index) {
                 let before = index.checked_sub(1).and_then(|before| content.page(before));
-                found.look_between(inode, [before, Some(page)], &self.inodes);
+                found.scan_boundary(inode, [before, Some(page)], &self.inodes);
             }
-            found.look(inode, &page[..], &self.inodes);
-            found.look_between(inode, [Some(page), content.page(index + 1)], &self.inodes);
+            found.scan(inode, &page[..], &self.inodes);
+            found.scan_boundary(inode, [Some(page), content.page(index + 1)], &self.inodes);
             end = Some(index + 1);
         }
         self.marks = Some(marks);
@@ -141,8 +152,8 @@ impl DiskState {
         marks.in_files(mark).any(|inode| named.contains(inode))
     }
 
-    fn with_durable_name(&self) -> Numbers {
-        let mut named = Numbers::default();
+    fn with_durable_name(&self) -> BitSet {
+        let mut named = BitSet::default();
         let mut to_visit = vec![ROOT];
         while let Some(inode) = to_visit.pop() {
             if named.insert(inode)

@@ -95,7 +95,7 @@ impl Faults {
         self.errors.push(fault);
     }
 
-    pub fn strike(&mut self, call: Call, path: &str) -> io::Result<()> {
+    pub fn check(&mut self, call: Call, path: &str) -> io::Result<()> {
         for (index, fault) in self.errors.iter_mut().enumerate() {
             if fault.call != call || !fault.path_parts.iter().all(|part| path.contains(part)) {
                 continue;
@@ -182,7 +182,7 @@ impl Faults {
 
     // Lengths.
 
-    pub fn lie_about_len(&mut self, inode: u64, len: u64) {
+    pub fn misreport_len(&mut self, inode: u64, len: u64) {
         self.lengths.insert(inode, len);
     }
 

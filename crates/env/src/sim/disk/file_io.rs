@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::faults::Call;
 use super::file_system::{Change, DiskState, InodeId, Pending, errno};
-use super::pages::{PAGE, Page, Parts, overwritten, sectors, shared, split};
+use super::pages::{PAGE, Page, WriteCursor, overwritten, sectors, shared, split};
 
 impl DiskState {
     /// The length that the file system reports. A fault may make it wrong.
@@ -16,7 +16,7 @@ impl DiskState {
 
     pub fn read(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<usize> {
         self.check_power()?;
-        self.faults.strike(Call::Read, path)?;
+        self.faults.check(Call::Read, path)?;
         let boot = self.boot;
         let len = self.len(inode);
         let within = len.saturating_sub(at).min(bytes.len() as u64) as usize;
@@ -35,7 +35,7 @@ impl DiskState {
 
     pub fn read_cached(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<Option<usize>> {
         self.check_power()?;
-        if self.faults.cold_probability > 0.0 && self.chance.happens(self.faults.cold_probability) {
+        if self.faults.cold_probability > 0.0 && self.rng.happens(self.faults.cold_probability) {
             return Ok(None);
         }
         let boot = self.boot;
@@ -50,13 +50,13 @@ impl DiskState {
     pub fn write(&mut self, inode: InodeId, path: &Arc<str>, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
         self.mutate(Call::Write, path, |state| {
             let len = parts.iter().map(|part| part.len()).sum::<usize>();
-            let (len, error) = match state.faults.strike(Call::Write, path) {
+            let (len, error) = match state.faults.check(Call::Write, path) {
                 Ok(()) => (len, None),
-                Err(error) => (state.chance.index(len.max(1)), Some(error)),
+                Err(error) => (state.rng.index(len.max(1)), Some(error)),
             };
             state.work.writes += 1;
             state.work.written_bytes += len as u64;
-            state.write_pages(inode, path, Parts::new(parts), len, at)?;
+            state.write_pages(inode, path, WriteCursor::new(parts), len, at)?;
             error.map_or(Ok(()), Err)
         })
     }
@@ -65,7 +65,7 @@ impl DiskState {
         &mut self,
         inode: InodeId,
         path: &Arc<str>,
-        mut parts: Parts<'_>,
+        mut parts: WriteCursor<'_>,
         len: usize,
         at: u64,
     ) -> io::Result<()> {
@@ -101,13 +101,13 @@ impl DiskState {
 
     pub fn set_len(&mut self, inode: InodeId, path: &Arc<str>, len: u64) -> io::Result<()> {
         self.mutate(Call::SetLen, path, |state| {
-            state.faults.strike(Call::SetLen, path)?;
+            state.faults.check(Call::SetLen, path)?;
             let wall_ms = state.wall_ms;
             state.faults.heal(inode, len..u64::MAX);
             let file = state.file_mut(inode);
             file.modified_ms = wall_ms;
             let gone = file.visible.set_len(len);
-            file.cached.cut(len.div_ceil(PAGE as u64));
+            file.cached.truncate(len.div_ceil(PAGE as u64));
             state.used_bytes -= (gone * PAGE) as u64;
             state.push(path.clone(), Change::Length { inode, len });
             Ok(())
@@ -117,7 +117,7 @@ impl DiskState {
     pub fn sync_data(&mut self, inode: InodeId, path: &str) -> io::Result<()> {
         self.mutate(Call::SyncData, path, |state| {
             state.work.syncs += 1;
-            if let Err(error) = state.faults.strike(Call::SyncData, path) {
+            if let Err(error) = state.faults.check(Call::SyncData, path) {
                 for pending in state.pending.content.entry(inode).or_default() {
                     if let Change::Page { dropped, .. } = &mut pending.change {
                         *dropped = true;
@@ -167,7 +167,7 @@ impl DiskState {
         if let (Some(onto), Some((index, before, page))) = (misdirected, strayed) {
             self.land((inode, index), before.as_ref(), onto, &page);
         }
-        self.look_for_marks(inode, &written);
+        self.scan_for_marks(inode, &written);
     }
 
     /// Puts `page` on the medium at `onto`, while `meant` keeps its old content `before`. The page cache notices neither, and
@@ -187,7 +187,7 @@ impl DiskState {
 
     /// Clean pages leave the cache. A page that a failed sync has dropped is clean: from now on the medium's content
     /// is what is read.
-    pub fn forget_cached(&mut self, inode: InodeId, range: Range<u64>) {
+    pub fn evict_cached(&mut self, inode: InodeId, range: Range<u64>) {
         let pages = range.start.div_ceil(PAGE as u64)..range.end.div_ceil(PAGE as u64);
         let mut dirty = BTreeSet::new();
         let mut dropped_pages = BTreeSet::new();

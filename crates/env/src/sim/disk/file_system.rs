@@ -5,14 +5,14 @@ use std::io;
 use std::path::{Component, Path};
 use std::sync::Arc;
 
-use super::bit_set::Numbers;
+use super::bit_set::BitSet;
 use super::durability_marks::Marks;
 use super::faults::{Call, Faults};
 use super::pages::{Content, PAGE, Page, Sectors};
 use super::power_loss::{Fate, with_prerequisites};
-use super::{Operation, Work};
+use super::{DiskWork, Operation};
 use crate::disk::DirEntry;
-use crate::sim::Chance;
+use crate::sim::SeededRng;
 
 pub type InodeId = u64;
 pub const ROOT: InodeId = 0;
@@ -30,11 +30,11 @@ pub struct DiskState {
     pub observer: Option<Observer>,
     pub marks: Option<Arc<Marks>>,
     /// The inodes that have a durable name. `None` after a change of durable names, until somebody asks again.
-    pub durably_named: Option<Numbers>,
+    pub durably_named: Option<BitSet>,
     pub crash: Option<Crash>,
     pub faults: Faults,
-    pub chance: Chance,
-    pub work: Work,
+    pub rng: SeededRng,
+    pub work: DiskWork,
     pub wall_ms: i64,
     locks: BTreeSet<(InodeId, String)>,
     open: BTreeMap<InodeId, u32>,
@@ -85,7 +85,7 @@ pub struct File {
     pub modified_ms: i64,
     /// The boot in which the page cache below was valid; in any other, nothing is cached.
     boot: u64,
-    pub cached: Numbers,
+    pub cached: BitSet,
 }
 
 /// Changes that no sync has covered, each list oldest first: of the content of each file, and of names.
@@ -142,8 +142,8 @@ impl DiskState {
             durably_named: None,
             crash: None,
             faults: Faults::default(),
-            chance: Chance::new(seed),
-            work: Work::default(),
+            rng: SeededRng::new(seed),
+            work: DiskWork::default(),
             wall_ms: 0,
             locks: BTreeSet::new(),
             open: BTreeMap::new(),
@@ -160,7 +160,7 @@ impl DiskState {
     pub fn forget_process(&mut self) {
         self.power = Power::On;
         self.crash = None;
-        self.work = Work::default();
+        self.work = DiskWork::default();
         self.open.clear();
         self.locks.clear();
         self.faults.clear_errors();
@@ -209,7 +209,7 @@ impl DiskState {
             if state.dir(parent)?.visible.contains_key(&name) {
                 return Err(errno(libc::EEXIST));
             }
-            state.faults.strike(call, &text)?;
+            state.faults.check(call, &text)?;
             let inode = state.next_inode;
             state.next_inode += 1;
             let file = File { named: true, modified_ms: state.wall_ms, boot: state.boot, ..File::default() };
@@ -227,7 +227,7 @@ impl DiskState {
             let (parent, name) = state.parent(path)?;
             let inode = state.child(parent, &name)?;
             state.check_removable(inode, dir)?;
-            state.faults.strike(call, &text)?;
+            state.faults.check(call, &text)?;
             state.set_names(&text, vec![(parent, name, None)]);
             state.unname(inode);
             Ok(())
@@ -251,7 +251,7 @@ impl DiskState {
                 let dir = matches!(*state.inodes[&inode], Inode::Dir(_));
                 state.check_removable(replaced, dir)?;
             }
-            state.faults.strike(Call::Rename, &text)?;
+            state.faults.check(Call::Rename, &text)?;
             state.set_names(&text, vec![(from_dir, from_name, None), (to_dir, to_name, Some(inode))]);
             if let Some(replaced) = replaced {
                 state.unname(replaced);
@@ -265,7 +265,7 @@ impl DiskState {
         self.mutate(Call::SyncDir, &text, |state| {
             let dir = state.find(path)?;
             state.dir(dir)?;
-            state.faults.strike(Call::SyncDir, &text)?;
+            state.faults.check(Call::SyncDir, &text)?;
             state.work.syncs += 1;
             let touches =
                 |change: &Change| matches!(change, Change::Names(names) if names.iter().any(|name| name.0 == dir));
@@ -453,7 +453,7 @@ impl DiskState {
         }
         self.show_only_durable(&touched);
         for (inode, pages) in survived {
-            self.look_for_marks(inode, &pages);
+            self.scan_for_marks(inode, &pages);
         }
         self.boot += 1;
         self.faults.uncover_all();
@@ -606,7 +606,7 @@ impl Inode {
 }
 
 impl File {
-    pub fn cache(&mut self, boot: u64) -> &mut Numbers {
+    pub fn cache(&mut self, boot: u64) -> &mut BitSet {
         if self.boot != boot {
             self.boot = boot;
             self.cached.clear();
@@ -662,17 +662,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_loses_its_last_name_is_swept_as_if_all_were_looked_through() {
-        let mut chance = Chance::new(1);
+    fn the_incremental_sweep_drops_the_same_inodes_as_the_full_sweep() {
+        let mut rng = SeededRng::new(1);
         let mut state = DiskState::new(1);
         let dirs = ["/a", "/b", "/a/c"].map(Path::new);
         let mut open = Vec::new();
         for _ in 0..40_000 {
-            let mut path = || chance.pick(&dirs).join(*chance.pick(&["c", "x", "y", "z"]));
+            let mut path = || rng.pick(&dirs).join(*rng.pick(&["c", "x", "y", "z"]));
             let (path, other) = (path(), path());
-            let dir = *chance.pick(&dirs);
+            let dir = *rng.pick(&dirs);
             // Many of these calls fail, and change nothing.
-            match chance.index(12) {
+            match rng.index(12) {
                 0 => drop(state.create(dir, true)),
                 1 => drop(state.create(&path, true)),
                 2 => drop(state.remove(dir, true)),
@@ -685,12 +685,12 @@ mod tests {
                     {
                         state.opened(inode);
                         open.push(inode);
-                        state.set_len(inode, &"x".into(), chance.in_range(0..9_000)).expect("a file");
+                        state.set_len(inode, &"x".into(), rng.in_range(0..9_000)).expect("a file");
                     }
                 }
-                9 if !open.is_empty() => state.closed(open.swap_remove(chance.index(open.len()))),
+                9 if !open.is_empty() => state.closed(open.swap_remove(rng.index(open.len()))),
                 _ => {
-                    if state.sync_dir(if chance.happens(0.3) { Path::new("/") } else { dir }).is_ok() {
+                    if state.sync_dir(if rng.happens(0.3) { Path::new("/") } else { dir }).is_ok() {
                         let mut looked_through = state.clone();
                         looked_through.sweep();
                         assert_eq!(state.links, looked_through.links);

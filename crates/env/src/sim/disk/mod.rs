@@ -1,7 +1,7 @@
 //! A file system in memory that keeps what a process sees apart from what a power loss leaves. Written bytes, lengths
 //! and names are pending until a sync covers them; a power loss keeps any subset of the pending ones.
 //!
-//! It knows no time and no executor: what its calls cost is counted in [`Work`] for the executor to charge.
+//! It knows no time and no executor: what its calls cost is counted in [`DiskWork`] for the executor to charge.
 mod bit_set;
 mod durability_marks;
 mod faults;
@@ -23,7 +23,7 @@ pub use power_loss::{Effect, EffectKind, Fate, Tearing};
 use self::durability_marks::Marks;
 use self::faults::Misdirection;
 use self::file_system::{Crash, DiskState, Inode, InodeId, Power};
-use super::Chance;
+use super::SeededRng;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
 
@@ -44,7 +44,7 @@ pub struct Operation {
 
 /// What the disk has done since somebody last asked.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Work {
+pub struct DiskWork {
     /// Pages that had to come from the medium.
     pub cold_reads: u64,
     pub writes: u64,
@@ -97,8 +97,8 @@ impl Disk {
 
     /// Cuts the power: every further call of this view fails. The returned view has all that was synced, and by chance a legal
     /// part of the rest.
-    pub fn power_loss(&self, chance: &mut Chance) -> Disk {
-        let fates = power_loss::fates_by_chance(&self.state().pending(), Tearing::At512, chance);
+    pub fn power_loss(&self, rng: &mut SeededRng) -> Disk {
+        let fates = power_loss::random_fates(&self.state().pending(), Tearing::At512, rng);
         self.power_off();
         self.restart_with(&fates)
     }
@@ -146,8 +146,8 @@ impl Disk {
 
     /// All sets of fates of [`Disk::unsynced_effects`] that leave different images, or `max` of them by chance if there
     /// are more. The first is that all is lost.
-    pub fn crash_fates(&self, tearing: Tearing, max: usize, chance: &mut Chance) -> Vec<Vec<Fate>> {
-        power_loss::distinct_fates(&self.state().pending(), tearing, max, chance)
+    pub fn crash_fates(&self, tearing: Tearing, max: usize, rng: &mut SeededRng) -> Vec<Vec<Fate>> {
+        power_loss::distinct_fates(&self.state().pending(), tearing, max, rng)
     }
 
     /// The disk after a power loss in which each of [`Disk::unsynced_effects`] has this fate. The present disk stays as it
@@ -264,10 +264,10 @@ impl Disk {
 
     /// From now on the file system reports `len` as this file's length, until the file is written. The end of the file then
     /// cannot be read, or is followed by zeros.
-    pub fn lie_about_len(&self, path: impl AsRef<Path>, len: u64) {
+    pub fn misreport_len(&self, path: impl AsRef<Path>, len: u64) {
         let mut state = self.state();
         let inode = state.find(path.as_ref()).expect("only what exists has a length");
-        state.faults.lie_about_len(inode, len);
+        state.faults.misreport_len(inode, len);
     }
 
     /// How probably `read_cached_at` finds nothing although the bytes are cached.
@@ -279,7 +279,7 @@ impl Disk {
     pub fn evict(&self, path: impl AsRef<Path>) {
         let mut state = self.state();
         if let Ok(inode) = state.find(path.as_ref()) {
-            state.forget_cached(inode, 0..u64::MAX);
+            state.evict_cached(inode, 0..u64::MAX);
         }
     }
 
@@ -306,12 +306,12 @@ impl Disk {
         self.state().wall_ms = wall_ms;
     }
 
-    pub fn take_work(&self) -> Work {
+    pub fn take_work(&self) -> DiskWork {
         std::mem::take(&mut self.state().work)
     }
 
     /// The work of a step, and whether the power failed in it.
-    pub(super) fn step_ended(&self, wall_ms: i64) -> (Work, bool) {
+    pub(super) fn step_ended(&self, wall_ms: i64) -> (DiskWork, bool) {
         let mut state = self.state();
         state.wall_ms = wall_ms;
         (std::mem::take(&mut state.work), state.power == Power::Off)
@@ -458,10 +458,10 @@ impl File for OpenFile {
         self.disk.state().check_power()
     }
 
-    fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {
+    fn evict_cached(&self, range: Range<u64>) -> io::Result<()> {
         let mut state = self.disk.state();
         state.check_power()?;
-        state.forget_cached(self.inode, range);
+        state.evict_cached(self.inode, range);
         Ok(())
     }
 

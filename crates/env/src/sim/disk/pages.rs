@@ -119,13 +119,13 @@ pub fn split(at: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Ra
 }
 
 /// The bytes that one call writes. They are taken piece by piece.
-pub struct Parts<'a> {
+pub struct WriteCursor<'a> {
     parts: &'a [IoSlice<'a>],
     /// How many bytes of the first part were taken.
     taken: usize,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> WriteCursor<'a> {
     pub fn new(parts: &'a [IoSlice<'a>]) -> Self {
         Self { parts, taken: 0 }
     }

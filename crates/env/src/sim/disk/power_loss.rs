@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::file_system::{Change, Pending};
 use super::pages::Sectors;
-use crate::sim::Chance;
+use crate::sim::SeededRng;
 
 /// A change that no sync has covered.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -95,9 +95,9 @@ pub fn with_prerequisites(pending: &[Pending], chosen: impl Fn(usize) -> bool) -
 }
 
 /// Draws legal fates. In one power loss nearly everything survives, in another nearly nothing.
-pub fn fates_by_chance(pending: &[Pending], tearing: Tearing, chance: &mut Chance) -> Vec<Fate> {
+pub fn random_fates(pending: &[Pending], tearing: Tearing, rng: &mut SeededRng) -> Vec<Fate> {
     const SURVIVAL: [f64; 6] = [0.0, 0.1, 0.5, 0.5, 0.9, 1.0];
-    let [pages, lengths, names] = [(); 3].map(|()| *chance.pick(&SURVIVAL));
+    let [pages, lengths, names] = [(); 3].map(|()| *rng.pick(&SURVIVAL));
     let tears = if tearing == Tearing::At512 { 0.2 } else { 0.0 };
     let mut fate = |pending: &Pending| {
         let survival = match &pending.change {
@@ -106,8 +106,8 @@ pub fn fates_by_chance(pending: &[Pending], tearing: Tearing, chance: &mut Chanc
             Change::Names(_) => names,
         };
         match &pending.change {
-            Change::Page { .. } if chance.happens(tears) => Fate::Torn(chance.next_u64() as Sectors),
-            _ if chance.happens(survival) => Fate::Survives,
+            Change::Page { .. } if rng.happens(tears) => Fate::Torn(rng.next_u64() as Sectors),
+            _ if rng.happens(survival) => Fate::Survives,
             _ => Fate::Lost,
         }
     };
@@ -116,7 +116,7 @@ pub fn fates_by_chance(pending: &[Pending], tearing: Tearing, chance: &mut Chanc
 
 /// All sets of fates that leave different images, or `max` of them by chance if there are more. In the first set
 /// everything is lost, in the second everything survives.
-pub fn distinct_fates(pending: &[Pending], tearing: Tearing, max: usize, chance: &mut Chance) -> Vec<Vec<Fate>> {
+pub fn distinct_fates(pending: &[Pending], tearing: Tearing, max: usize, rng: &mut SeededRng) -> Vec<Vec<Fate>> {
     let groups = independent_groups(pending, tearing);
     let count = groups.iter().try_fold(1usize, |count, group| count.checked_mul(group.len()));
     let nothing = vec![Fate::Lost; pending.len()];
@@ -135,7 +135,7 @@ pub fn distinct_fates(pending: &[Pending], tearing: Tearing, max: usize, chance:
     }
     let mut all = vec![nothing, vec![Fate::Survives; pending.len()]];
     while all.len() < max {
-        all.push(fates_by_chance(pending, tearing, chance));
+        all.push(random_fates(pending, tearing, rng));
     }
     all.truncate(max);
     all

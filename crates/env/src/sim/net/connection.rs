@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::Route;
 use crate::disk::File;
 use crate::net::Connection;
-use crate::sim::event_queue::{Core, Event, lock};
-use crate::sim::host::Boot;
+use crate::sim::event_queue::{Event, SimCore, lock};
+use crate::sim::host::HostProcess;
 
 /// Most bytes that one call of `poll_send_file` moves.
 const COPY_BYTES: usize = 64 * 1024;
@@ -36,13 +36,13 @@ impl Side {
 
 pub struct Link {
     pub number: u64,
-    ends: [(Arc<Boot>, SocketAddr); 2],
-    state: Mutex<[End; 2]>,
+    ends: [(Arc<HostProcess>, SocketAddr); 2],
+    state: Mutex<[LinkEnd; 2]>,
 }
 
 /// One side of a connection: the bytes that it has sent, and the state of its socket.
 #[derive(Default)]
-struct End {
+struct LinkEnd {
     /// Bytes that the other side has not read yet. The first `arrived` of them can be read.
     sent: VecDeque<u8>,
     sent_max: usize,
@@ -57,7 +57,7 @@ struct End {
     waiting_to_write: Option<Waker>,
     waiting_to_read: Option<Waker>,
     /// Bytes that the other side has read, though a cut holds back the news. They still take up room.
-    unheard: usize,
+    unacknowledged: usize,
     halves_dropped: u8,
     closed: bool,
     /// This side has learned that the connection is broken.
@@ -65,8 +65,8 @@ struct End {
 }
 
 impl Link {
-    pub fn new(number: u64, ends: [(&Arc<Boot>, SocketAddr); 2], bytes_max: [usize; 2]) -> Arc<Self> {
-        let state = bytes_max.map(|sent_max| End { sent_max, ..End::default() });
+    pub fn new(number: u64, ends: [(&Arc<HostProcess>, SocketAddr); 2], bytes_max: [usize; 2]) -> Arc<Self> {
+        let state = bytes_max.map(|sent_max| LinkEnd { sent_max, ..LinkEnd::default() });
         let ends = ends.map(|(boot, address)| (boot.clone(), address));
         Arc::new(Self { number, ends, state: Mutex::new(state) })
     }
@@ -82,24 +82,24 @@ impl Link {
         })
     }
 
-    pub fn core(&self) -> &Arc<Core> {
+    pub fn core(&self) -> &Arc<SimCore> {
         self.ends[0].0.core()
     }
 
-    pub fn machines(&self) -> [usize; 2] {
-        [self.ends[0].0.machine.id, self.ends[1].0.machine.id]
+    pub fn hosts(&self) -> [usize; 2] {
+        [self.ends[0].0.host.id, self.ends[1].0.host.id]
     }
 
     /// The route that the bytes of `side` take.
     fn route(&self, side: Side) -> Route {
-        Route { from: self.boot(side).machine.id, to: self.boot(side.other()).machine.id }
+        Route { from: self.boot(side).host.id, to: self.boot(side.other()).host.id }
     }
 
     fn arrival(&self, side: Side) -> u64 {
         self.core().network.arrival(self.core(), Some(self.route(side)))
     }
 
-    fn boot(&self, side: Side) -> &Arc<Boot> {
+    fn boot(&self, side: Side) -> &Arc<HostProcess> {
         &self.ends[side as usize].0
     }
 
@@ -160,10 +160,10 @@ impl Link {
     }
 
     /// `side` learns that what it has sent was read.
-    pub fn heard_arrived(&self, side: Side) {
+    pub fn ack_arrived(&self, side: Side) {
         let mut ends = lock(&self.state);
         let end = &mut ends[side as usize];
-        end.unheard = 0;
+        end.unacknowledged = 0;
         let waiting = end.waiting_to_write.take();
         drop(ends);
         waiting.into_iter().for_each(Waker::wake);
@@ -190,11 +190,11 @@ impl Link {
             from.sent.drain(..bytes);
             from.arrived -= bytes;
             let is_held = || {
-                let heard = || Event::Heard(self.clone(), side.other());
+                let heard = || Event::Ack(self.clone(), side.other());
                 self.core().network.holds(self.route(side), heard)
             };
-            if from.unheard > 0 || is_held() {
-                from.unheard += bytes;
+            if from.unacknowledged > 0 || is_held() {
+                from.unacknowledged += bytes;
                 return Poll::Ready(Ok(()));
             }
             let waiting = from.waiting_to_write.take();
@@ -224,7 +224,7 @@ impl Link {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let wanted = parts.iter().map(|part| part.len()).sum::<usize>();
-        let room = end.sent_max.saturating_sub(end.sent.len() + end.unheard);
+        let room = end.sent_max.saturating_sub(end.sent.len() + end.unacknowledged);
         if wanted == 0 {
             return Poll::Ready(Ok(0));
         }
@@ -241,7 +241,7 @@ impl Link {
         }
         end.arrives_last = end.arrives_last.max(self.arrival(side));
         end.in_flight.push_back((end.arrives_last, bytes));
-        self.expect(end, side);
+        self.schedule_delivery(end, side);
         Poll::Ready(Ok(bytes))
     }
 
@@ -251,12 +251,12 @@ impl Link {
         if !end.ended && !self.boot(side).has_lost_power() {
             end.ended = true;
             end.arrives_last = end.arrives_last.max(self.arrival(side));
-            self.expect(end, side);
+            self.schedule_delivery(end, side);
         }
     }
 
     /// Makes sure that an event will deliver what is in flight.
-    fn expect(self: &Arc<Self>, end: &mut End, side: Side) {
+    fn schedule_delivery(self: &Arc<Self>, end: &mut LinkEnd, side: Side) {
         if !end.delivering {
             end.delivering = true;
             self.core().schedule(end.arrives_last, Event::Deliver(self.clone(), side));
@@ -275,7 +275,7 @@ impl Link {
     }
 
     /// Closes the side of a process that has ended, even if somebody still holds a half of the connection.
-    pub fn process_ended(self: &Arc<Self>, boot: &Arc<Boot>) {
+    pub fn process_ended(self: &Arc<Self>, boot: &Arc<HostProcess>) {
         for side in [Side::Connecting, Side::Accepting] {
             if Arc::ptr_eq(self.boot(side), boot) {
                 self.end_sending(side);
@@ -297,7 +297,7 @@ impl Link {
         let waiting = other.waiting_to_write.take();
         drop(ends);
         if self.boot(side).has_lost_power() {
-            self.boot(side).machine.cut(self.clone(), side);
+            self.boot(side).host.cut(self.clone(), side);
         } else if unread && !other_closed {
             self.core().schedule(self.arrival(side), Event::Reset(self.clone(), side.other()));
         }
@@ -305,9 +305,9 @@ impl Link {
     }
 
     fn partial(&self, bytes: usize) -> usize {
-        let mut chance = lock(&self.core().network.chance);
-        match chance.happens(self.core().settings.partial_probability) {
-            true => 1 + chance.index(bytes),
+        let mut rng = lock(&self.core().network.rng);
+        match rng.happens(self.core().settings.partial_probability) {
+            true => 1 + rng.index(bytes),
             false => bytes,
         }
     }

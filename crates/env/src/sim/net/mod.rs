@@ -16,11 +16,11 @@ pub use routes::Route;
 
 use self::routes::Routes;
 use super::clock::Sleep;
-use super::event_queue::{Core, Event, lock};
-use super::host::{Boot, MachineCore};
-use super::random::Chance;
+use super::event_queue::{Event, SimCore, lock};
+use super::host::{HostCore, HostProcess};
+use super::random::SeededRng;
 use crate::BoxFuture;
-use crate::net::{Connection, Listening};
+use crate::net::{Connection, ListenOptions};
 
 /// How long a machine tries to reach another that does not answer.
 const CONNECT_TIMEOUT_NS: u64 = 20_000_000_000;
@@ -28,46 +28,46 @@ const CONNECT_RETRY_NS: u64 = 1_000_000_000;
 const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
 
 pub struct Network {
-    state: Mutex<State>,
-    pub chance: Mutex<Chance>,
+    state: Mutex<NetworkState>,
+    pub rng: Mutex<SeededRng>,
 }
 
-struct State {
-    listeners: BTreeMap<Place, Arc<Backlog>>,
+struct NetworkState {
+    listeners: BTreeMap<ListenerKey, Arc<Backlog>>,
     routes: Routes,
     links: Vec<Weak<Link>>,
     next_port: u16,
 }
 
 /// Where a listener is: a machine, a port, and the address it was bound to.
-type Place = (usize, u16, IpAddr);
+type ListenerKey = (usize, u16, IpAddr);
 
 struct Backlog {
     /// Whether the socket listens, and is not only bound.
     is_open: AtomicBool,
-    accepting: Mutex<Accepting>,
+    accepting: Mutex<AcceptQueue>,
     connections_max: usize,
 }
 
 #[derive(Default)]
-struct Accepting {
+struct AcceptQueue {
     waiting: VecDeque<Connection>,
     waker: Option<Waker>,
 }
 
 pub struct Net {
-    pub boot: Arc<Boot>,
+    pub boot: Arc<HostProcess>,
 }
 
 impl Network {
-    pub fn new(chance: Chance) -> Self {
-        let state = State {
+    pub fn new(rng: SeededRng) -> Self {
+        let state = NetworkState {
             listeners: BTreeMap::new(),
             routes: Routes::default(),
             links: Vec::new(),
             next_port: EPHEMERAL_PORTS.start,
         };
-        Self { state: Mutex::new(state), chance: Mutex::new(chance) }
+        Self { state: Mutex::new(state), rng: Mutex::new(rng) }
     }
 
     /// Nothing gets through on this route any more.
@@ -84,7 +84,7 @@ impl Network {
     }
 
     /// Everything gets through again on these routes, and what was held back does so now.
-    pub fn heal(&self, core: &Core, heals: impl Fn(Route) -> bool) {
+    pub fn heal(&self, core: &SimCore, heals: impl Fn(Route) -> bool) {
         let held = lock(&self.state).routes.heal(heals);
         for (route, event) in held {
             core.schedule(self.arrival(core, Some(route)), event);
@@ -97,26 +97,26 @@ impl Network {
     }
 
     /// The time at which something arrives that is sent now. The route may be unknown.
-    pub fn arrival(&self, core: &Core, route: Option<Route>) -> u64 {
+    pub fn arrival(&self, core: &SimCore, route: Option<Route>) -> u64 {
         let settings = &core.settings;
         let (usual, rare) = (&settings.network_ns, &settings.network_hiccup_ns);
         let delay_ns = route.and_then(|route| lock(&self.state).routes.delay_ns(route));
-        let mut chance = lock(&self.chance);
-        let delayed = delay_ns.map_or(0, |delay_ns| chance.in_range(delay_ns));
-        core.now() + delayed + chance.span(usual, settings.network_hiccup_probability, rare)
+        let mut rng = lock(&self.rng);
+        let delayed = delay_ns.map_or(0, |delay_ns| rng.in_range(delay_ns));
+        core.now() + delayed + rng.span(usual, settings.network_hiccup_probability, rare)
     }
 
-    pub fn links_of(&self, machine: usize) -> Vec<Arc<Link>> {
+    pub fn links_of(&self, host: usize) -> Vec<Arc<Link>> {
         let state = lock(&self.state);
-        state.links.iter().filter_map(Weak::upgrade).filter(|link| link.machines().contains(&machine)).collect()
+        state.links.iter().filter_map(Weak::upgrade).filter(|link| link.hosts().contains(&host)).collect()
     }
 
-    pub fn forget_listeners(&self, machine: usize) {
+    pub fn forget_listeners(&self, host: usize) {
         let mut state = lock(&self.state);
-        let (gone, kept) = std::mem::take(&mut state.listeners).into_iter().partition(|((of, ..), _)| *of == machine);
+        let (gone, kept) = std::mem::take(&mut state.listeners).into_iter().partition(|((of, ..), _)| *of == host);
         state.listeners = kept;
         drop(state);
-        let gone: BTreeMap<Place, Arc<Backlog>> = gone;
+        let gone: BTreeMap<ListenerKey, Arc<Backlog>> = gone;
         for backlog in gone.values() {
             backlog.empty();
         }
@@ -131,15 +131,15 @@ impl Network {
         listeners.values().for_each(|backlog| backlog.empty());
     }
 
-    fn listen(&self, boot: &Arc<Boot>, address: SocketAddr, wanted: Listening) -> io::Result<Listener> {
-        let machine = boot.machine.id;
+    fn listen(&self, boot: &Arc<HostProcess>, address: SocketAddr, wanted: ListenOptions) -> io::Result<Listener> {
+        let host = boot.host.id;
         let ip = address.ip();
-        if !ip.is_unspecified() && !ip.is_loopback() && ip != boot.machine.ip() {
+        if !ip.is_unspecified() && !ip.is_loopback() && ip != boot.host.ip() {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
         let mut state = lock(&self.state);
-        let port = if address.port() == 0 { state.free_port(machine) } else { address.port() };
-        if state.listeners_at(machine, port).any(|(bound, _)| covers(bound, ip) || covers(ip, bound)) {
+        let port = if address.port() == 0 { state.free_port(host) } else { address.port() };
+        if state.listeners_at(host, port).any(|(bound, _)| covers(bound, ip) || covers(ip, bound)) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
         let backlog = Arc::new(Backlog {
@@ -147,16 +147,16 @@ impl Network {
             accepting: Mutex::default(),
             connections_max: wanted.backlog.max(1) as usize,
         });
-        let place = (machine, port, ip);
+        let place = (host, port, ip);
         state.listeners.insert(place, backlog.clone());
         Ok(Listener { boot: boot.clone(), place, backlog, local: SocketAddr::new(ip, port) })
     }
 
     /// Connects to the listener at `to`. `None` if nobody answers at all.
-    fn try_connect(&self, boot: &Arc<Boot>, to: SocketAddr) -> io::Result<Option<Connection>> {
+    fn try_connect(&self, boot: &Arc<HostProcess>, to: SocketAddr) -> io::Result<Option<Connection>> {
         let core = boot.core();
-        let own = boot.machine.id;
-        let target = if to.ip().is_loopback() { Some(boot.machine.clone()) } else { machine_at(core, to.ip()) };
+        let own = boot.host.id;
+        let target = if to.ip().is_loopback() { Some(boot.host.clone()) } else { host_at(core, to.ip()) };
         let target = target.ok_or(io::ErrorKind::HostUnreachable)?;
         let Some(peer) = target.boot().filter(|peer| peer.can_act()) else { return Ok(None) };
         let mut state = lock(&self.state);
@@ -170,14 +170,14 @@ impl Network {
         let found = state.listeners_at(target.id, to.port()).find(|(bound, _)| covers(*bound, to.ip()));
         let found = found.filter(|(_, backlog)| backlog.is_open.load(Ordering::Relaxed));
         let backlog = found.ok_or(io::ErrorKind::ConnectionRefused)?.1.clone();
-        let from_ip = if to.ip().is_loopback() { to.ip() } else { boot.machine.ip() };
+        let from_ip = if to.ip().is_loopback() { to.ip() } else { boot.host.ip() };
         let from = SocketAddr::new(from_ip, state.free_port(own));
         drop(state);
         if lock(&backlog.accepting).waiting.len() >= backlog.connections_max {
             return Ok(None); // Linux drops the attempt; whoever connects tries again.
         }
         let settings = &core.settings;
-        let capacity = || lock(&self.chance).in_range(settings.socket_bytes.clone()) as usize;
+        let capacity = || lock(&self.rng).in_range(settings.socket_bytes.clone()) as usize;
         let link = Link::new(core.next_number(), [(boot, from), (&peer, to)], [capacity(), capacity()]);
         let mut state = lock(&self.state);
         if state.links.len() == state.links.capacity() {
@@ -191,18 +191,18 @@ impl Network {
     }
 }
 
-impl State {
-    fn listeners_at(&self, machine: usize, port: u16) -> impl Iterator<Item = (IpAddr, &Arc<Backlog>)> {
-        let first = (machine, port, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        let last = (machine, port, IpAddr::V6(Ipv6Addr::from_bits(u128::MAX)));
+impl NetworkState {
+    fn listeners_at(&self, host: usize, port: u16) -> impl Iterator<Item = (IpAddr, &Arc<Backlog>)> {
+        let first = (host, port, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let last = (host, port, IpAddr::V6(Ipv6Addr::from_bits(u128::MAX)));
         self.listeners.range(first..=last).map(|((_, _, bound), backlog)| (*bound, backlog))
     }
 
-    fn free_port(&mut self, machine: usize) -> u16 {
+    fn free_port(&mut self, host: usize) -> u16 {
         loop {
             let port = self.next_port;
             self.next_port = if port + 1 < EPHEMERAL_PORTS.end { port + 1 } else { EPHEMERAL_PORTS.start };
-            if self.listeners_at(machine, port).next().is_none() {
+            if self.listeners_at(host, port).next().is_none() {
                 return port;
             }
         }
@@ -214,8 +214,8 @@ fn covers(bound: IpAddr, ip: IpAddr) -> bool {
     bound == ip || bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
 }
 
-fn machine_at(core: &Core, ip: IpAddr) -> Option<Arc<MachineCore>> {
-    lock(&core.machines).iter().find(|machine| machine.ip() == ip).cloned()
+fn host_at(core: &SimCore, ip: IpAddr) -> Option<Arc<HostCore>> {
+    lock(&core.hosts).iter().find(|host| host.ip() == ip).cloned()
 }
 
 impl Backlog {
@@ -228,13 +228,13 @@ impl Backlog {
     }
 
     fn empty(&self) {
-        let Accepting { waiting, waker } = std::mem::take(&mut *lock(&self.accepting));
+        let AcceptQueue { waiting, waker } = std::mem::take(&mut *lock(&self.accepting));
         drop((waiting, waker));
     }
 }
 
 impl crate::Net for Net {
-    fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn crate::Listener>> {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn crate::Listener>> {
         if !self.boot.can_act() {
             return Err(io::ErrorKind::NetworkDown.into());
         }
@@ -245,8 +245,8 @@ impl crate::Net for Net {
         let boot = self.boot.clone();
         Box::pin(async move {
             let core = boot.core().clone();
-            let target = machine_at(&core, to.ip());
-            let there = target.map(|target| Route { from: boot.machine.id, to: target.id });
+            let target = host_at(&core, to.ip());
+            let there = target.map(|target| Route { from: boot.host.id, to: target.id });
             let give_up = core.now() + CONNECT_TIMEOUT_NS;
             while core.now() < give_up {
                 Sleep::until(&core, Some(core.network.arrival(&core, there))).await;
@@ -272,8 +272,8 @@ impl crate::Net for Net {
             Ok(ip) => Some(ip),
             Err(_) if host == "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
             Err(_) => {
-                let machines = lock(&self.boot.core().machines);
-                machines.iter().find(|machine| machine.name == host).map(|machine| machine.ip())
+                let hosts = lock(&self.boot.core().hosts);
+                hosts.iter().find(|known| known.name == host).map(|known| known.ip())
             }
         };
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no machine is called {host}"));
@@ -283,8 +283,8 @@ impl crate::Net for Net {
 }
 
 struct Listener {
-    boot: Arc<Boot>,
-    place: Place,
+    boot: Arc<HostProcess>,
+    place: ListenerKey,
     backlog: Arc<Backlog>,
     local: SocketAddr,
 }

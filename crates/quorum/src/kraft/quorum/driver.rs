@@ -13,40 +13,40 @@ use record::{LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use storage::LogListener;
 use tokio::sync::{Notify, oneshot};
 
-use super::fetched_batches::{self, Arrived};
-use super::network::{Answered, Network};
-use super::problem_log::Told;
-use super::queued_effect::{AtHand, Work};
-use crate::kraft::message::{QuorumAnswer, QuorumRequest};
-use crate::kraft::state_machine::{DIVERGED_REMEDY, Effect, Machine, Surprise, Token, Unanswered};
-use crate::kraft::store::{Part, Store};
+use super::fetched_batches::{self, FetchedBatches};
+use super::network::{Network, ReceivedResponse};
+use super::problem_log::ProblemLog;
+use super::queued_effect::{EventPayload, QueuedEffect};
+use crate::kraft::message::{QuorumRequest, QuorumResponse};
+use crate::kraft::state_machine::{Anomaly, DIVERGED_REMEDY, Effect, RaftStateMachine, RequestFailure, Token};
+use crate::kraft::store::{SnapshotPartFile, Store};
 
-pub struct Core {
+pub struct Driver {
     pub env: Env,
     pub store: Store,
     network: Arc<dyn Network>,
     request_timeout: Duration,
-    pub state: Mutex<State>,
+    pub state: Mutex<DriverState>,
     /// Notified (`notify_waiters`) when more is committed or the role has changed. Register before looking.
     pub changed: Notify,
     /// Notified when the machine wants to be woken earlier.
     rearmed: Notify,
-    me: Weak<Core>,
+    me: Weak<Driver>,
 }
 
-pub struct State {
-    pub machine: Machine,
-    queue: VecDeque<Work>,
+pub struct DriverState {
+    pub machine: RaftStateMachine,
+    queue: VecDeque<QueuedEffect>,
     /// An effect is on its way to the disk, and holds back the queue.
     is_storing: bool,
     /// Cuts and resets that are done.
-    cuts: u64,
-    waiting: BTreeMap<Token, oneshot::Sender<QuorumAnswer>>,
+    truncations: u64,
+    waiting: BTreeMap<Token, oneshot::Sender<QuorumResponse>>,
     next_token: Token,
-    download: Option<Arc<Mutex<Part>>>,
+    download: Option<Arc<Mutex<SnapshotPartFile>>>,
     pub is_snapshotting: bool,
     pub phase: Phase,
-    pub told: Told,
+    pub problems: ProblemLog,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -57,82 +57,82 @@ pub enum Phase {
     Closed,
 }
 
-struct Listener {
-    core: Weak<Core>,
+struct SyncListener {
+    driver: Weak<Driver>,
 }
 
-impl LogListener for Listener {
+impl LogListener for SyncListener {
     fn acknowledged_end_advanced(&self, _: Offset) {
-        if let Some(core) = self.core.upgrade() {
-            core.synced();
+        if let Some(driver) = self.driver.upgrade() {
+            driver.synced();
         }
     }
 
     fn went_offline(&self) {
-        if let Some(core) = self.core.upgrade() {
-            core.fail("the directory of the metadata log is offline".to_owned());
+        if let Some(driver) = self.driver.upgrade() {
+            driver.fail("the directory of the metadata log is offline".to_owned());
         }
     }
 }
 
-impl Core {
+impl Driver {
     pub fn new(
         env: &Env,
         store: Store,
         network: Arc<dyn Network>,
         request_timeout: Duration,
-        machine: Machine,
-    ) -> Arc<Core> {
-        let core = Arc::new_cyclic(|me| Core {
+        machine: RaftStateMachine,
+    ) -> Arc<Driver> {
+        let driver = Arc::new_cyclic(|me| Driver {
             env: env.clone(),
             store,
             network,
             request_timeout,
-            state: Mutex::new(State {
+            state: Mutex::new(DriverState {
                 machine,
                 queue: VecDeque::new(),
                 is_storing: false,
-                cuts: 0,
+                truncations: 0,
                 waiting: BTreeMap::new(),
                 next_token: 0,
                 download: None,
                 is_snapshotting: false,
                 phase: Phase::Running,
-                told: Told::default(),
+                problems: ProblemLog::default(),
             }),
             changed: Notify::new(),
             rearmed: Notify::new(),
             me: me.clone(),
         });
-        core.store.log().set_listener(core.listener());
-        let timer = core.clone();
-        env.spawn.task("quorum-timer", Box::pin(async move { timer.keep_time().await }));
-        core.event(AtHand::default(), |_, _| {});
-        core
+        driver.store.log().set_listener(driver.listener());
+        let timer = driver.clone();
+        env.spawn.task("quorum-timer", Box::pin(async move { timer.run_timer().await }));
+        driver.event(EventPayload::default(), |_, _| {});
+        driver
     }
 
     fn listener(&self) -> Arc<dyn LogListener> {
-        Arc::new(Listener { core: self.me.clone() })
+        Arc::new(SyncListener { driver: self.me.clone() })
     }
 
-    fn me(&self) -> Arc<Core> {
+    fn me(&self) -> Arc<Driver> {
         self.me.upgrade().expect("it is being called")
     }
 
     /// Passes an event to the machine, and carries out the effects.
-    pub fn event<T>(&self, at_hand: AtHand, see: impl FnOnce(&mut Machine, Instant) -> T) -> T {
+    pub fn event<T>(&self, payload: EventPayload, see: impl FnOnce(&mut RaftStateMachine, Instant) -> T) -> T {
         let now = self.env.clock.now();
         let mut state = self.state.lock();
         let before = state.machine.wake_at();
         let seen = see(&mut state.machine, now);
-        self.settle(&mut state, at_hand);
+        self.run_effects(&mut state, payload);
         if state.machine.wake_at() < before {
             self.rearmed.notify_one();
         }
         seen
     }
 
-    async fn keep_time(&self) {
+    async fn run_timer(&self) {
         loop {
             let at = {
                 let state = self.state.lock();
@@ -144,16 +144,16 @@ impl Core {
             tokio::select! {
                 biased;
                 () = self.rearmed.notified() => {}
-                () = self.env.clock.sleep_until(at) => self.event(AtHand::default(), |machine, now| machine.tick(now)),
+                () = self.env.clock.sleep_until(at) => self.event(EventPayload::default(), |machine, now| machine.tick(now)),
             }
         }
     }
 
     /// More of the log is synced. The log itself says how much, since a callback may be late.
     fn synced(&self) {
-        let cuts = self.state.lock().cuts;
+        let truncations = self.state.lock().truncations;
         let end = self.store.log().ends().durable_end;
-        self.event(AtHand::default(), |machine, now| machine.synced(cuts, end, now));
+        self.event(EventPayload::default(), |machine, now| machine.synced(truncations, end, now));
     }
 
     /// Ends this node's part in the quorum: nothing more is promised, asked or answered.
@@ -179,8 +179,8 @@ impl Core {
     }
 
     /// Answers a request of another node. `None` if the quorum ends before the machine has answered.
-    pub async fn ask(&self, request: QuorumRequest) -> Option<QuorumAnswer> {
-        let (sender, answer) = oneshot::channel();
+    pub async fn handle_request(&self, request: QuorumRequest) -> Option<QuorumResponse> {
+        let (sender, response) = oneshot::channel();
         let token = {
             let mut state = self.state.lock();
             if state.phase != Phase::Running {
@@ -191,49 +191,49 @@ impl Core {
             state.waiting.insert(token, sender);
             token
         };
-        self.event(AtHand::default(), |machine, now| machine.request(token, request, now));
-        answer.await.ok()
+        self.event(EventPayload::default(), |machine, now| machine.request(token, request, now));
+        response.await.ok()
     }
 
-    fn settle(&self, state: &mut State, mut at_hand: AtHand) {
+    fn run_effects(&self, state: &mut DriverState, mut payload: EventPayload) {
         let wall = Timestamp(self.env.clock.wall_ms());
         if state.phase != Phase::Running {
             return;
         }
         let effects = state.machine.take_effects();
-        state.queue.extend(effects.into_iter().map(|effect| Work::of(effect, &mut at_hand, wall)));
+        state.queue.extend(effects.into_iter().map(|effect| QueuedEffect::of(effect, &mut payload, wall)));
         while !state.is_storing
             && let Some(work) = state.queue.pop_front()
         {
-            self.carry_out(state, work);
+            self.execute(state, work);
         }
     }
 
-    fn carry_out(&self, state: &mut State, work: Work) {
+    fn execute(&self, state: &mut DriverState, work: QueuedEffect) {
         match work {
-            Work::Append(bytes) => {
+            QueuedEffect::Append(bytes) => {
                 if let Err(error) = self.store.append(&bytes) {
                     self.fail_later(format!("nothing can be appended to the metadata log: {error}"));
                 }
             }
-            Work::Chunk { snapshot, position, size_bytes, bytes } => {
+            QueuedEffect::Chunk { snapshot, position, size_bytes, bytes } => {
                 self.store_chunk(state, snapshot, position, size_bytes, bytes);
             }
-            Work::Effect(effect) => self.carry_out_effect(state, effect),
+            QueuedEffect::Effect(effect) => self.execute_effect(state, effect),
         }
     }
 
-    fn carry_out_effect(&self, state: &mut State, effect: Effect) {
-        let core = self.me();
+    fn execute_effect(&self, state: &mut DriverState, effect: Effect) {
+        let driver = self.me();
         match effect {
             Effect::Save(election) => {
                 state.is_storing = true;
                 self.store.save(&election, move |saved| {
-                    core.stored(false, saved.map_err(|error| format!("the vote cannot be written: {error}")));
+                    driver.stored(false, saved.map_err(|error| format!("the vote cannot be written: {error}")));
                 });
             }
             // After a restart only the log remembers what is committed.
-            Effect::Cut { to } if to < self.store.log().high_watermark_learned() => {
+            Effect::Truncate { to } if to < self.store.log().high_watermark_learned() => {
                 state.is_storing = true;
                 self.fail_later(format!(
                     "the leader's metadata log differs from this node's from offset {to} on, but everything below {} is \
@@ -241,35 +241,36 @@ impl Core {
                     self.store.log().high_watermark_learned()
                 ));
             }
-            Effect::Cut { to } => {
+            Effect::Truncate { to } => {
                 state.is_storing = true;
                 let cut = async move {
-                    let outcome = core.store.cut(to).await;
-                    core.stored(true, outcome.map_err(|error| format!("the metadata log cannot be cut: {error}")));
+                    let outcome = driver.store.truncate(to).await;
+                    driver.stored(true, outcome.map_err(|error| format!("the metadata log cannot be cut: {error}")));
                 };
                 self.env.spawn.task("quorum-cut", Box::pin(cut));
             }
             Effect::Reset { to } => {
                 state.is_storing = true;
                 let reset = async move {
-                    let outcome = core.store.reset(to, core.listener()).await;
-                    core.store.remove_snapshots(move |id| to.is_none_or(|to| id < to));
-                    core.stored(true, outcome.map_err(|error| format!("the metadata log cannot begin anew: {error}")));
+                    let outcome = driver.store.reset(to, driver.listener()).await;
+                    driver.store.remove_snapshots(move |id| to.is_none_or(|to| id < to));
+                    driver
+                        .stored(true, outcome.map_err(|error| format!("the metadata log cannot begin anew: {error}")));
                 };
                 self.env.spawn.task("quorum-reset", Box::pin(reset));
             }
-            Effect::ForgetBelow { snapshot } => {
-                let forget = async move { core.store.forget_below(snapshot).await };
+            Effect::AdvanceLogStart { snapshot } => {
+                let forget = async move { driver.store.advance_log_start(snapshot).await };
                 self.env.spawn.task("quorum-forget", Box::pin(forget));
             }
             Effect::Send { address, correlation, request } => {
-                let answer = self.network.ask(address, request, self.request_timeout);
-                let wait = async move { core.answered(correlation, answer.await) };
+                let response = self.network.send(address, request, self.request_timeout);
+                let wait = async move { driver.handle_response(correlation, response.await) };
                 self.env.spawn.task("quorum-request", Box::pin(wait));
             }
-            Effect::Answer { token, answer } => {
+            Effect::Respond { token, response } => {
                 if let Some(waiting) = state.waiting.remove(&token) {
-                    let _ = waiting.send(answer); // Whoever asked may be gone.
+                    let _ = waiting.send(response); // Whoever asked may be gone.
                 }
             }
             Effect::Committed { end } => {
@@ -279,40 +280,40 @@ impl Core {
             Effect::RoleChanged => self.changed.notify_waiters(),
             Effect::DropDownload { snapshot } => {
                 if let Some(part) = state.download.take() {
-                    self.store.hands.give(move || {
+                    self.store.io_thread.submit(move || {
                         part.lock().abandon();
                         true
                     });
                 }
                 self.store.remove_snapshots(move |id| id == snapshot);
             }
-            Effect::Surprised(
-                surprise @ (Surprise::Displaced { .. }
-                | Surprise::LeaderLacksCommitted { .. }
-                | Surprise::Recovered
-                | Surprise::SecondCluster { .. }),
-            ) => self.fail_later(surprise.to_string()),
+            Effect::Anomaly(
+                anomaly @ (Anomaly::Displaced { .. }
+                | Anomaly::LeaderLacksCommitted { .. }
+                | Anomaly::Recovered
+                | Anomaly::SecondCluster { .. }),
+            ) => self.fail_later(anomaly.to_string()),
             // The truncation that this announces is refused above.
-            Effect::Surprised(Surprise::TruncatedAfterAbsence { from, .. })
+            Effect::Anomaly(Anomaly::TruncatedAfterAbsence { from, .. })
                 if from < self.store.log().high_watermark_learned() => {}
-            Effect::Surprised(surprise) => state.told.surprised(&surprise, self.env.clock.now()),
+            Effect::Anomaly(anomaly) => state.problems.log_anomaly(&anomaly, self.env.clock.now()),
             Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("they were given their bytes"),
         }
     }
 
     /// Logs a trouble once, although each new try may bring it up again.
-    pub fn warn(&self, trouble: &str) {
-        self.state.lock().told.warn(trouble, self.env.clock.now());
+    pub fn warn(&self, problem: &str) {
+        self.state.lock().problems.warn(problem, self.env.clock.now());
     }
 
     /// Calls `fail` from a task of its own, for callers that hold the lock.
     fn fail_later(&self, reason: String) {
-        let core = self.me();
-        self.env.spawn.task("quorum-fail", Box::pin(async move { core.fail(reason) }));
+        let driver = self.me();
+        self.env.spawn.task("quorum-fail", Box::pin(async move { driver.fail(reason) }));
     }
 
     /// The effect that held back the queue is durable, or has failed.
-    fn stored(&self, is_cut: bool, outcome: Result<(), String>) {
+    fn stored(&self, is_truncation: bool, outcome: Result<(), String>) {
         if let Err(reason) = outcome {
             return self.fail(reason);
         }
@@ -320,51 +321,53 @@ impl Core {
             let mut state = self.state.lock();
             assert!(state.is_storing, "one effect after the other goes to the disk");
             state.is_storing = false;
-            state.cuts += u64::from(is_cut);
+            state.truncations += u64::from(is_truncation);
         }
-        match is_cut {
+        match is_truncation {
             // A sync that was reported before the cut was one of the old log.
             true => self.synced(),
-            false => self.event(AtHand::default(), |_, _| {}),
+            false => self.event(EventPayload::default(), |_, _| {}),
         }
     }
 
     /// Another node has answered, or not.
-    fn answered(&self, correlation: u64, answered: Result<Answered, Unanswered>) {
-        let (answer, bytes) = match answered {
-            Ok(Answered { answer, bytes }) => (Ok(answer), bytes),
+    fn handle_response(&self, correlation: u64, received: Result<ReceivedResponse, RequestFailure>) {
+        let (response, bytes) = match received {
+            Ok(ReceivedResponse { response, bytes }) => (Ok(response), bytes),
             Err(unanswered) => (Err(unanswered), Bytes::new()),
         };
-        let is_fetch =
-            matches!(&answer, Ok(QuorumAnswer::Told { reply: crate::kraft::message::AnswerBody::Fetched { .. }, .. }));
-        let Arrived { batches, ends, damage } =
-            if is_fetch { fetched_batches::read(&bytes) } else { Arrived::default() };
+        let is_fetch = matches!(
+            &response,
+            Ok(QuorumResponse::Partition { body: crate::kraft::message::ResponseBody::Fetched { .. }, .. })
+        );
+        let FetchedBatches { batches, ends, damage } =
+            if is_fetch { fetched_batches::read(&bytes) } else { FetchedBatches::default() };
         // An answer that begins with damage counts as a failure, which brings a pause: the next answer would begin in
         // the same way.
-        let answer = if damage.is_some() && batches.is_empty() { Err(Unanswered::Failed) } else { answer };
+        let response = if damage.is_some() && batches.is_empty() { Err(RequestFailure::Failed) } else { response };
         if let Some(damage) = damage {
             self.warn(&format!(
                 "the leader of the metadata log has sent a damaged batch, which is not taken: {damage}"
             ));
         }
-        let at_hand = AtHand { bytes, ends, proposed: Bytes::new() };
-        self.event(at_hand, |machine, now| machine.answered(correlation, answer, &batches, now));
+        let payload = EventPayload { bytes, ends, proposed: Bytes::new() };
+        self.event(payload, |machine, now| machine.handle_response(correlation, response, &batches, now));
     }
 
-    fn store_chunk(&self, state: &mut State, id: OffsetAndEpoch, position: u64, size_bytes: u64, bytes: Bytes) {
+    fn store_chunk(&self, state: &mut DriverState, id: OffsetAndEpoch, position: u64, size_bytes: u64, bytes: Bytes) {
         if position == 0 {
             state.download = match self.store.snapshots.begin(id) {
                 Ok(part) => Some(Arc::new(Mutex::new(part))),
                 Err(error) => {
-                    let trouble = format!("a snapshot of the metadata log cannot be stored: {error}");
-                    state.told.warn(&trouble, self.env.clock.now());
+                    let problem = format!("a snapshot of the metadata log cannot be stored: {error}");
+                    state.problems.warn(&problem, self.env.clock.now());
                     None
                 }
             };
         }
         let part = state.download.clone();
-        let core = self.me();
-        self.store.hands.give(move || {
+        let driver = self.me();
+        self.store.io_thread.submit(move || {
             let stored = part.as_ref().ok_or_else(|| "its file could not be created".to_owned()).and_then(|part| {
                 let mut part = part.lock();
                 let is_next = part.id() == id && part.size_bytes() == position && !bytes.is_empty();
@@ -382,15 +385,16 @@ impl Core {
             match stored {
                 Ok(None) => {
                     let next = (position + bytes.len() as u64) as i64;
-                    core.event(AtHand::default(), |machine, now| machine.chunk_stored(id, next, now));
+                    driver.event(EventPayload::default(), |machine, now| machine.chunk_stored(id, next, now));
                 }
                 Ok(Some(voters)) => {
-                    core.state.lock().download = None;
-                    core.event(AtHand::default(), |machine, now| machine.snapshot_stored(id, Some(voters), now));
+                    driver.state.lock().download = None;
+                    driver
+                        .event(EventPayload::default(), |machine, now| machine.snapshot_stored(id, Some(voters), now));
                 }
                 Err(reason) => {
-                    core.warn(&format!("the leader's snapshot at offset {} is not taken: {reason}", id.offset));
-                    core.event(AtHand::default(), |machine, now| machine.snapshot_stored(id, None, now));
+                    driver.warn(&format!("the leader's snapshot at offset {} is not taken: {reason}", id.offset));
+                    driver.event(EventPayload::default(), |machine, now| machine.snapshot_stored(id, None, now));
                 }
             }
             true
@@ -408,7 +412,7 @@ impl Core {
     }
 }
 
-impl State {
+impl DriverState {
     fn stop(&mut self) {
         self.queue.clear();
         self.waiting.clear(); // This tells whoever waits for an answer.

@@ -7,16 +7,16 @@ use bytes::Bytes;
 use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use storage::ReadError;
 
-use super::driver::{Core, Phase};
+use super::driver::{Driver, Phase};
 use crate::kraft::records::{self, Content};
-use crate::kraft::store::Reader;
+use crate::kraft::store::SnapshotReader;
 
 #[derive(Debug)]
 pub enum Event {
     /// A committed batch, whose first record is at `base`. A batch that the quorum itself wrote comes without records.
     Batch { base: Offset, end: OffsetAndEpoch, append_time: Timestamp, records: Vec<Bytes> },
     /// Replaces everything seen so far.
-    Snapshot { id: OffsetAndEpoch, pieces: SnapshotPieces },
+    Snapshot { id: OffsetAndEpoch, records: SnapshotStream },
     /// This node leads, and its reader has got everything before `next`. The first record that it proposes will be
     /// there, unless the quorum itself writes before.
     Leading { epoch: LeaderEpoch, next: Offset },
@@ -27,7 +27,7 @@ pub enum Event {
 }
 
 pub struct Events {
-    core: Arc<Core>,
+    driver: Arc<Driver>,
     /// `None` before the first event.
     next: Option<Offset>,
     leading: Option<LeaderEpoch>,
@@ -38,7 +38,7 @@ pub struct Events {
 /// Most bytes of one read.
 const READ_BYTES: usize = 1 << 20;
 
-struct Facts {
+struct QuorumStatus {
     committed: Offset,
     log_start: Offset,
     log_end: Offset,
@@ -49,8 +49,8 @@ struct Facts {
 }
 
 impl Events {
-    pub(super) fn new(core: Arc<Core>) -> Self {
-        Self { core, next: None, leading: None, ready: VecDeque::new(), is_over: false }
+    pub(super) fn new(driver: Arc<Driver>) -> Self {
+        Self { driver, next: None, leading: None, ready: VecDeque::new(), is_over: false }
     }
 
     /// `None` once the quorum is closed.
@@ -62,46 +62,46 @@ impl Events {
             if self.is_over {
                 return None;
             }
-            let core = self.core.clone();
-            let changed = core.changed.notified();
+            let driver = self.driver.clone();
+            let changed = driver.changed.notified();
             let mut changed = std::pin::pin!(changed);
             changed.as_mut().enable();
-            let facts = self.facts();
-            match facts.phase {
+            let status = self.status();
+            match status.phase {
                 Phase::Running => {}
                 Phase::Closed => return None,
                 Phase::Failed(reason) => return Some(self.fail(reason)),
             }
-            let leads = facts.leads.map(|(epoch, _)| epoch);
+            let leads = status.leads.map(|(epoch, _)| epoch);
             if let Some(epoch) = self.leading.take_if(|epoch| leads != Some(*epoch)) {
                 return Some(Event::Resigned { epoch });
             }
-            let next = match (self.next, facts.snapshot) {
-                (Some(next), _) if next >= facts.log_start => next,
+            let next = match (self.next, status.snapshot) {
+                (Some(next), _) if next >= status.log_start => next,
                 (_, Some(id)) => return Some(self.snapshot(id)),
                 _ => Offset::ZERO,
             };
             self.next = Some(next);
-            if next < facts.committed {
-                self.read(next, facts.committed).await;
+            if next < status.committed {
+                self.read(next, status.committed).await;
                 continue;
             }
-            if let Some((epoch, start)) = facts.leads
+            if let Some((epoch, start)) = status.leads
                 && self.leading.is_none()
                 && next > start
             {
                 self.leading = Some(epoch);
-                return Some(Event::Leading { epoch, next: facts.log_end });
+                return Some(Event::Leading { epoch, next: status.log_end });
             }
             changed.await;
         }
     }
 
-    fn facts(&self) -> Facts {
-        let state = self.core.state.lock();
+    fn status(&self) -> QuorumStatus {
+        let state = self.driver.state.lock();
         let machine = &state.machine;
         let log = machine.log();
-        Facts {
+        QuorumStatus {
             committed: machine.committed(),
             log_start: log.start,
             log_end: log.end,
@@ -117,17 +117,17 @@ impl Events {
     }
 
     fn snapshot(&mut self, id: OffsetAndEpoch) -> Event {
-        match self.core.store.snapshots.reader(id) {
+        match self.driver.store.snapshots.reader(id) {
             Ok(reader) => {
                 self.next = Some(id.offset);
-                Event::Snapshot { id, pieces: SnapshotPieces { core: self.core.clone(), reader: Some(reader) } }
+                Event::Snapshot { id, records: SnapshotStream { driver: self.driver.clone(), reader: Some(reader) } }
             }
             Err(error) => self.fail(format!("the snapshot at {} cannot be read: {error}", id.offset)),
         }
     }
 
     async fn read(&mut self, from: Offset, committed: Offset) {
-        let read = match self.core.store.read(from, READ_BYTES, committed).await {
+        let read = match self.driver.store.read(from, READ_BYTES, committed).await {
             Ok(read) => read,
             // The log has just been cut or begun anew, so the caller looks up again where to read.
             Err(ReadError::OutOfRange { .. } | ReadError::Deleted) => return,
@@ -166,20 +166,20 @@ impl Events {
 }
 
 /// The records of a snapshot, read one batch at a time as the caller asks for them.
-pub struct SnapshotPieces {
-    core: Arc<Core>,
-    reader: Option<Reader>,
+pub struct SnapshotStream {
+    driver: Arc<Driver>,
+    reader: Option<SnapshotReader>,
 }
 
-impl SnapshotPieces {
+impl SnapshotStream {
     /// The values of the next records. `None` at the end of the snapshot.
     pub async fn next(&mut self) -> Option<std::io::Result<Vec<Bytes>>> {
         while let Some(mut reader) = self.reader.take() {
-            let (answer, read) = tokio::sync::oneshot::channel();
-            let mut work = Some((answer, reader_job(move || (reader.read_batch(), reader))));
-            self.core.store.hands.give(move || {
-                if let Some((answer, job)) = work.take() {
-                    let _ = answer.send(job()); // Whoever asked may be gone.
+            let (response, read) = tokio::sync::oneshot::channel();
+            let mut work = Some((response, reader_job(move || (reader.read_batch(), reader))));
+            self.driver.store.io_thread.submit(move || {
+                if let Some((response, job)) = work.take() {
+                    let _ = response.send(job()); // Whoever asked may be gone.
                 }
                 true
             });
@@ -198,13 +198,13 @@ impl SnapshotPieces {
     }
 }
 
-type ReaderJob = Box<dyn FnOnce() -> (std::io::Result<Option<Content>>, Reader) + Send>;
+type ReaderJob = Box<dyn FnOnce() -> (std::io::Result<Option<Content>>, SnapshotReader) + Send>;
 
-fn reader_job(job: impl FnOnce() -> (std::io::Result<Option<Content>>, Reader) + Send + 'static) -> ReaderJob {
+fn reader_job(job: impl FnOnce() -> (std::io::Result<Option<Content>>, SnapshotReader) + Send + 'static) -> ReaderJob {
     Box::new(job)
 }
 
-impl std::fmt::Debug for SnapshotPieces {
+impl std::fmt::Debug for SnapshotStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("SnapshotPieces")
     }

@@ -6,7 +6,7 @@ use crate::kraft::message::Batch;
 use crate::kraft::records;
 
 #[derive(Default)]
-pub struct Arrived {
+pub struct FetchedBatches {
     pub batches: Vec<Batch>,
     /// Where each batch ends in the answer.
     pub ends: Vec<usize>,
@@ -15,26 +15,26 @@ pub struct Arrived {
 }
 
 /// Reads the sound batches at the beginning. Everything from the first damaged one on is fetched again.
-pub fn read(bytes: &Bytes) -> Arrived {
-    let mut arrived = Arrived::default();
+pub fn read(bytes: &Bytes) -> FetchedBatches {
+    let mut fetched = FetchedBatches::default();
     let mut walk = Batches::new(bytes);
     while let Some(batch) = walk.next() {
         let summary = match batch {
             // A leader cuts its answer at the size that was asked for, but never inside the first batch.
-            Err(BatchError::Truncated { .. }) if !arrived.batches.is_empty() => break,
+            Err(BatchError::Truncated { .. }) if !fetched.batches.is_empty() => break,
             Err(error) => Err(error.to_string()),
             Ok(batch) => records::summary(&batch, bytes).map_err(|bad| format!("at {}: {}", bad.base, bad.reason)),
         };
         match summary {
             Ok(summary) => {
-                arrived.batches.push(summary);
-                arrived.ends.push(walk.position());
+                fetched.batches.push(summary);
+                fetched.ends.push(walk.position());
             }
             Err(damage) => {
-                arrived.damage = Some(damage);
+                fetched.damage = Some(damage);
                 break;
             }
         }
     }
-    arrived
+    fetched
 }

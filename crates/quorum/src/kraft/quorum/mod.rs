@@ -20,15 +20,15 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BatchView, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use tokio::sync::oneshot;
 
-use self::driver::{Core, Phase};
-pub use self::events::{Event, Events, SnapshotPieces};
-pub use self::network::{Answered, Network, Sockets};
-use self::queued_effect::AtHand;
+use self::driver::{Driver, Phase};
+pub use self::events::{Event, Events, SnapshotStream};
+pub use self::network::{Network, ReceivedResponse, SocketNetwork};
+use self::queued_effect::EventPayload;
 use super::message::Leader;
 use super::records;
 use super::replica::{Endpoints, ReplicaKey};
-use super::state_machine::{Alone, AppendError, Config, Founder, Machine, Timing, Waiting};
-use super::store::{self, BATCH_BYTES_MAX, OpenError, Opened, Pieces, Writing};
+use super::state_machine::{AppendError, Config, FormationBlocker, InitialVoter, RaftStateMachine, Standalone, Timing};
+use super::store::{self, BATCH_BYTES_MAX, OpenError, OpenedStore, SnapshotRecords, SnapshotWriter};
 use super::voters::{Voter, VoterSet};
 
 /// Who this node is, and how it finds the others.
@@ -53,20 +53,20 @@ pub struct Settings {
 #[derive(Clone, Debug)]
 pub enum Members {
     /// The configuration names no other node.
-    Alone(Alone),
+    Standalone(Standalone),
     /// The nodes that found a cluster together, or know the one that exists. A node alone names itself.
-    Founders(Vec<Founder>),
+    InitialVoters(Vec<InitialVoter>),
     /// Nodes that know the cluster (`controller.quorum.bootstrap.servers`).
-    Known(Vec<Address>),
+    BootstrapServers(Vec<Address>),
     /// The voters of a Kafka cluster with kraft.version 0, as all of its nodes have them in their configuration. Such a
     /// cluster is never founded here.
-    Static(Vec<Founder>),
+    Static(Vec<InitialVoter>),
 }
 
 /// Cheap to clone; every clone is the same quorum.
 #[derive(Clone)]
 pub struct Quorum {
-    core: Arc<Core>,
+    driver: Arc<Driver>,
     own: ReplicaKey,
 }
 
@@ -110,14 +110,14 @@ pub enum ProposeError {
 
 /// A batch that is in the log and not yet committed.
 pub struct Proposal {
-    core: Arc<Core>,
+    driver: Arc<Driver>,
     pub base: Offset,
     pub end: OffsetAndEpoch,
 }
 
 /// Nobody can say whether the proposal will be committed: another leader decides.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Unknown;
+pub struct OutcomeUnknown;
 
 /// How long a leader that closes waits for the others to hear of it.
 const CLOSE_WITHIN: Duration = Duration::from_millis(500);
@@ -125,7 +125,7 @@ const CLOSE_WITHIN: Duration = Duration::from_millis(500);
 impl Quorum {
     /// Opens `directory`, or makes it, reads votes, snapshots and log, and begins to take part. Nothing else is touched.
     pub async fn open(env: &Env, directory: &Path, settings: Settings) -> Result<(Quorum, Events), OpenError> {
-        let network = Sockets::new(env, settings.node_id, &settings.listener, Links::default());
+        let network = SocketNetwork::new(env, settings.node_id, &settings.listener, Links::default());
         Self::open_with(env, directory, settings, Arc::new(network)).await
     }
 
@@ -137,65 +137,66 @@ impl Quorum {
         network: Arc<dyn Network>,
     ) -> Result<(Quorum, Events), OpenError> {
         let others = match &settings.members {
-            Members::Founders(founders) | Members::Static(founders) => founders.len() > 1,
-            Members::Known(_) => true,
-            Members::Alone(_) => false,
+            Members::InitialVoters(initial_voters) | Members::Static(initial_voters) => initial_voters.len() > 1,
+            Members::BootstrapServers(_) => true,
+            Members::Standalone(_) => false,
         };
-        let (answer, opened) = oneshot::channel();
+        let (response, opened) = oneshot::channel();
         let (directory, node_id) = (directory.to_owned(), settings.node_id);
-        let opening = Opening { env: env.clone(), directory: directory.clone(), node_id, others, answer: Some(answer) };
+        let opening =
+            OpenWorker { env: env.clone(), directory: directory.clone(), node_id, others, response: Some(response) };
         env.spawn.worker("quorum-open", Box::new(opening));
         let gone = |_| OpenError::Io {
             directory: directory.display().to_string(),
             error: "the start was given up".to_owned(),
         };
-        let Opened { store, start, directory_id } = opened.await.map_err(gone)??;
+        let OpenedStore { store, start, directory_id } = opened.await.map_err(gone)??;
         let config = settings.config(directory_id, env.rng.next_u64());
         let own = config.own.key;
         let request_timeout = config.timing.request_timeout;
-        let machine = Machine::new(config, start, env.clock.now());
-        let core = Core::new(env, store, network, request_timeout, machine);
-        Ok((Quorum { core: core.clone(), own }, Events::new(core)))
+        let machine = RaftStateMachine::new(config, start, env.clock.now());
+        let driver = Driver::new(env, store, network, request_timeout, machine);
+        Ok((Quorum { driver: driver.clone(), own }, Events::new(driver)))
     }
 
     /// Appends one atomic batch, if this node leads in `epoch` and the log ends at `expected`. The controller must know
     /// the offsets of its records before it makes them.
     pub fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<Proposal, ProposeError> {
         check_records(&records)?;
-        let now = Timestamp(self.core.env.clock.wall_ms());
+        let now = Timestamp(self.driver.env.clock.wall_ms());
         let bytes = records::data_batch(expected, epoch, now, &records);
-        if self.core.state.lock().phase != Phase::Running {
+        if self.driver.state.lock().phase != Phase::Running {
             return Err(ProposeError::Offline);
         }
-        let at_hand = AtHand { proposed: bytes, ..AtHand::default() };
-        let taken = self.core.event(at_hand, |machine, now| machine.propose(epoch, expected, records.len(), now));
+        let payload = EventPayload { proposed: bytes, ..EventPayload::default() };
+        let taken = self.driver.event(payload, |machine, now| machine.propose(epoch, expected, records.len(), now));
         let base = taken.map_err(|error| match error {
             AppendError::Moved { next } => ProposeError::Moved { next },
             AppendError::NotLeader { epoch } => ProposeError::NotLeader { epoch },
         })?;
         let end = OffsetAndEpoch { epoch, offset: base + records.len() as i64 };
-        Ok(Proposal { core: self.core.clone(), base, end })
+        Ok(Proposal { driver: self.driver.clone(), base, end })
     }
 
     /// Gives up the leadership of `epoch`: the controller here cannot go on, and another node is to lead.
     pub fn resign(&self, epoch: LeaderEpoch) {
-        self.core.event(AtHand::default(), |machine, now| machine.resign(epoch, now));
+        self.driver.event(EventPayload::default(), |machine, now| machine.resign(epoch, now));
     }
 
     /// The directory of the metadata log, for the monitor of its disk.
     pub fn directory(&self) -> &storage::LogDir {
-        self.core.store.directory()
+        self.driver.store.directory()
     }
 
     /// Says whether the disk of the metadata log is stuck. Meanwhile a follower goes on reading the log into memory.
     pub fn set_disk_stuck(&self, is_stuck: bool) {
-        if self.core.state.lock().machine.is_disk_stuck() != is_stuck {
-            self.core.event(AtHand::default(), |machine, now| machine.set_disk_stuck(is_stuck, now));
+        if self.driver.state.lock().machine.is_disk_stuck() != is_stuck {
+            self.driver.event(EventPayload::default(), |machine, now| machine.set_disk_stuck(is_stuck, now));
         }
     }
 
     pub fn role(&self) -> Role {
-        let state = self.core.state.lock();
+        let state = self.driver.state.lock();
         let machine = &state.machine;
         let leader: Option<&Leader> = machine.leader();
         Role {
@@ -218,34 +219,34 @@ impl Quorum {
     /// `None` until this node has a committed record of the cluster. From then on its data directories belong to the
     /// cluster.
     pub fn cluster_id(&self) -> Option<String> {
-        let state = self.core.state.lock();
+        let state = self.driver.state.lock();
         let is_known = state.machine.committed() > Offset::ZERO;
         state.machine.cluster_id().filter(|_| is_known).map(|id| id.to_string())
     }
 
     pub fn kraft_version(&self) -> i16 {
-        self.core.state.lock().machine.kraft_version()
+        self.driver.state.lock().machine.kraft_version()
     }
 
     pub fn voters(&self) -> VoterSet {
-        self.core.state.lock().machine.voters().clone()
+        self.driver.state.lock().machine.voters().clone()
     }
 
     /// Whom a node without a cluster waits for.
-    pub fn waiting(&self) -> Vec<Waiting> {
-        self.core.state.lock().machine.waiting()
+    pub fn waiting(&self) -> Vec<FormationBlocker> {
+        self.driver.state.lock().machine.waiting()
     }
 
     /// Why this node has no leader, or why a replica cannot follow it, in words that name the remedy.
     pub fn notice(&self) -> Option<String> {
-        let (state, now) = (self.core.state.lock(), self.core.env.clock.now());
-        let stall = state.told.stall(now).map(str::to_owned);
+        let (state, now) = (self.driver.state.lock(), self.driver.env.clock.now());
+        let stall = state.problems.stall(now).map(str::to_owned);
         stall.or_else(|| state.machine.notice(now).map(|notice| notice.to_string()))
     }
 
     /// Why this node takes no part in the quorum any more.
     pub fn failure(&self) -> Option<String> {
-        match &self.core.state.lock().phase {
+        match &self.driver.state.lock().phase {
             Phase::Failed(reason) => Some(reason.clone()),
             Phase::Running | Phase::Closed => None,
         }
@@ -253,28 +254,29 @@ impl Quorum {
 
     /// Whether this node may have lost acknowledged records. It does not vote until it has caught up.
     pub fn is_suspect(&self) -> bool {
-        self.core.state.lock().machine.is_suspect()
+        self.driver.state.lock().machine.is_suspect()
     }
 
     /// Writes a snapshot in the background. `pieces` are the values of the records that stand for everything below
     /// `at`, which must be the end of a batch that was given out. The quorum adds its own records. Does nothing while
     /// another snapshot is being written, or if there is a newer one.
-    pub fn take_snapshot(&self, at: OffsetAndEpoch, pieces: Pieces) {
+    pub fn take_snapshot(&self, at: OffsetAndEpoch, records: SnapshotRecords) {
         let voters = {
-            let mut state = self.core.state.lock();
+            let mut state = self.driver.state.lock();
             let voters = state.machine.may_snapshot(at).filter(|_| !state.is_snapshotting);
             state.is_snapshotting |= voters.is_some();
             voters
         };
         let Some(voters) = voters else { return };
-        let core = self.core.clone();
-        let mut pieces = Some(pieces);
-        let mut writing: Option<Writing> = None;
-        self.core.store.hands.give(move || {
-            let step = match (&mut writing, pieces.take()) {
-                (None, Some(pieces)) => last_record(&core, at).and_then(|last_record| {
-                    let now = Timestamp(core.env.clock.wall_ms());
-                    writing = Some(Writing::begin(&core.store.snapshots, at, &voters, last_record, now, pieces)?);
+        let driver = self.driver.clone();
+        let mut records = Some(records);
+        let mut writing: Option<SnapshotWriter> = None;
+        self.driver.store.io_thread.submit(move || {
+            let step = match (&mut writing, records.take()) {
+                (None, Some(records)) => last_record(&driver, at).and_then(|last_record| {
+                    let now = Timestamp(driver.env.clock.wall_ms());
+                    writing =
+                        Some(SnapshotWriter::begin(&driver.store.snapshots, at, &voters, last_record, now, records)?);
                     Ok(false)
                 }),
                 (Some(writing), _) => writing.advance(),
@@ -289,11 +291,11 @@ impl Quorum {
                 tracing::warn!(%error, "a snapshot of the metadata cannot be written");
                 writing.iter().for_each(|writing| writing.part().abandon());
             }
-            let mut state = core.state.lock();
+            let mut state = driver.state.lock();
             state.is_snapshotting = false;
             if finished.is_ok() {
                 drop(state);
-                core.event(AtHand::default(), |machine, now| machine.snapshot_taken(at, now));
+                driver.event(EventPayload::default(), |machine, now| machine.snapshot_taken(at, now));
             }
             true
         });
@@ -301,37 +303,37 @@ impl Quorum {
 
     /// Hands its leadership over, if it has one, and ends. The log is left so that a start has nothing to repair.
     pub async fn close(&self) {
-        self.core.event(AtHand::default(), |machine, now| machine.stop(now));
-        let until = self.core.env.clock.now() + CLOSE_WITHIN;
+        self.driver.event(EventPayload::default(), |machine, now| machine.stop(now));
+        let until = self.driver.env.clock.now() + CLOSE_WITHIN;
         loop {
-            let changed = self.core.changed.notified();
+            let changed = self.driver.changed.notified();
             let mut changed = std::pin::pin!(changed);
             changed.as_mut().enable();
             {
-                let state = self.core.state.lock();
+                let state = self.driver.state.lock();
                 if state.machine.may_end() || state.phase != Phase::Running {
                     break;
                 }
             }
-            let soon = self.core.env.clock.now() + Duration::from_millis(5);
+            let soon = self.driver.env.clock.now() + Duration::from_millis(5);
             tokio::select! {
                 biased;
                 () = changed => {}
-                () = self.core.env.clock.sleep_until(soon) => {}
+                () = self.driver.env.clock.sleep_until(soon) => {}
             }
-            if self.core.env.clock.now() >= until {
+            if self.driver.env.clock.now() >= until {
                 break;
             }
         }
-        self.core.close();
-        self.core.store.close().await;
+        self.driver.close();
+        self.driver.store.close().await;
     }
 }
 
 /// The time of the record before `at`, which must be the end of a batch.
-fn last_record(core: &Core, at: OffsetAndEpoch) -> std::io::Result<Timestamp> {
+fn last_record(driver: &Driver, at: OffsetAndEpoch) -> std::io::Result<Timestamp> {
     let invalid = |reason: String| std::io::Error::new(std::io::ErrorKind::InvalidInput, reason);
-    let read = core.store.read_blocking(at.offset - 1, at.offset).map_err(|error| invalid(error.to_string()))?;
+    let read = driver.store.read_blocking(at.offset - 1, at.offset).map_err(|error| invalid(error.to_string()))?;
     let batch = BatchView::parse(&read).map_err(|error| invalid(error.to_string()))?;
     match batch.next_offset() == at.offset {
         true => Ok(batch.max_timestamp()),
@@ -356,20 +358,20 @@ fn check_records(records: &[Bytes]) -> Result<(), ProposeError> {
 
 impl Proposal {
     /// Waits until the batch is committed, or until nobody can say any more whether it will be.
-    pub async fn committed(self) -> Result<(), Unknown> {
+    pub async fn committed(self) -> Result<(), OutcomeUnknown> {
         loop {
-            let changed = self.core.changed.notified();
+            let changed = self.driver.changed.notified();
             let mut changed = std::pin::pin!(changed);
             changed.as_mut().enable();
             {
-                let state = self.core.state.lock();
+                let state = self.driver.state.lock();
                 let machine = &state.machine;
                 let leads = machine.leads_from().is_some() && machine.epoch() == self.end.epoch;
                 if leads && machine.committed() >= self.end.offset {
                     return Ok(());
                 }
                 if !leads || state.phase != Phase::Running {
-                    return Err(Unknown);
+                    return Err(OutcomeUnknown);
                 }
             }
             changed.await;
@@ -381,14 +383,14 @@ impl Settings {
     fn config(self, directory_id: Uuid, seed: u64) -> Config {
         let Settings { node_id, endpoints, listener, is_controller, joins, members, cluster_id, timing } = self;
         let key = ReplicaKey::new(node_id, directory_id);
-        let alone = if let Members::Alone(alone) = members { Some(alone) } else { None };
-        let (founders, bootstrap, static_voters) = match members {
-            Members::Alone(_) => Default::default(),
-            Members::Founders(founders) => (founders, Vec::new(), VoterSet::default()),
-            Members::Known(bootstrap) => (Vec::new(), bootstrap, VoterSet::default()),
+        let standalone = if let Members::Standalone(standalone) = members { Some(standalone) } else { None };
+        let (initial_voters, bootstrap, static_voters) = match members {
+            Members::Standalone(_) => Default::default(),
+            Members::InitialVoters(initial_voters) => (initial_voters, Vec::new(), VoterSet::default()),
+            Members::BootstrapServers(bootstrap) => (Vec::new(), bootstrap, VoterSet::default()),
             Members::Static(voters) => {
                 let bootstrap = voters.iter().map(|voter| voter.address.clone()).collect();
-                let voter = |voter: Founder| Voter {
+                let voter = |voter: InitialVoter| Voter {
                     key: ReplicaKey::new(voter.id, Uuid::ZERO),
                     endpoints: Endpoints::new([(listener.clone(), voter.address)]),
                     kraft_versions: 0..=0,
@@ -402,8 +404,8 @@ impl Settings {
             may_become_voter: is_controller,
             joins: joins && is_controller,
             bootstrap,
-            founders,
-            alone,
+            initial_voters,
+            standalone,
             static_voters,
             cluster_id: cluster_id.map(Arc::from),
             timing,
@@ -412,19 +414,19 @@ impl Settings {
     }
 }
 
-struct Opening {
+struct OpenWorker {
     env: Env,
     directory: std::path::PathBuf,
     node_id: BrokerId,
     others: bool,
-    answer: Option<oneshot::Sender<Result<Opened, OpenError>>>,
+    response: Option<oneshot::Sender<Result<OpenedStore, OpenError>>>,
 }
 
-impl Worker for Opening {
+impl Worker for OpenWorker {
     fn step(&mut self) -> Next {
-        if let Some(answer) = self.answer.take() {
+        if let Some(response) = self.response.take() {
             // Whoever asked may have given up.
-            let _ = answer.send(store::open(&self.env, &self.directory, self.node_id, self.others));
+            let _ = response.send(store::open(&self.env, &self.directory, self.node_id, self.others));
         }
         Next::Stop
     }

@@ -13,24 +13,24 @@ use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, ErrorCode, Request as WireRequest};
 use record::BrokerId;
 
-use crate::kraft::message::{QuorumAnswer, QuorumRequest, RequestBody};
-use crate::kraft::state_machine::Unanswered;
+use crate::kraft::message::{QuorumRequest, QuorumResponse, RequestBody};
+use crate::kraft::state_machine::RequestFailure;
 use crate::kraft::wire::outbound;
 
 /// An answer, and the bytes that came with it: batches, or a piece of a snapshot.
-pub struct Answered {
-    pub answer: QuorumAnswer,
+pub struct ReceivedResponse {
+    pub response: QuorumResponse,
     pub bytes: Bytes,
 }
 
 pub trait Network: Send + Sync {
     /// The answer or an error comes after `within` at the latest, or not long after.
-    fn ask(
+    fn send(
         &self,
         address: Address,
         request: QuorumRequest,
         within: Duration,
-    ) -> BoxFuture<Result<Answered, Unanswered>>;
+    ) -> BoxFuture<Result<ReceivedResponse, RequestFailure>>;
 }
 
 /// Most bytes of one fetch, and of one piece of a snapshot (`controller.quorum.fetch.max.bytes`).
@@ -48,11 +48,11 @@ const FETCH: RangeInclusive<i16> = 12..=18;
 const SETUP_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Connections, used again and again; one request at a time on each.
-pub struct Sockets {
-    shared: Arc<Shared>,
+pub struct SocketNetwork {
+    pool: Arc<ConnectionPool>,
 }
 
-struct Shared {
+struct ConnectionPool {
     env: Env,
     links: Links,
     options: ConnectionOptions,
@@ -63,7 +63,7 @@ struct Shared {
     slow_setups: Mutex<BTreeSet<Address>>,
 }
 
-impl Sockets {
+impl SocketNetwork {
     pub fn new(env: &Env, node_id: BrokerId, listener: &str, links: Links) -> Self {
         let options = ConnectionOptions {
             client_id: format!("raft-client-{node_id}"),
@@ -72,28 +72,28 @@ impl Sockets {
             ..ConnectionOptions::default()
         };
         let (listener, idle, slow_setups) = (listener.to_owned(), Mutex::default(), Mutex::default());
-        Self { shared: Arc::new(Shared { env: env.clone(), links, options, listener, idle, slow_setups }) }
+        Self { pool: Arc::new(ConnectionPool { env: env.clone(), links, options, listener, idle, slow_setups }) }
     }
 }
 
-impl Network for Sockets {
-    fn ask(
+impl Network for SocketNetwork {
+    fn send(
         &self,
         address: Address,
         request: QuorumRequest,
         within: Duration,
-    ) -> BoxFuture<Result<Answered, Unanswered>> {
-        let shared = self.shared.clone();
+    ) -> BoxFuture<Result<ReceivedResponse, RequestFailure>> {
+        let pool = self.pool.clone();
         Box::pin(async move {
             let purpose = purpose_of(&request);
-            let attempt = shared.links.attempt(&shared.env, None, &address, purpose);
-            let mut idle = shared.take_idle(&address);
+            let attempt = pool.links.attempt(&pool.env, None, &address, purpose);
+            let mut idle = pool.take_idle(&address);
             let (connection, outcome) = loop {
                 let (connection, was_idle) = match idle.take() {
                     Some(connection) => (connection, true),
-                    None => (shared.open(&address, purpose, within).await?, false),
+                    None => (pool.open(&address, purpose, within).await?, false),
                 };
-                match shared.ask(&connection, &request, within).await {
+                match pool.send(&connection, &request, within).await {
                     // The peer may have closed an idle connection a moment ago, so a new one is tried.
                     Err(CallError::Closed { .. }) if was_idle => {}
                     outcome => break (connection, outcome),
@@ -101,18 +101,18 @@ impl Network for Sockets {
             };
             if let Err(CallError::Timeout { .. }) = outcome {
                 // A firewall that has dropped this connection has probably dropped the idle ones too.
-                shared.idle.lock().remove(&address);
+                pool.idle.lock().remove(&address);
             }
             note_outcome(&attempt, &connection, &request, &outcome, within).await;
-            shared.keep(address, connection);
-            outcome.map_err(|error| unanswered(&error))
+            pool.keep(address, connection);
+            outcome.map_err(|error| failure_of(&error))
         })
     }
 }
 
 /// Requests that need different permissions, or fail for different reasons, are different links.
 fn purpose_of(request: &QuorumRequest) -> &'static str {
-    match request.ask {
+    match request.body {
         RequestBody::Identify => "discovery",
         RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. } => {
             "voter-changes"
@@ -127,16 +127,16 @@ async fn note_outcome(
     attempt: &Attempt,
     connection: &Connection,
     request: &QuorumRequest,
-    outcome: &Result<Answered, CallError>,
+    outcome: &Result<ReceivedResponse, CallError>,
     within: Duration,
 ) {
-    match outcome.as_ref().map(|answered| &answered.answer) {
-        Ok(QuorumAnswer::Refused(ErrorCode::InconsistentClusterId)) => {
+    match outcome.as_ref().map(|received| &received.response) {
+        Ok(QuorumResponse::Error(ErrorCode::InconsistentClusterId)) => {
             attempt.failed_because(cause_of_other_cluster(connection, request, within).await);
         }
-        Ok(QuorumAnswer::Refused(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
-        Ok(QuorumAnswer::Refused(error)) => attempt.refused(*error),
-        Ok(QuorumAnswer::VoterChanged { error, message }) => match (error, message) {
+        Ok(QuorumResponse::Error(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
+        Ok(QuorumResponse::Error(error)) => attempt.refused(*error),
+        Ok(QuorumResponse::VoterChanged { error, message }) => match (error, message) {
             (ErrorCode::None | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound, _) => attempt.succeeded(),
             (ErrorCode::ClusterAuthorizationFailed, _) | (_, None) => attempt.refused(*error),
             (_, Some(message)) => attempt.failed_because(format!(
@@ -145,7 +145,7 @@ async fn note_outcome(
         },
         Ok(_) => attempt.succeeded(),
         // A voter of Kafka 3.9 knows no pre-vote, and is asked for a real vote next.
-        Err(CallError::Encode { .. }) if matches!(request.ask, RequestBody::Vote { is_pre_vote: true, .. }) => {}
+        Err(CallError::Encode { .. }) if matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. }) => {}
         Err(error) => attempt.failed(error),
     }
 }
@@ -163,15 +163,15 @@ async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest
     }
 }
 
-fn unanswered(error: &CallError) -> Unanswered {
+fn failure_of(error: &CallError) -> RequestFailure {
     match error {
-        CallError::Connect { kind: ConnectFailure::Refused, .. } => Unanswered::Refused,
-        CallError::Encode { .. } | CallError::Unsupported { .. } => Unanswered::Unsupported,
-        _ => Unanswered::Failed,
+        CallError::Connect { kind: ConnectFailure::Refused, .. } => RequestFailure::ConnectionRefused,
+        CallError::Encode { .. } | CallError::Unsupported { .. } => RequestFailure::Unsupported,
+        _ => RequestFailure::Failed,
     }
 }
 
-impl Shared {
+impl ConnectionPool {
     fn take_idle(&self, address: &Address) -> Option<Connection> {
         let mut idle = self.idle.lock();
         let known = idle.get_mut(address)?;
@@ -184,28 +184,28 @@ impl Shared {
         address: &Address,
         purpose: &'static str,
         within: Duration,
-    ) -> Result<Connection, Unanswered> {
-        let (shared, to) = (self.clone(), address.clone());
+    ) -> Result<Connection, RequestFailure> {
+        let (pool, to) = (self.clone(), address.clone());
         let mut setup = Box::pin(async move {
-            let options = ConnectionOptions { request_timeout: within, ..shared.options.clone() };
-            shared.links.attempt(&shared.env, None, &to, purpose).connect(&shared.env, &to, options).await
+            let options = ConnectionOptions { request_timeout: within, ..pool.options.clone() };
+            pool.links.attempt(&pool.env, None, &to, purpose).connect(&pool.env, &to, options).await
         });
         tokio::select! { biased;
-            outcome = &mut setup => return outcome.map_err(|error| unanswered(&error)),
+            outcome = &mut setup => return outcome.map_err(|error| failure_of(&error)),
             () = self.env.clock.sleep_until(self.env.clock.now() + SETUP_WAIT_MAX) => {}
         }
         if self.slow_setups.lock().insert(address.clone()) {
-            let (shared, address) = (self.clone(), address.clone());
+            let (pool, address) = (self.clone(), address.clone());
             let finish = async move {
                 let outcome = setup.await;
-                shared.slow_setups.lock().remove(&address);
+                pool.slow_setups.lock().remove(&address);
                 if let Ok(connection) = outcome {
-                    shared.keep(address, connection);
+                    pool.keep(address, connection);
                 }
             };
             self.env.spawn.task("quorum-connect", Box::pin(finish));
         }
-        Err(Unanswered::Failed)
+        Err(RequestFailure::Failed)
     }
 
     fn keep(&self, address: Address, connection: Connection) {
@@ -218,52 +218,53 @@ impl Shared {
         }
     }
 
-    async fn ask(
+    async fn send(
         &self,
         connection: &Connection,
         request: &QuorumRequest,
         within: Duration,
-    ) -> Result<Answered, CallError> {
+    ) -> Result<ReceivedResponse, CallError> {
         let listener = &self.listener;
-        let answer = match &request.ask {
+        let response = match &request.body {
             RequestBody::Vote { voter, last, is_pre_vote } => {
                 let wire = outbound::vote(request, *voter, *last, *is_pre_vote);
-                outbound::voted(call(connection, &wire, within).await?, listener)
+                outbound::vote_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::BeginEpoch { voter, endpoints } => {
                 let wire = outbound::begin_epoch(request, *voter, endpoints);
-                outbound::begun(call(connection, &wire, within).await?, listener)
+                outbound::begin_epoch_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::EndEpoch { successors, endpoints } => {
                 let wire = outbound::end_epoch(request, successors, endpoints);
-                outbound::ended(call(connection, &wire, within).await?, listener)
+                outbound::end_epoch_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::Fetch(fetch) => {
                 let version = connection.version_of(ApiKey::Fetch, FETCH)?;
                 let wire = outbound::fetch(request, fetch, FETCH_BYTES, version);
                 let response = connection.call_within(&wire, version..=version, within).await?;
-                let (answer, bytes) = outbound::fetched(response, listener);
-                return Ok(Answered { answer, bytes });
+                let (response, bytes) = outbound::fetch_response(response, listener);
+                return Ok(ReceivedResponse { response, bytes });
             }
             RequestBody::FetchSnapshot(fetch) => {
                 let wire = outbound::fetch_snapshot(request, fetch, FETCH_BYTES);
-                let (answer, bytes) = outbound::snapshot_fetched(call(connection, &wire, within).await?, listener);
-                return Ok(Answered { answer, bytes });
+                let (response, bytes) =
+                    outbound::fetch_snapshot_response(call(connection, &wire, within).await?, listener);
+                return Ok(ReceivedResponse { response, bytes });
             }
             RequestBody::AddVoter { voter, waits_for_commit } => {
                 // Before Kafka 4.2 a leader always waits for the commit, and the request cannot ask for anything else.
                 let must_wait = connection.version_of(ApiKey::AddRaftVoter, ApiKey::AddRaftVoter.versions())? == 0;
                 let wire =
                     outbound::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
-                outbound::voter_added(call(connection, &wire, within).await?)
+                outbound::add_voter_response(call(connection, &wire, within).await?)
             }
             RequestBody::RemoveVoter { voter } => {
                 let wire = outbound::remove_voter(request, *voter);
-                outbound::voter_removed(call(connection, &wire, within).await?)
+                outbound::remove_voter_response(call(connection, &wire, within).await?)
             }
             RequestBody::UpdateVoter { voter } => {
                 let wire = outbound::update_voter(request, voter);
-                outbound::voter_updated(call(connection, &wire, within).await?, listener)
+                outbound::update_voter_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::ApiVersions => {
                 let wire = ApiVersionsRequest {
@@ -285,7 +286,7 @@ impl Shared {
             }
             RequestBody::Unreadable => unreachable!("nobody asks that"),
         };
-        Ok(Answered { answer, bytes: Bytes::new() })
+        Ok(ReceivedResponse { response, bytes: Bytes::new() })
     }
 }
 

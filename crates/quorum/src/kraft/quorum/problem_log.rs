@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use env::Instant;
 
-use crate::kraft::state_machine::Surprise;
+use crate::kraft::state_machine::Anomaly;
 
 #[derive(Default)]
-pub struct Told {
+pub struct ProblemLog {
     /// When each trouble last came up, by its text.
-    troubles: BTreeMap<String, Instant>,
+    problems: BTreeMap<String, Instant>,
     /// The last trouble that keeps a replica from following its leader, and when it came up.
     stall: Option<(String, Instant)>,
 }
@@ -21,54 +21,54 @@ const OVER_AFTER: Duration = Duration::from_secs(60);
 /// A replica that is stalled tries again far more often than this.
 const STALL_OVER_AFTER: Duration = Duration::from_secs(10);
 /// At most this many troubles are remembered, and further ones are not told: other nodes have a say in their texts.
-const TROUBLES_MAX: usize = 1_000;
+const PROBLEMS_MAX: usize = 1_000;
 
-impl Told {
-    pub fn warn(&mut self, trouble: &str, now: Instant) {
-        if self.is_news(trouble, now) {
-            tracing::warn!("{trouble}");
+impl ProblemLog {
+    pub fn warn(&mut self, problem: &str, now: Instant) {
+        if self.is_new(problem, now) {
+            tracing::warn!("{problem}");
         }
     }
 
-    pub fn surprised(&mut self, surprise: &Surprise, now: Instant) {
-        let trouble = surprise.to_string();
-        if let Surprise::CutBelowCommitted { .. }
-        | Surprise::FetchRefused { .. }
-        | Surprise::FollowerKnowsMore { .. }
-        | Surprise::BadBatch { .. }
-        | Surprise::TwoLeaders { .. } = surprise
+    pub fn log_anomaly(&mut self, anomaly: &Anomaly, now: Instant) {
+        let problem = anomaly.to_string();
+        if let Anomaly::TruncationBelowCommitted { .. }
+        | Anomaly::FetchRefused { .. }
+        | Anomaly::FollowerKnowsMore { .. }
+        | Anomaly::BadBatch { .. }
+        | Anomaly::TwoLeaders { .. } = anomaly
         {
-            self.stall = Some((trouble.clone(), now));
+            self.stall = Some((problem.clone(), now));
         }
-        match surprise {
+        match anomaly {
             // These surprises come from somebody's configuration, and end with it.
-            Surprise::InvalidRequest { .. }
-            | Surprise::OtherVoters { .. }
-            | Surprise::VoterHasOtherDisk { .. }
-            | Surprise::UnreachableVoter { .. } => self.warn(&trouble, now),
-            Surprise::TruncatedAfterAbsence { .. } => self.warn(&trouble, now),
-            _ if self.is_news(&trouble, now) => tracing::error!("{trouble}"),
+            Anomaly::InvalidRequest { .. }
+            | Anomaly::OtherVoters { .. }
+            | Anomaly::VoterHasOtherDisk { .. }
+            | Anomaly::UnreachableVoter { .. } => self.warn(&problem, now),
+            Anomaly::TruncatedAfterAbsence { .. } => self.warn(&problem, now),
+            _ if self.is_new(&problem, now) => tracing::error!("{problem}"),
             _ => {}
         }
     }
 
     /// What keeps a replica from following its leader at present.
     pub fn stall(&self, now: Instant) -> Option<&str> {
-        self.stall.as_ref().filter(|(_, at)| now - *at < STALL_OVER_AFTER).map(|(trouble, _)| trouble.as_str())
+        self.stall.as_ref().filter(|(_, at)| now - *at < STALL_OVER_AFTER).map(|(problem, _)| problem.as_str())
     }
 
     /// Whether people are to hear of it now.
-    fn is_news(&mut self, trouble: &str, now: Instant) -> bool {
-        self.troubles.retain(|_, at| now - *at < OVER_AFTER);
-        if let Some(at) = self.troubles.get_mut(trouble) {
+    fn is_new(&mut self, problem: &str, now: Instant) -> bool {
+        self.problems.retain(|_, at| now - *at < OVER_AFTER);
+        if let Some(at) = self.problems.get_mut(problem) {
             *at = now;
             return false;
         }
-        let is_told = self.troubles.len() < TROUBLES_MAX;
-        if is_told {
-            self.troubles.insert(trouble.to_owned(), now);
+        let is_logged = self.problems.len() < PROBLEMS_MAX;
+        if is_logged {
+            self.problems.insert(problem.to_owned(), now);
         }
-        is_told
+        is_logged
     }
 }
 
@@ -81,19 +81,19 @@ mod tests {
     }
 
     #[test]
-    fn a_trouble_is_told_once_until_it_was_over() {
-        let mut told = Told::default();
-        assert!(told.is_news("node 2 is of another cluster", at(0)));
-        assert!((1..200).all(|second| !told.is_news("node 2 is of another cluster", at(second))));
-        assert!(told.is_news("node 3 is of another cluster", at(200)), "another node");
-        assert!(told.is_news("node 2 is of another cluster", at(300)), "it was over");
+    fn a_problem_is_logged_once_until_it_has_ended() {
+        let mut log = ProblemLog::default();
+        assert!(log.is_new("node 2 is of another cluster", at(0)));
+        assert!((1..200).all(|second| !log.is_new("node 2 is of another cluster", at(second))));
+        assert!(log.is_new("node 3 is of another cluster", at(200)), "another node");
+        assert!(log.is_new("node 2 is of another cluster", at(300)), "it was over");
     }
 
     #[test]
-    fn ever_new_troubles_cost_no_more_than_so_much_memory() {
-        let mut told = Told::default();
-        let news = (0..5_000).filter(|number| told.is_news(&number.to_string(), at(0))).count();
-        assert_eq!((news, told.troubles.len()), (TROUBLES_MAX, TROUBLES_MAX));
-        assert!(told.is_news("later", at(100)));
+    fn the_number_of_remembered_problems_is_bounded() {
+        let mut log = ProblemLog::default();
+        let news = (0..5_000).filter(|number| log.is_new(&number.to_string(), at(0))).count();
+        assert_eq!((news, log.problems.len()), (PROBLEMS_MAX, PROBLEMS_MAX));
+        assert!(log.is_new("later", at(100)));
     }
 }

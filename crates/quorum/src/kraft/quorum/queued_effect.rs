@@ -7,7 +7,7 @@ use crate::kraft::state_machine::{Append, Effect};
 
 /// What the event that caused the effects has brought along.
 #[derive(Default)]
-pub struct AtHand {
+pub struct EventPayload {
     /// Batches that were fetched, or a piece of a snapshot.
     pub bytes: Bytes,
     /// Where each of the fetched batches ends in `bytes`.
@@ -16,29 +16,29 @@ pub struct AtHand {
     pub proposed: Bytes,
 }
 
-pub enum Work {
+pub enum QueuedEffect {
     Append(Bytes),
     Chunk { snapshot: OffsetAndEpoch, position: u64, size_bytes: u64, bytes: Bytes },
     Effect(Effect),
 }
 
-impl Work {
-    pub fn of(effect: Effect, at_hand: &mut AtHand, now: Timestamp) -> Work {
+impl QueuedEffect {
+    pub fn of(effect: Effect, payload: &mut EventPayload, now: Timestamp) -> QueuedEffect {
         match effect {
             Effect::Append(Append::Fetched { batches }) => {
-                Work::Append(at_hand.bytes.slice(..at_hand.ends[batches - 1]))
+                QueuedEffect::Append(payload.bytes.slice(..payload.ends[batches - 1]))
             }
-            Effect::Append(Append::Proposed { .. }) => Work::Append(std::mem::take(&mut at_hand.proposed)),
+            Effect::Append(Append::Proposed { .. }) => QueuedEffect::Append(std::mem::take(&mut payload.proposed)),
             Effect::Append(Append::Control { base, epoch, records }) => {
-                Work::Append(records::control_batch(base, epoch, now, &records))
+                QueuedEffect::Append(records::control_batch(base, epoch, now, &records))
             }
-            Effect::StoreChunk { snapshot, position, size_bytes } => Work::Chunk {
+            Effect::StoreChunk { snapshot, position, size_bytes } => QueuedEffect::Chunk {
                 snapshot,
                 position: position as u64,
                 size_bytes: size_bytes as u64,
-                bytes: std::mem::take(&mut at_hand.bytes),
+                bytes: std::mem::take(&mut payload.bytes),
             },
-            effect => Work::Effect(effect),
+            effect => QueuedEffect::Effect(effect),
         }
     }
 }

@@ -24,66 +24,78 @@ use record::OffsetAndEpoch;
 use tokio::sync::oneshot;
 
 use super::Quorum;
-use super::queued_effect::AtHand;
-use crate::kraft::message::{AnswerBody, FetchOutcome, Identity, QuorumAnswer, QuorumRequest};
+use super::queued_effect::EventPayload;
+use crate::kraft::message::{FetchOutcome, Identity, QuorumRequest, QuorumResponse, ResponseBody};
 use crate::kraft::store::{BATCH_BYTES_MAX, is_damage};
-use crate::kraft::wire::inbound::{self, Through, WallClock};
+use crate::kraft::wire::inbound::{self, RequestContext, WallClock};
 
 impl Quorum {
     /// While the quorum closes, the answer is that the broker is not available, as Kafka's is.
-    async fn ask(&self, request: QuorumRequest) -> QuorumAnswer {
-        self.core.ask(request).await.unwrap_or(QuorumAnswer::Refused(ErrorCode::BrokerNotAvailable))
+    async fn handle_request(&self, request: QuorumRequest) -> QuorumResponse {
+        self.driver.handle_request(request).await.unwrap_or(QuorumResponse::Error(ErrorCode::BrokerNotAvailable))
     }
 
-    pub async fn vote(&self, request: &VoteRequest, through: Through<'_>) -> VoteResponse {
-        inbound::voted(self.ask(inbound::vote(request)).await, through)
+    pub async fn vote(&self, request: &VoteRequest, context: RequestContext<'_>) -> VoteResponse {
+        inbound::vote_response(self.handle_request(inbound::vote(request)).await, context)
     }
 
     pub async fn begin_quorum_epoch(
         &self,
         request: &BeginQuorumEpochRequest,
-        through: Through<'_>,
+        context: RequestContext<'_>,
     ) -> BeginQuorumEpochResponse {
-        inbound::begun(self.ask(inbound::begin_epoch(request)).await, through)
+        inbound::begin_epoch_response(self.handle_request(inbound::begin_epoch(request)).await, context)
     }
 
     pub async fn end_quorum_epoch(
         &self,
         request: &EndQuorumEpochRequest,
-        through: Through<'_>,
+        context: RequestContext<'_>,
     ) -> EndQuorumEpochResponse {
-        inbound::ended(self.ask(inbound::end_epoch(request)).await, through)
+        inbound::end_epoch_response(self.handle_request(inbound::end_epoch(request)).await, context)
     }
 
     /// May take as long as the request allows, if there is nothing new.
-    pub async fn fetch(&self, request: &FetchRequest, through: Through<'_>) -> FetchResponse {
-        let answer = self.ask(inbound::fetch(request, through.version)).await;
-        let QuorumAnswer::Told { error: ErrorCode::None, epoch, reply: AnswerBody::Fetched { found, .. }, .. } =
-            &answer
+    pub async fn fetch(&self, request: &FetchRequest, context: RequestContext<'_>) -> FetchResponse {
+        let response = self.handle_request(inbound::fetch(request, context.version)).await;
+        let QuorumResponse::Partition {
+            error: ErrorCode::None, epoch, body: ResponseBody::Fetched { found, .. }, ..
+        } = &response
         else {
-            return inbound::fetched(answer, Bytes::new(), through);
+            return inbound::fetch_response(response, Bytes::new(), context);
         };
-        let FetchOutcome::Records { from } = *found else { return inbound::fetched(answer, Bytes::new(), through) };
+        let FetchOutcome::Records { from } = *found else {
+            return inbound::fetch_response(response, Bytes::new(), context);
+        };
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(BATCH_BYTES_MAX);
-        let up_to = self.core.state.lock().machine.log().end;
-        let read = self.core.store.read(from, bytes_max, up_to).await;
+        let up_to = self.driver.state.lock().machine.log().end;
+        let read = self.driver.store.read(from, bytes_max, up_to).await;
         // During the read this node may have lost its leadership, and its log may have been cut.
-        if !self.core.leads_in(*epoch) {
-            return inbound::fetched(QuorumAnswer::Refused(ErrorCode::BrokerNotAvailable), Bytes::new(), through);
+        if !self.driver.leads_in(*epoch) {
+            return inbound::fetch_response(
+                QuorumResponse::Error(ErrorCode::BrokerNotAvailable),
+                Bytes::new(),
+                context,
+            );
         }
         match read {
-            Ok(batches) => inbound::fetched(answer, joined(batches), through),
+            Ok(batches) => inbound::fetch_response(response, joined(batches), context),
             Err(error) => {
-                self.core.warn(&format!("the metadata log cannot be read for a follower at offset {from}: {error}"));
-                inbound::fetched(QuorumAnswer::Refused(ErrorCode::UnknownServerError), Bytes::new(), through)
+                self.driver.warn(&format!("the metadata log cannot be read for a follower at offset {from}: {error}"));
+                inbound::fetch_response(QuorumResponse::Error(ErrorCode::UnknownServerError), Bytes::new(), context)
             }
         }
     }
 
-    pub async fn fetch_snapshot(&self, request: &FetchSnapshotRequest, through: Through<'_>) -> FetchSnapshotResponse {
-        let mut answer = self.ask(inbound::fetch_snapshot(request)).await;
+    pub async fn fetch_snapshot(
+        &self,
+        request: &FetchSnapshotRequest,
+        context: RequestContext<'_>,
+    ) -> FetchSnapshotResponse {
+        let mut response = self.handle_request(inbound::fetch_snapshot(request)).await;
         let mut bytes = Bytes::new();
-        if let QuorumAnswer::Told { error, reply: AnswerBody::Snapshot { id, position, size_bytes }, .. } = &mut answer
+        if let QuorumResponse::Partition { error, body: ResponseBody::Snapshot { id, position, size_bytes }, .. } =
+            &mut response
             && *error == ErrorCode::None
         {
             let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(BATCH_BYTES_MAX);
@@ -91,21 +103,21 @@ impl Quorum {
                 Ok(Some((read, size))) if (*position as u64) < size => (bytes, *size_bytes) = (read, size as i64),
                 Ok(Some(_)) => *error = ErrorCode::PositionOutOfRange,
                 Ok(None) => *error = ErrorCode::SnapshotNotFound,
-                Err(trouble) => {
-                    self.core
-                        .warn(&format!("no follower gets the metadata's snapshot at offset {}: {trouble}", id.offset));
-                    let damaged = Some(*id).filter(|_| is_damage(&trouble));
+                Err(problem) => {
+                    self.driver
+                        .warn(&format!("no follower gets the metadata's snapshot at offset {}: {problem}", id.offset));
+                    let damaged = Some(*id).filter(|_| is_damage(&problem));
                     let can_do_without = damaged.is_some_and(|id| {
-                        self.core.event(AtHand::default(), |machine, _| machine.snapshot_damaged(id))
+                        self.driver.event(EventPayload::default(), |machine, _| machine.snapshot_damaged(id))
                     });
                     match can_do_without {
                         true => *error = ErrorCode::SnapshotNotFound,
-                        false => answer = QuorumAnswer::Refused(ErrorCode::UnknownServerError),
+                        false => response = QuorumResponse::Error(ErrorCode::UnknownServerError),
                     }
                 }
             }
         }
-        inbound::snapshot_fetched(answer, bytes, through)
+        inbound::fetch_snapshot_response(response, bytes, context)
     }
 
     async fn read_snapshot(
@@ -114,12 +126,12 @@ impl Quorum {
         position: u64,
         bytes_max: usize,
     ) -> std::io::Result<Option<(Bytes, u64)>> {
-        let (answer, read) = oneshot::channel();
-        let files = self.core.store.snapshots.clone();
-        let mut answer = Some(answer);
-        self.core.store.hands.give(move || {
-            if let Some(answer) = answer.take() {
-                let _ = answer.send(files.read(id, position, bytes_max)); // Whoever asked may be gone.
+        let (response, read) = oneshot::channel();
+        let files = self.driver.store.snapshots.clone();
+        let mut response = Some(response);
+        self.driver.store.io_thread.submit(move || {
+            if let Some(response) = response.take() {
+                let _ = response.send(files.read(id, position, bytes_max)); // Whoever asked may be gone.
             }
             true
         });
@@ -127,32 +139,36 @@ impl Quorum {
     }
 
     pub async fn add_raft_voter(&self, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
-        inbound::voter_added(self.ask(inbound::add_voter(request)).await)
+        inbound::add_voter_response(self.handle_request(inbound::add_voter(request)).await)
     }
 
     pub async fn remove_raft_voter(&self, request: &RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
-        inbound::voter_removed(self.ask(inbound::remove_voter(request)).await)
+        inbound::remove_voter_response(self.handle_request(inbound::remove_voter(request)).await)
     }
 
     pub async fn update_raft_voter(
         &self,
         request: &UpdateRaftVoterRequest,
-        through: Through<'_>,
+        context: RequestContext<'_>,
     ) -> UpdateRaftVoterResponse {
-        inbound::voter_updated(self.ask(inbound::update_voter(request)).await, through)
+        inbound::update_voter_response(self.handle_request(inbound::update_voter(request)).await, context)
     }
 
     /// Only the leader knows how far the others are.
-    pub fn describe_quorum(&self, request: &DescribeQuorumRequest, through: Through<'_>) -> DescribeQuorumResponse {
+    pub fn describe_quorum(
+        &self,
+        request: &DescribeQuorumRequest,
+        context: RequestContext<'_>,
+    ) -> DescribeQuorumResponse {
         if !inbound::is_our_partition(request) {
             return inbound::unknown_partitions(request);
         }
-        let version = through.version;
-        let clock = &self.core.env.clock;
+        let version = context.version;
+        let clock = &self.driver.env.clock;
         let (description, identity, now) =
-            self.core.event(AtHand::default(), |machine, now| (machine.describe(now), machine.identity(), now));
+            self.driver.event(EventPayload::default(), |machine, now| (machine.describe(now), machine.identity(), now));
         // The node's next process may ask before this one has ended, and must not think that this one goes on.
-        let identity = if self.core.is_running() {
+        let identity = if self.driver.is_running() {
             identity
         } else {
             Identity { own: None, process: None, seen: Vec::new(), ..identity }
@@ -160,9 +176,9 @@ impl Quorum {
         match description {
             Some(description) => {
                 let clock = WallClock { now, wall_ms: clock.wall_ms() };
-                inbound::described(&description, self.own.id, clock, version)
+                inbound::describe_response(&description, self.own.id, clock, version)
             }
-            None => inbound::identified(&identity, version),
+            None => inbound::identity_response(&identity, version),
         }
     }
 }

@@ -2,19 +2,19 @@
 use env::Instant;
 use record::{LeaderEpoch, Offset};
 
-use super::{EpochState, Machine};
+use super::{EpochState, RaftStateMachine};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 
 #[derive(Clone, Debug)]
-pub struct Description {
+pub struct QuorumDescription {
     pub epoch: LeaderEpoch,
     pub high_watermark: Option<Offset>,
-    pub voters: Vec<Replica>,
-    pub observers: Vec<Replica>,
+    pub voters: Vec<ReplicaDescription>,
+    pub observers: Vec<ReplicaDescription>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Replica {
+pub struct ReplicaDescription {
     pub key: ReplicaKey,
     pub endpoints: Endpoints,
     pub end: Option<Offset>,
@@ -22,16 +22,16 @@ pub struct Replica {
     pub caught_up_at: Option<Instant>,
 }
 
-impl Machine {
+impl RaftStateMachine {
     /// `None` if this replica does not lead.
-    pub fn describe(&mut self, now: Instant) -> Option<Description> {
+    pub fn describe(&mut self, now: Instant) -> Option<QuorumDescription> {
         let voters = self.voters.latest().clone();
         let own = self.config.own.key;
         let EpochState::Leader(leading) = &mut self.state else { return None };
         leading.forget_observers(now);
-        let describe = |progress: &super::leader_state::Progress, is_voter: bool| {
-            let is_own = progress.key.stands_for(own);
-            Replica {
+        let describe = |progress: &super::leader_state::ReplicaProgress, is_voter: bool| {
+            let is_own = progress.key.matches(own);
+            ReplicaDescription {
                 key: progress.key,
                 endpoints: if is_voter { voters.endpoints(progress.key.id) } else { Endpoints::default() },
                 end: progress.end,
@@ -40,7 +40,7 @@ impl Machine {
                 caught_up_at: if is_own { Some(now) } else { progress.caught_up_at },
             }
         };
-        Some(Description {
+        Some(QuorumDescription {
             epoch: self.epoch,
             high_watermark: leading.high_watermark,
             voters: leading.voters.values().map(|progress| describe(progress, true)).collect(),

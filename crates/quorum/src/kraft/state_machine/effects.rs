@@ -5,14 +5,14 @@ use std::sync::Arc;
 use client::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::Founder;
-use crate::kraft::message::{QuorumAnswer, QuorumRequest};
+use super::InitialVoter;
+use crate::kraft::message::{QuorumRequest, QuorumResponse};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::VoterChange;
 
 /// What is synced before another node hears of it: a replica votes only once in an epoch, and never forgets its leader.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Election {
+pub struct ElectionState {
     pub epoch: LeaderEpoch,
     pub leader: Option<BrokerId>,
     pub voted: Option<ReplicaKey>,
@@ -31,10 +31,10 @@ pub type Token = u64;
 /// What the caller must do, in order; the module `machine` says why.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Effect {
-    Save(Election),
+    Save(ElectionState),
     Append(Append),
     /// Removes everything from `to` on.
-    Cut {
+    Truncate {
         to: Offset,
     },
     /// Removes the whole log. The new one begins behind this snapshot, or at 0 without one.
@@ -42,7 +42,7 @@ pub enum Effect {
         to: Option<OffsetAndEpoch>,
     },
     /// Removes log and snapshots below `snapshot`.
-    ForgetBelow {
+    AdvanceLogStart {
         snapshot: OffsetAndEpoch,
     },
     Send {
@@ -50,9 +50,9 @@ pub enum Effect {
         correlation: u64,
         request: QuorumRequest,
     },
-    Answer {
+    Respond {
         token: Token,
-        answer: QuorumAnswer,
+        response: QuorumResponse,
     },
     /// Stores the bytes at hand: they belong at `position` of a snapshot that has `size_bytes`.
     StoreChunk {
@@ -70,7 +70,7 @@ pub enum Effect {
     },
     /// This replica has another role or another leader.
     RoleChanged,
-    Surprised(Surprise),
+    Anomaly(Anomaly),
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -91,7 +91,7 @@ pub enum ControlRecord {
 
 /// Something that a peer has said and that cannot be true. A Kafka node ends its process at most of these.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Surprise {
+pub enum Anomaly {
     /// A batch that does not continue the log, or comes from the future.
     BadBatch {
         base: Offset,
@@ -104,7 +104,7 @@ pub enum Surprise {
         position: i64,
     },
     /// The leader's log lacks what is known to be committed.
-    CutBelowCommitted {
+    TruncationBelowCommitted {
         to: Offset,
         committed: Offset,
     },
@@ -138,7 +138,7 @@ pub enum Surprise {
     },
     /// This node's configuration lists other voters than the log. The log counts.
     OtherVoters {
-        listed: Vec<Founder>,
+        listed: Vec<InitialVoter>,
         voters: Vec<BrokerId>,
     },
     /// The leader lacks metadata that this replica knows to be committed. This process takes part no more: it would go on
@@ -174,63 +174,63 @@ pub enum Surprise {
     UnreachableVoter {
         id: BrokerId,
     },
-    WrongAnswer {
+    UnexpectedResponse {
         at: Address,
     },
 }
 
-impl fmt::Display for Surprise {
+impl fmt::Display for Anomaly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Surprise::BadBatch { base, epoch, end } => write!(
+            Anomaly::BadBatch { base, epoch, end } => write!(
                 f,
                 "the leader of the metadata log has sent a batch at offset {base} of epoch {epoch} that does not \
                  continue this node's log, whose end is {end}. {EPOCH_USED_TWICE_REMEDY}"
             ),
-            Surprise::BadSnapshotChunk { snapshot, position } => write!(
+            Anomaly::BadSnapshotChunk { snapshot, position } => write!(
                 f,
                 "the leader of the metadata log has sent a wrong part of the snapshot at offset {}, for position \
                  {position}",
                 snapshot.offset
             ),
-            Surprise::CutBelowCommitted { to, committed } => write!(
+            Anomaly::TruncationBelowCommitted { to, committed } => write!(
                 f,
                 "the leader's metadata log differs from this node's from offset {to} on, but everything below \
                  {committed} is committed: nothing is truncated, and this node does not follow that leader. \
                  {DIVERGED_REMEDY}"
             ),
-            Surprise::Displaced { by, at, has_our_directory } => {
+            Anomaly::Displaced { by, at, has_our_directory } => {
                 let with = if *has_our_directory { "a copy of this metadata directory" } else { "another directory" };
                 write!(f, "another process acts as node {} at {at}, with {with}: only one of them may run", by.id)
             }
-            Surprise::FetchRefused { at } => write!(
+            Anomaly::FetchRefused { at } => write!(
                 f,
                 "the active controller at {at} refuses this node's fetches of the metadata log; its log says why and \
                  what to do"
             ),
-            Surprise::FollowerKnowsMore { from, committed, keeps } => write!(
+            Anomaly::FollowerKnowsMore { from, committed, keeps } => write!(
                 f,
                 "this active controller lacks committed metadata: node {} knows that everything below offset \
                  {committed} is committed, but would keep only what is below {keeps}, so it is not served. \
                  {DIVERGED_REMEDY}",
                 from.id
             ),
-            Surprise::IdTaken { by } => {
+            Anomaly::IdTaken { by } => {
                 write!(f, "another process has this node's id, and this node refuses its requests: replica {by}")
             }
-            Surprise::InvalidRequest { at } => {
+            Anomaly::InvalidRequest { at } => {
                 write!(f, "the controller at {at} refuses a request of this node's metadata quorum as invalid")
             }
-            Surprise::NotLeading { epoch } => {
+            Anomaly::NotLeading { epoch } => {
                 write!(
                     f,
                     "another node says that this node leads the metadata quorum in epoch {epoch}, but it does not"
                 )
             }
-            Surprise::OtherVoters { listed, voters } => {
-                let ids: Vec<BrokerId> = listed.iter().map(|founder| founder.id).collect();
-                let added = listed.iter().filter(|founder| !voters.contains(&founder.id));
-                let added = added.map(|Founder { id, address }| format!("`ottla cluster voter add {id} {address}`"));
+            Anomaly::OtherVoters { listed, voters } => {
+                let ids: Vec<BrokerId> = listed.iter().map(|voter| voter.id).collect();
+                let added = listed.iter().filter(|voter| !voters.contains(&voter.id));
+                let added = added.map(|InitialVoter { id, address }| format!("`ottla cluster voter add {id} {address}`"));
                 let removed = voters.iter().filter(|id| !ids.contains(id));
                 let commands = added.chain(removed.map(|id| format!("`ottla cluster voter remove {id}`")));
                 write!(
@@ -242,16 +242,16 @@ impl fmt::Display for Surprise {
                     commands.collect::<Vec<_>>().join(" and ")
                 )
             }
-            Surprise::LeaderLacksCommitted { at, committed } => write!(
+            Anomaly::LeaderLacksCommitted { at, committed } => write!(
                 f,
                 "the active controller at {at} lacks metadata below offset {committed}, which this node knows to be \
                  committed. {DIVERGED_REMEDY}"
             ),
-            Surprise::Recovered => f.write_str(
+            Anomaly::Recovered => f.write_str(
                 "the cluster was restored with `ottla quorum recover`, and this node's metadata log is from before that. \
                  Run `ottla quorum rejoin --config FILE` on this node and start it again; its partitions are kept",
             ),
-            Surprise::SecondCluster { own, peer, cluster_id } => write!(
+            Anomaly::SecondCluster { own, peer, cluster_id } => write!(
                 f,
                 "this node has founded a cluster of its own on an empty disk, but node {peer} of cluster {cluster_id} \
                  knows it as voter {own} at this address. To join that cluster, list its controllers in \
@@ -259,29 +259,29 @@ impl fmt::Display for Surprise {
                  one, which has whatever clients wrote here. If this node is meant to be a cluster of its own, run \
                  `ottla cluster voter remove {own}` in the other one"
             ),
-            Surprise::TruncatedAfterAbsence { from, end } => write!(
+            Anomaly::TruncatedAfterAbsence { from, end } => write!(
                 f,
                 "a leader was elected without this node, and lacks its metadata from offset {from} to {end}, which is \
                  truncated. That is harmless unless another controller was restored from an older copy of its disk: \
                  then check recent changes of topics, configurations and ACLs"
             ),
-            Surprise::VoterHasOtherDisk { id, address } => write!(
+            Anomaly::VoterHasOtherDisk { id, address } => write!(
                 f,
                 "this node does not vote: voter {id} of the cluster has another disk, and may still run elsewhere. If \
                  this node replaces it, run `ottla cluster voter remove {id}` and `ottla cluster voter add {id} {address}`"
             ),
-            Surprise::TwoLeaders { epoch, known, named } => write!(
+            Anomaly::TwoLeaders { epoch, known, named } => write!(
                 f,
                 "another node says that node {named} leads the metadata quorum in epoch {epoch}, but node {known} \
                  does. {EPOCH_USED_TWICE_REMEDY}"
             ),
-            Surprise::UnreachableVoter { id } => {
+            Anomaly::UnreachableVoter { id } => {
                 write!(
                     f,
                     "the metadata log has no address of voter {id} under the name of this node's controller listener"
                 )
             }
-            Surprise::WrongAnswer { at } => {
+            Anomaly::UnexpectedResponse { at } => {
                 write!(f, "the controller at {at} has sent an answer that does not fit the request")
             }
         }

@@ -5,13 +5,13 @@ use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::VoterSet;
 
 #[derive(Clone, Debug)]
-pub struct Tally {
+pub struct EpochElection {
     votes: Vec<(ReplicaKey, Option<bool>)>,
     /// How many voters must grant their vote.
     needed: usize,
 }
 
-impl Tally {
+impl EpochElection {
     /// The candidate's own vote is granted.
     pub fn new(voters: &VoterSet, own: BrokerId, needs_all: bool) -> Self {
         let votes: Vec<_> = voters.iter().map(|voter| (voter.key, (voter.key.id == own).then_some(true))).collect();

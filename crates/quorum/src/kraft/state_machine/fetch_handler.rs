@@ -6,11 +6,11 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset};
 
-use super::leader_state::Parked;
+use super::leader_state::DelayedFetch;
 use super::planted_bugs::Bug;
-use super::{Effect, EpochState, Machine, Surprise, Token};
-use crate::kraft::log_view::Fit;
-use crate::kraft::message::{AnswerBody, Fetch, FetchOutcome, QuorumAnswer};
+use super::{Anomaly, Effect, EpochState, RaftStateMachine, Token};
+use crate::kraft::log_view::FetchValidation;
+use crate::kraft::message::{Fetch, FetchOutcome, QuorumResponse, ResponseBody};
 use crate::kraft::replica::ReplicaKey;
 
 /// How a leader refuses a follower that knows more to be committed than the leader has. Kafka's leaders never send this
@@ -20,9 +20,9 @@ pub(super) const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange
 /// A fetch is answered after this time at the latest, whatever wait it asks for.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// At most this many fetches wait. Further ones are answered at once.
-const PARKED_MAX: usize = 10_000;
+const DELAYED_FETCHES_MAX: usize = 10_000;
 
-impl Machine {
+impl RaftStateMachine {
     /// `validateLeaderOnlyRequest`
     pub(super) fn check_leads(&self, epoch: LeaderEpoch) -> ErrorCode {
         match () {
@@ -36,38 +36,43 @@ impl Machine {
 
     pub(super) fn fetch(&mut self, token: Token, from: ReplicaKey, epoch: LeaderEpoch, fetch: Fetch, now: Instant) {
         if fetch.wait_ms_max < 0 || fetch.offset.is_none() || fetch.last_epoch.is_none() || fetch.last_epoch > epoch {
-            let answer = self.tell(from, ErrorCode::InvalidRequest, AnswerBody::Nothing);
-            self.answer(token, answer);
+            let response = self.response_for(from, ErrorCode::InvalidRequest, ResponseBody::Nothing);
+            self.respond(token, response);
             return;
         }
         let error = self.check_leads(epoch);
         if error != ErrorCode::None {
-            let answer = self.tell(from, error, AnswerBody::Nothing);
-            self.answer(token, answer);
+            let response = self.response_for(from, error, ResponseBody::Nothing);
+            self.respond(token, response);
             return;
         }
-        let answer = self.serve(from, fetch, now);
+        let response = self.serve(from, fetch, now);
         let EpochState::Leader(leading) = &mut self.state else { unreachable!("a fetch does not end a leadership") };
         let has_records = fetch.offset < self.log.end;
         let has_news = leading.high_watermark.is_some_and(|known| fetch.high_watermark < known);
         let is_valid = matches!(
-            &answer,
-            QuorumAnswer::Told { reply: AnswerBody::Fetched { found: FetchOutcome::Records { .. }, .. }, .. }
+            &response,
+            QuorumResponse::Partition { body: ResponseBody::Fetched { found: FetchOutcome::Records { .. }, .. }, .. }
         );
-        if !is_valid || has_records || has_news || fetch.wait_ms_max == 0 || leading.parked.len() >= PARKED_MAX {
-            self.answer(token, answer);
+        if !is_valid
+            || has_records
+            || has_news
+            || fetch.wait_ms_max == 0
+            || leading.delayed.len() >= DELAYED_FETCHES_MAX
+        {
+            self.respond(token, response);
             return;
         }
         let until = now + Duration::from_millis(fetch.wait_ms_max as u64).min(WAIT_MAX);
-        leading.parked.push(Parked { token, from, fetch, until });
+        leading.delayed.push(DelayedFetch { token, from, fetch, until });
     }
 
     /// Notes how far the follower has come, and says what comes next.
-    fn serve(&mut self, from: ReplicaKey, fetch: Fetch, now: Instant) -> QuorumAnswer {
-        let found = match self.log.fit(fetch.offset, fetch.last_epoch) {
-            Fit::Fits => FetchOutcome::Records { from: fetch.offset },
-            Fit::Diverges(end) => FetchOutcome::Diverges(end),
-            Fit::NeedsSnapshot(id) => FetchOutcome::Snapshot(id),
+    fn serve(&mut self, from: ReplicaKey, fetch: Fetch, now: Instant) -> QuorumResponse {
+        let found = match self.log.validate_fetch(fetch.offset, fetch.last_epoch) {
+            FetchValidation::Valid => FetchOutcome::Records { from: fetch.offset },
+            FetchValidation::Diverges(end) => FetchOutcome::Diverges(end),
+            FetchValidation::NeedsSnapshot(id) => FetchOutcome::Snapshot(id),
         };
         // Up to version 17 a fetch has no high watermark, and the field reads as the greatest offset.
         let knows = Some(fetch.high_watermark).filter(|known| known.0 != i64::MAX).unwrap_or(Offset::ZERO);
@@ -78,11 +83,11 @@ impl Machine {
         };
         if keeps < knows {
             // A Kafka node ends its process when it is told to cut committed records.
-            self.surprise(Surprise::FollowerKnowsMore { from, committed: knows, keeps });
-            return QuorumAnswer::Refused(LEADER_LACKS_COMMITTED);
+            self.report_anomaly(Anomaly::FollowerKnowsMore { from, committed: knows, keeps });
+            return QuorumResponse::Error(LEADER_LACKS_COMMITTED);
         }
         if matches!(found, FetchOutcome::Snapshot(id) if self.damaged_snapshot == Some(id)) {
-            return QuorumAnswer::Refused(ErrorCode::UnknownServerError);
+            return QuorumResponse::Error(ErrorCode::UnknownServerError);
         }
         let log_end = self.log.end;
         if let (FetchOutcome::Records { from: offset }, EpochState::Leader(leading)) = (found, &mut self.state)
@@ -91,17 +96,17 @@ impl Machine {
         {
             self.high_watermark_moved(now);
         }
-        self.tell(from, ErrorCode::None, self.fetched(found))
+        self.response_for(from, ErrorCode::None, self.fetched(found))
     }
 
-    fn fetched(&self, found: FetchOutcome) -> AnswerBody {
+    fn fetched(&self, found: FetchOutcome) -> ResponseBody {
         let EpochState::Leader(leading) = &self.state else { unreachable!("only a leader is fetched from") };
-        AnswerBody::Fetched { log_start: self.log.start, high_watermark: leading.high_watermark, found }
+        ResponseBody::Fetched { log_start: self.log.start, high_watermark: leading.high_watermark, found }
     }
 
     /// The answer to a fetch that has waited in vain.
-    pub(super) fn nothing_new(&self, to: ReplicaKey, offset: Offset) -> QuorumAnswer {
-        self.tell(to, ErrorCode::None, self.fetched(FetchOutcome::Records { from: offset }))
+    pub(super) fn empty_fetch_response(&self, to: ReplicaKey, offset: Offset) -> QuorumResponse {
+        self.response_for(to, ErrorCode::None, self.fetched(FetchOutcome::Records { from: offset }))
     }
 
     /// Answers the fetches that wait for records: some were appended.
@@ -109,7 +114,7 @@ impl Machine {
         if self.has(Bug::LeaderCountsUnsynced) {
             self.log.durable_end = self.log.end;
         }
-        self.answer_parked(now);
+        self.complete_delayed_fetches(now);
         // The append may have changed the voters, and so the high watermark.
         self.own_end_moved(now);
     }
@@ -132,7 +137,7 @@ impl Machine {
         let Some(high_watermark) = leading.high_watermark else { return };
         self.learn_committed(high_watermark);
         self.change_committed(high_watermark);
-        self.answer_parked(now);
+        self.complete_delayed_fetches(now);
     }
 
     /// Everything below `end` is committed: tells whoever reads committed records.
@@ -146,16 +151,18 @@ impl Machine {
     }
 
     /// Answers all fetches that wait: there is more to read, or more is committed.
-    fn answer_parked(&mut self, now: Instant) {
+    fn complete_delayed_fetches(&mut self, now: Instant) {
         let EpochState::Leader(leading) = &mut self.state else { return };
-        for parked in std::mem::take(&mut leading.parked) {
+        for delayed in std::mem::take(&mut leading.delayed) {
             // How far the follower's log reaches was noted when its fetch came.
-            let fit = self.log.fit(parked.fetch.offset, parked.fetch.last_epoch);
-            let answer = match fit {
-                Fit::Fits => self.nothing_new(parked.from, parked.fetch.offset),
-                Fit::Diverges(_) | Fit::NeedsSnapshot(_) => self.serve(parked.from, parked.fetch, now),
+            let fit = self.log.validate_fetch(delayed.fetch.offset, delayed.fetch.last_epoch);
+            let response = match fit {
+                FetchValidation::Valid => self.empty_fetch_response(delayed.from, delayed.fetch.offset),
+                FetchValidation::Diverges(_) | FetchValidation::NeedsSnapshot(_) => {
+                    self.serve(delayed.from, delayed.fetch, now)
+                }
             };
-            self.answer(parked.token, answer);
+            self.respond(delayed.token, response);
         }
     }
 }

@@ -6,20 +6,20 @@ use std::time::Duration;
 use env::Instant;
 use record::{BrokerId, Offset};
 
-use super::voter_changes::Change;
+use super::voter_changes::PendingVoterChange;
 use super::{Timing, Token};
 use crate::kraft::message::Fetch;
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::VoterSet;
 
 #[derive(Clone, Debug)]
-pub struct Leading {
+pub struct LeaderState {
     own: ReplicaKey,
     /// Where this leader's first batch begins. Nothing is committed before that batch is (Raft, 5.4.2).
     pub epoch_start: Offset,
     pub high_watermark: Option<Offset>,
-    pub voters: BTreeMap<BrokerId, Progress>,
-    pub observers: BTreeMap<ReplicaKey, Progress>,
+    pub voters: BTreeMap<BrokerId, ReplicaProgress>,
+    pub observers: BTreeMap<ReplicaKey, ReplicaProgress>,
     /// Voters that have fetched since `quorum_until` last moved.
     fetched: BTreeSet<BrokerId>,
     /// The leader resigns at this time, unless a majority has fetched before.
@@ -27,8 +27,8 @@ pub struct Leading {
     quorum_timeout: Duration,
     /// When voters that do not fetch are told again who leads.
     pub begin_at: Instant,
-    pub parked: Vec<Parked>,
-    pub change: Option<Change>,
+    pub delayed: Vec<DelayedFetch>,
+    pub change: Option<PendingVoterChange>,
     /// With kraft.version 0, whose log has no directories: what the voters have said of themselves.
     pub reported: Option<VoterSet>,
     pub is_resigning: bool,
@@ -36,7 +36,7 @@ pub struct Leading {
 
 /// How far a replica is, as its fetches show.
 #[derive(Clone, Debug, Default)]
-pub struct Progress {
+pub struct ReplicaProgress {
     pub key: ReplicaKey,
     /// The replica has synced everything below this offset.
     pub end: Option<Offset>,
@@ -48,7 +48,7 @@ pub struct Progress {
 
 /// A fetch that waits for new records, or for a higher high watermark.
 #[derive(Clone, Debug)]
-pub struct Parked {
+pub struct DelayedFetch {
     pub token: Token,
     pub from: ReplicaKey,
     pub fetch: Fetch,
@@ -63,11 +63,11 @@ const OBSERVERS_MAX: usize = 10_000;
 /// (`LeaderState.isReplicaCaughtUp`).
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3600);
 
-impl Leading {
+impl LeaderState {
     pub fn new(own: ReplicaKey, voters: &VoterSet, epoch_start: Offset, timing: &Timing, now: Instant) -> Self {
         // Half as long again as a follower waits for its leader.
         let quorum_timeout = timing.fetch_timeout * 3 / 2;
-        let progress = |key: ReplicaKey| (key.id, Progress { key, ..Progress::default() });
+        let progress = |key: ReplicaKey| (key.id, ReplicaProgress { key, ..ReplicaProgress::default() });
         Self {
             own,
             epoch_start,
@@ -78,7 +78,7 @@ impl Leading {
             quorum_until: now + quorum_timeout,
             quorum_timeout,
             begin_at: now,
-            parked: Vec::new(),
+            delayed: Vec::new(),
             change: None,
             reported: None,
             is_resigning: false,
@@ -91,12 +91,12 @@ impl Leading {
     }
 
     fn counts_itself(&self) -> bool {
-        self.voters.get(&self.own.id).is_some_and(|own| own.key.stands_for(self.own))
+        self.voters.get(&self.own.id).is_some_and(|own| own.key.matches(self.own))
     }
 
     /// Notes how far this leader's own log is synced. Returns whether the high watermark moved.
     pub fn own_end(&mut self, durable_end: Offset) -> bool {
-        if let Some(own) = self.voters.get_mut(&self.own.id).filter(|own| own.key.stands_for(self.own)) {
+        if let Some(own) = self.voters.get_mut(&self.own.id).filter(|own| own.key.matches(self.own)) {
             own.end = Some(durable_end);
         }
         self.advance()
@@ -106,14 +106,14 @@ impl Leading {
     /// `offset` may be lower than before (KAFKA-12181). Returns whether the high watermark moved.
     pub fn fetched(&mut self, from: ReplicaKey, offset: Offset, log_end: Offset, now: Instant) -> bool {
         self.heard_from(from, now);
-        let is_voter = self.voters.get(&from.id).is_some_and(|voter| voter.key.stands_for(from));
+        let is_voter = self.voters.get(&from.id).is_some_and(|voter| voter.key.matches(from));
         let progress = if is_voter {
             self.voters.get_mut(&from.id).expect("just seen")
         } else {
             if self.observers.len() >= OBSERVERS_MAX && !self.observers.contains_key(&from) {
                 return false;
             }
-            self.observers.entry(from).or_insert_with(|| Progress { key: from, ..Progress::default() })
+            self.observers.entry(from).or_insert_with(|| ReplicaProgress { key: from, ..ReplicaProgress::default() })
         };
         if offset >= log_end {
             progress.caught_up_at = Some(now);
@@ -128,7 +128,7 @@ impl Leading {
 
     /// Notes a sign of life. With those of a majority this replica may lead on for a while.
     pub fn heard_from(&mut self, from: ReplicaKey, now: Instant) {
-        if self.voters.get(&from.id).is_some_and(|voter| voter.key.stands_for(from)) {
+        if self.voters.get(&from.id).is_some_and(|voter| voter.key.matches(from)) {
             self.fetched.insert(from.id);
         }
         let majority = self.voters.len() / 2 + 1 - usize::from(self.counts_itself());
@@ -142,9 +142,9 @@ impl Leading {
     pub fn set_voters(&mut self, voters: &VoterSet) {
         let mut before = std::mem::take(&mut self.voters);
         for voter in voters.iter() {
-            let known = before.get(&voter.key.id).is_some_and(|known| known.key.stands_for(voter.key));
+            let known = before.get(&voter.key.id).is_some_and(|known| known.key.matches(voter.key));
             let progress = if known { before.remove(&voter.key.id) } else { self.observers.remove(&voter.key) };
-            let progress = Progress { key: voter.key, ..progress.unwrap_or_default() };
+            let progress = ReplicaProgress { key: voter.key, ..progress.unwrap_or_default() };
             self.voters.insert(voter.key.id, progress);
         }
         self.observers.extend(before.into_values().map(|progress| (progress.key, progress)));
@@ -172,7 +172,8 @@ impl Leading {
     }
 
     pub fn forget_observers(&mut self, now: Instant) {
-        let is_there = |progress: &Progress| progress.fetched_at.is_some_and(|at| now - at < OBSERVER_FORGOTTEN_AFTER);
+        let is_there =
+            |progress: &ReplicaProgress| progress.fetched_at.is_some_and(|at| now - at < OBSERVER_FORGOTTEN_AFTER);
         self.observers.retain(|_, progress| is_there(progress));
     }
 
@@ -183,14 +184,15 @@ impl Leading {
 
     /// Voters that did not fetch within this time, and so may not know who leads.
     pub fn silent(&self, within: Duration, now: Instant) -> Vec<ReplicaKey> {
-        let is_silent = |voter: &&Progress| voter.fetched_at.is_none_or(|at| now - at >= within);
+        let is_silent = |voter: &&ReplicaProgress| voter.fetched_at.is_none_or(|at| now - at >= within);
         let others = self.voters.values().filter(|voter| voter.key.id != self.own.id);
         others.filter(is_silent).map(|voter| voter.key).collect()
     }
 
     /// Who should lead next, the best first.
     pub fn successors(&self) -> Vec<ReplicaKey> {
-        let mut voters: Vec<&Progress> = self.voters.values().filter(|voter| !voter.key.stands_for(self.own)).collect();
+        let mut voters: Vec<&ReplicaProgress> =
+            self.voters.values().filter(|voter| !voter.key.matches(self.own)).collect();
         voters.sort_by_key(|voter| (std::cmp::Reverse(voter.end), voter.key));
         voters.into_iter().map(|voter| voter.key).collect()
     }

@@ -1,8 +1,8 @@
 //! KRaft's decisions as a machine: an event and the time go in, what is to be stored, sent, answered and told comes out.
 //! There is no socket, no disk and no clock in here. The rules are those of Kafka's `KafkaRaftClient`; where they end the
-//! process, this one refuses and says why ([`Surprise`]).
+//! process, this one refuses and says why ([`Anomaly`]).
 //!
-//! Effects are carried out in order. [`Effect::Save`], [`Effect::Cut`] and [`Effect::Reset`] hold back all later ones
+//! Effects are carried out in order. [`Effect::Save`], [`Effect::Truncate`] and [`Effect::Reset`] hold back all later ones
 //! until they are durable. So the machine may be ahead of its disk, but nobody hears of a vote or a leader that a power
 //! loss could still undo.
 mod cluster_formation;
@@ -35,22 +35,22 @@ use client::Address;
 use env::Instant;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use self::cluster_formation::Looking;
-pub use self::cluster_formation::{Founder, Reason, Waiting};
-pub use self::describe_quorum::{Description, Replica};
-use self::duplicate_check::Standing;
-pub use self::effects::{Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, Election, Surprise, Token};
-use self::epoch_election::Tally;
-use self::leader_state::Leading;
+use self::cluster_formation::Discovery;
+pub use self::cluster_formation::{BlockerReason, FormationBlocker, InitialVoter};
+pub use self::describe_quorum::{QuorumDescription, ReplicaDescription};
+use self::duplicate_check::DuplicateCheck;
+pub use self::effects::{Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token};
+use self::epoch_election::EpochElection;
+use self::leader_state::LeaderState;
 use self::planted_bugs::Bug;
-use self::request_tracker::{Peer, Peers};
-pub use self::responses::Unanswered;
+use self::request_tracker::{Peer, RequestTracker};
+pub use self::responses::RequestFailure;
 pub use self::snapshots::SnapshotVoters;
-pub use self::standalone_start::Alone;
-use self::startup_log_check::StartCheck;
+pub use self::standalone_start::Standalone;
+use self::startup_log_check::StartupLogCheck;
 use self::voter_probes::Probes;
 use super::log_view::LogView;
-use super::message::{Leader, QuorumAnswer};
+use super::message::{Leader, QuorumResponse};
 use super::replica::ReplicaKey;
 use super::voters::{Voter, VoterChange, VoterHistory, VoterSet};
 
@@ -71,9 +71,9 @@ pub struct Config {
     /// Nodes that may know the leader.
     pub bootstrap: Vec<Address>,
     /// The nodes that found the cluster together if there is none yet.
-    pub founders: Vec<Founder>,
+    pub initial_voters: Vec<InitialVoter>,
     /// Set if the configuration names no other node.
-    pub alone: Option<Alone>,
+    pub standalone: Option<Standalone>,
     /// `controller.quorum.voters` of a Kafka cluster with kraft.version 0: counts as long as the log names no others.
     pub static_voters: VoterSet,
     /// The only cluster that this replica takes part in.
@@ -95,7 +95,7 @@ pub struct Timing {
     /// How long a leader may hold back the answer to a fetch.
     pub fetch_wait: Duration,
     /// The pause between two questions to the same founder.
-    pub look_every: Duration,
+    pub discovery_interval: Duration,
 }
 
 impl Timing {
@@ -115,35 +115,35 @@ impl Default for Timing {
             request_timeout: Duration::from_secs(2),
             retry_backoff: Duration::from_millis(20),
             fetch_wait: Duration::from_millis(500),
-            look_every: Duration::from_millis(100),
+            discovery_interval: Duration::from_millis(100),
         }
     }
 }
 
 /// What the log and the files beside it say at the start.
 #[derive(Clone, Debug, Default)]
-pub struct Start {
-    pub election: Election,
+pub struct RecoveredState {
+    pub election: ElectionState,
     pub log: LogView,
     /// In the order of their offsets. The changes that the newest snapshot names have the last offset below its end.
     pub changes: Vec<(Offset, VoterChange)>,
 }
 
 #[derive(Debug)]
-pub struct Machine {
+pub struct RaftStateMachine {
     config: Config,
     log: LogView,
     /// How often the log was cut or reset. A sync that is reported with another number is one of an older log.
-    cuts: u64,
+    truncations: u64,
     voters: VoterHistory,
     cluster_id: Option<Arc<str>>,
-    looking: Looking,
+    discovery: Discovery,
     /// Until when a controller that is alone and has an empty disk listens for former peers.
     listens_until: Option<Instant>,
-    standing: Standing,
+    duplicate_check: DuplicateCheck,
     probes: Option<Probes>,
     /// `None` once this replica has caught up with a leader, or has given up comparing logs.
-    start_check: Option<StartCheck>,
+    start_check: Option<StartupLogCheck>,
     epoch: LeaderEpoch,
     leader: Option<Leader>,
     voted: Option<ReplicaKey>,
@@ -154,9 +154,9 @@ pub struct Machine {
     /// The damaged snapshot that the log begins behind. No follower may get it.
     damaged_snapshot: Option<OffsetAndEpoch>,
     /// The newest state that was given out to be saved.
-    saved: Election,
-    peers: Peers,
-    chance: u64,
+    saved: ElectionState,
+    peers: RequestTracker,
+    rng: u64,
     effects: Vec<Effect>,
     wake_at: Instant,
     is_stopping: bool,
@@ -172,26 +172,26 @@ enum EpochState {
     },
     /// Asks the voters whether it could win an election (KIP-996).
     Prospective {
-        tally: Tally,
+        tally: EpochElection,
         until: Instant,
     },
     Candidate {
-        tally: Tally,
+        tally: EpochElection,
         until: Instant,
     },
-    Leader(Box<Leading>),
+    Leader(Box<LeaderState>),
     /// Has led this epoch, and must not lead it again: unsynced records may be lost, and their offsets would get other
     /// records in the same epoch.
     Resigned {
         until: Instant,
-        told: Vec<BrokerId>,
+        notified: Vec<BrokerId>,
         successors: Vec<ReplicaKey>,
     },
-    Follower(Following),
+    Follower(FollowerState),
 }
 
 #[derive(Debug)]
-struct Following {
+struct FollowerState {
     until: Instant,
     has_fetched: bool,
     /// When to compare the voter set with what this replica is.
@@ -211,30 +211,30 @@ struct Download {
     is_storing: bool,
 }
 
-impl Machine {
-    pub fn new(config: Config, start: Start, now: Instant) -> Self {
+impl RaftStateMachine {
+    pub fn new(config: Config, start: RecoveredState, now: Instant) -> Self {
         Self::with_bug(config, start, now, None)
     }
 
-    pub(crate) fn with_bug(mut config: Config, start: Start, now: Instant, bug: Option<Bug>) -> Self {
+    pub(crate) fn with_bug(mut config: Config, start: RecoveredState, now: Instant, bug: Option<Bug>) -> Self {
         if config.bootstrap.is_empty() {
-            let others = config.founders.iter().filter(|founder| founder.id != config.own.key.id);
-            config.bootstrap = others.map(|founder| founder.address.clone()).collect();
+            let others = config.initial_voters.iter().filter(|voter| voter.id != config.own.key.id);
+            config.bootstrap = others.map(|voter| voter.address.clone()).collect();
         }
         let mut voters = VoterHistory::new(config.static_voters.clone());
         start.changes.iter().for_each(|(offset, change)| voters.note(*offset, change));
         let committed = start.log.snapshots.last().map_or(Offset::ZERO, |newest| newest.offset);
-        let Election { epoch, leader, voted, is_suspect, cluster_id, .. } = start.election.clone();
+        let ElectionState { epoch, leader, voted, is_suspect, cluster_id, .. } = start.election.clone();
         let mut machine = Self {
-            peers: Peers::new(config.timing.retry_backoff),
-            chance: config.seed,
-            looking: Looking::new(&config),
+            peers: RequestTracker::new(config.timing.retry_backoff),
+            rng: config.seed,
+            discovery: Discovery::new(&config),
             listens_until: None,
-            standing: Standing::new(&config),
+            duplicate_check: DuplicateCheck::new(&config),
             probes: None,
             start_check: None,
             log: start.log,
-            cuts: 0,
+            truncations: 0,
             voters,
             cluster_id,
             epoch,
@@ -267,19 +267,19 @@ impl Machine {
     }
 
     pub fn tick(&mut self, now: Instant) {
-        self.turn(now);
+        self.poll(now);
     }
 
-    /// Everything below `end` is synced, in the log as it was after `cuts` cuts and resets.
-    pub fn synced(&mut self, cuts: u64, end: Offset, now: Instant) {
-        if cuts != self.cuts {
+    /// Everything below `end` is synced, in the log as it was after `truncations` cuts and resets.
+    pub fn synced(&mut self, truncations: u64, end: Offset, now: Instant) {
+        if truncations != self.truncations {
             return;
         }
         self.log.durable_end = self.log.durable_end.max(end.min(self.log.end));
         self.note_cluster();
         self.maybe_trust();
         self.own_end_moved(now);
-        self.turn(now);
+        self.poll(now);
     }
 
     /// Appends one batch of `records` records, if this replica leads in `epoch` and the log ends at `expected`. Returns
@@ -303,7 +303,7 @@ impl Machine {
         self.log.has_records = true;
         self.effects.push(Effect::Append(Append::Proposed { base, epoch }));
         self.log_grew(now);
-        self.turn(now);
+        self.poll(now);
         Ok(base)
     }
 
@@ -313,22 +313,22 @@ impl Machine {
             && epoch == self.epoch
         {
             leading.is_resigning = true;
-            self.turn(now);
+            self.poll(now);
         }
     }
 
     /// Hands over the leadership, if this replica has it, and begins nothing new.
     pub fn stop(&mut self, now: Instant) {
         self.is_stopping = true;
-        self.turn(now);
+        self.poll(now);
     }
 
     /// Whether a replica that stops may end: no other node waits to hear from it.
     pub fn may_end(&self) -> bool {
         let has_told = match &self.state {
             EpochState::Leader(_) => false,
-            EpochState::Resigned { told, .. } => {
-                self.voters.latest().iter().all(|voter| self.is_own(voter.key.id) || told.contains(&voter.key.id))
+            EpochState::Resigned { notified, .. } => {
+                self.voters.latest().iter().all(|voter| self.is_own(voter.key.id) || notified.contains(&voter.key.id))
             }
             _ => true,
         };
@@ -405,25 +405,25 @@ impl Machine {
         id == self.config.own.key.id
     }
 
-    fn surprise(&mut self, surprise: Surprise) {
-        self.effects.push(Effect::Surprised(surprise));
+    fn report_anomaly(&mut self, anomaly: Anomaly) {
+        self.effects.push(Effect::Anomaly(anomaly));
     }
 
     /// Reports what is wrong with the answer of a peer. A peer without an address is of no interest any more.
-    fn surprise_by(&mut self, peer: Peer, surprise: impl FnOnce(Address) -> Surprise) {
+    fn report_peer_anomaly(&mut self, peer: Peer, anomaly: impl FnOnce(Address) -> Anomaly) {
         if let Some(at) = self.address_of(peer) {
-            self.surprise(surprise(at));
+            self.report_anomaly(anomaly(at));
         }
     }
 
-    fn answer(&mut self, token: Token, answer: QuorumAnswer) {
-        self.effects.push(Effect::Answer { token, answer });
+    fn respond(&mut self, token: Token, response: QuorumResponse) {
+        self.effects.push(Effect::Respond { token, response });
     }
 
     /// A random number below `bound` (SplitMix64).
-    fn draw(&mut self, bound: u64) -> u64 {
-        self.chance = self.chance.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.chance;
+    fn random_below(&mut self, bound: u64) -> u64 {
+        self.rng = self.rng.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.rng;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((u128::from(mixed ^ (mixed >> 31)) * u128::from(bound)) >> 64) as u64

@@ -6,13 +6,13 @@ use std::time::Duration;
 use env::Instant;
 use record::BrokerId;
 
-use super::Machine;
+use super::RaftStateMachine;
 use super::effects::names;
 use super::voter_probes::Target;
 use crate::kraft::voters::Voter;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Notice {
+pub enum NoLeaderReason {
     /// This voter has just started, and waits for others that may have a better log.
     AwaitsVoters {
         voters: Vec<BrokerId>,
@@ -33,30 +33,30 @@ pub enum Notice {
     },
 }
 
-impl Machine {
-    pub fn notice(&self, now: Instant) -> Option<Notice> {
-        if let Some(alone) = self.config.alone.filter(|_| self.listens_until.is_some()) {
-            return Some(Notice::ListensForFormerPeers { wait: alone.listen_for });
+impl RaftStateMachine {
+    pub fn notice(&self, now: Instant) -> Option<NoLeaderReason> {
+        if let Some(standalone) = self.config.standalone.filter(|_| self.listens_until.is_some()) {
+            return Some(NoLeaderReason::ListensForFormerPeers { wait: standalone.listen_for });
         }
-        if self.is_blank() {
-            let is_looking = self.has_no_way() && !self.is_founding();
+        if self.is_log_empty() {
+            let is_looking = self.has_no_reachable_leader() && !self.is_forming();
             return self
                 .cluster_id
                 .clone()
                 .filter(|_| is_looking)
-                .map(|cluster_id| Notice::AwaitsLeader { cluster_id });
+                .map(|cluster_id| NoLeaderReason::AwaitsLeader { cluster_id });
         }
         // A shorter time without a leader is an election, or nodes that start one after the other.
         let probes = self.active_probes().filter(|probes| now >= probes.began_at + self.config.timing.fetch_timeout)?;
         let responding = || probes.targets.iter().filter(|target| target.responds == Some(true));
-        let reports = || responding().filter_map(|target| target.heard.as_ref()?.log);
+        let reports = || responding().filter_map(|target| target.identity.as_ref()?.log);
         if reports().any(|report| report.has_leader) {
             return None;
         }
         let can_vote = |voter: &Voter, target: &Target| {
-            let heard = target.heard.iter();
-            heard.clone().filter_map(|heard| heard.own).all(|own| voter.key.stands_for(own))
-                && heard.filter_map(|heard| heard.log).all(|report| report.is_electable)
+            let identity = target.identity.iter();
+            identity.clone().filter_map(|identity| identity.own).all(|own| voter.key.matches(own))
+                && identity.filter_map(|identity| identity.log).all(|report| report.is_electable)
         };
         let (mut silent, mut without_log) = (Vec::new(), Vec::new());
         for voter in self.voters.latest().iter() {
@@ -72,34 +72,34 @@ impl Machine {
         }
         let voters: Vec<BrokerId> = self.voters.latest().iter().map(|voter| voter.key.id).collect();
         if !voters.is_empty() && (silent.len() + without_log.len()) * 2 >= voters.len() {
-            return Some(Notice::NoMajority { voters, silent, without_log });
+            return Some(NoLeaderReason::NoMajority { voters, silent, without_log });
         }
         let voters = self.awaited_voters();
-        (!voters.is_empty()).then(|| Notice::AwaitsVoters { voters, wait: self.config.timing.start_wait() })
+        (!voters.is_empty()).then(|| NoLeaderReason::AwaitsVoters { voters, wait: self.config.timing.start_wait() })
     }
 }
 
-impl fmt::Display for Notice {
+impl fmt::Display for NoLeaderReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Notice::AwaitsVoters { voters, wait } => write!(
+            NoLeaderReason::AwaitsVoters { voters, wait } => write!(
                 f,
                 "this controller has just started, and waits up to {wait:?} for absent voters that may have newer \
                  metadata: {}",
                 names(voters)
             ),
-            Notice::AwaitsLeader { cluster_id } => write!(
+            NoLeaderReason::AwaitsLeader { cluster_id } => write!(
                 f,
                 "this node has no metadata yet, and waits for an active controller of cluster {cluster_id}. A new \
                  cluster needs all nodes of controller.quorum.voters, and an existing one a majority of its voters; if \
                  their disks are lost for good, see `ottla quorum recover --help`"
             ),
-            Notice::ListensForFormerPeers { wait } => write!(
+            NoLeaderReason::ListensForFormerPeers { wait } => write!(
                 f,
                 "this controller has an empty disk, and listens for {wait:?} for nodes of an existing cluster before \
                  it founds a new one"
             ),
-            Notice::NoMajority { voters, silent, without_log } => {
+            NoLeaderReason::NoMajority { voters, silent, without_log } => {
                 write!(f, "no controller can be elected without a majority of the voters {}", names(voters))?;
                 if !silent.is_empty() {
                     write!(f, "; not responding: {}", names(silent))?;

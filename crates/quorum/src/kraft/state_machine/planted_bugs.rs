@@ -3,7 +3,7 @@
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Bug {
     /// A replica does not ask whether another process acts as its node.
-    ActBesideAnother,
+    SkipDuplicateCheck,
     /// The high watermark moves before a record of the leader's own epoch is committed (Raft, 5.4.2).
     CommitOldEpochs,
     /// A follower asks for more before it has synced what it has.
@@ -25,5 +25,5 @@ pub enum Bug {
     /// A change of voters begins before the last one is committed.
     TwoChangesAtOnce,
     /// The founders begin without waiting for all of them.
-    FoundByMajority,
+    FormByMajority,
 }

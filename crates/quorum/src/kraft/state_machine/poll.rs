@@ -9,40 +9,40 @@ use record::LeaderEpoch;
 
 use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
-use super::{Effect, EpochState, Machine, Surprise};
-use crate::kraft::message::{Fetch, FetchSnapshot, Leader, QuorumAnswer, QuorumRequest, RequestBody};
+use super::{Anomaly, Effect, EpochState, RaftStateMachine};
+use crate::kraft::message::{Fetch, FetchSnapshot, Leader, QuorumRequest, QuorumResponse, RequestBody};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 
 /// A turn changes the state at most this often. More changes in a row would be a bug.
-const MOVES_MAX: usize = 16;
+const TRANSITIONS_MAX: usize = 16;
 
-enum Next {
+enum PollResult {
     /// The state has changed.
-    Moved,
+    Transitioned,
     At(Instant),
 }
 
-impl Machine {
-    pub(super) fn turn(&mut self, now: Instant) {
+impl RaftStateMachine {
+    pub(super) fn poll(&mut self, now: Instant) {
         self.peers.expire(now);
         let found_at = self.listen_for_former_peers(now);
-        if self.stands_aside(now) {
+        if self.is_blocked_by_duplicate_check(now) {
             // The nodes may find one another meanwhile.
-            self.wake_at = found_at.min(self.look_around(now)).min(self.peers.next_at(now));
+            self.wake_at = found_at.min(self.discover_and_probe(now)).min(self.peers.next_at(now));
             return;
         }
         let due_at = found_at.min(self.advance_start_check(now));
-        for _ in 0..MOVES_MAX {
+        for _ in 0..TRANSITIONS_MAX {
             let next = match &self.state {
-                EpochState::Unattached { until } => self.turn_unattached(*until, now),
-                EpochState::Prospective { until, .. } => self.turn_prospective(*until, now),
-                EpochState::Candidate { until, .. } => self.turn_candidate(*until, now),
-                EpochState::Leader(_) => self.turn_leader(now),
-                EpochState::Resigned { until, .. } => self.turn_resigned(*until, now),
-                EpochState::Follower(_) => self.turn_follower(now),
+                EpochState::Unattached { until } => self.poll_unattached(*until, now),
+                EpochState::Prospective { until, .. } => self.poll_prospective(*until, now),
+                EpochState::Candidate { until, .. } => self.poll_candidate(*until, now),
+                EpochState::Leader(_) => self.poll_leader(now),
+                EpochState::Resigned { until, .. } => self.poll_resigned(*until, now),
+                EpochState::Follower(_) => self.poll_follower(now),
             };
-            if let Next::At(at) = next {
-                self.wake_at = at.min(due_at).min(self.look_around(now)).min(self.peers.next_at(now));
+            if let PollResult::At(at) = next {
+                self.wake_at = at.min(due_at).min(self.discover_and_probe(now)).min(self.peers.next_at(now));
                 return;
             }
         }
@@ -50,38 +50,38 @@ impl Machine {
     }
 
     /// Asks who is at the known addresses, if this replica has no leader. Returns when to ask again.
-    fn look_around(&mut self, now: Instant) -> Instant {
-        let look_at = if self.has_no_way() { self.look(now) } else { Instant::NEVER };
-        look_at.min(self.probe(now))
+    fn discover_and_probe(&mut self, now: Instant) -> Instant {
+        let discover_at = if self.has_no_reachable_leader() { self.discover(now) } else { Instant::NEVER };
+        discover_at.min(self.probe(now))
     }
 
-    fn turn_unattached(&mut self, until: Instant, now: Instant) -> Next {
+    fn poll_unattached(&mut self, until: Instant, now: Instant) -> PollResult {
         if self.may_campaign() && until <= now {
-            if self.may_found() {
+            if self.may_form() {
                 self.become_prospective(now);
-                return Next::Moved;
+                return PollResult::Transitioned;
             }
             self.forget_cluster();
         }
         let until = if self.may_campaign() { until } else { Instant::NEVER };
-        let has_cluster = self.cluster_id.is_some() && !self.is_founding();
+        let has_cluster = self.cluster_id.is_some() && !self.is_forming();
         let fetch_at = if has_cluster { self.fetch_from_any(now) } else { Instant::NEVER };
-        Next::At(fetch_at.min(until))
+        PollResult::At(fetch_at.min(until))
     }
 
-    fn turn_prospective(&mut self, until: Instant, now: Instant) -> Next {
+    fn poll_prospective(&mut self, until: Instant, now: Instant) -> PollResult {
         if until <= now {
             self.give_up_candidacy(now);
-            return Next::Moved;
+            return PollResult::Transitioned;
         }
-        self.ask_for_votes(true, now);
-        Next::At(until)
+        self.request_votes(true, now);
+        PollResult::At(until)
     }
 
     /// Ends a candidacy that cannot win now. Epoch and vote stay as they are.
     pub(super) fn give_up_candidacy(&mut self, now: Instant) {
         let epoch = self.epoch;
-        if self.is_founding() {
+        if self.is_forming() {
             // Another founder may have a new disk by now, so all ask again who is there.
             self.become_unattached(epoch, None, now);
             self.forget_cluster();
@@ -96,26 +96,26 @@ impl Machine {
     }
 
     /// A candidate that has lost waits out its time: an early second try takes others' votes away (KAFKA-18345).
-    fn turn_candidate(&mut self, until: Instant, now: Instant) -> Next {
+    fn poll_candidate(&mut self, until: Instant, now: Instant) -> PollResult {
         if until <= now {
-            match self.may_campaign() && !self.is_founding() {
+            match self.may_campaign() && !self.is_forming() {
                 true => self.become_prospective(now),
                 false => self.give_up_candidacy(now),
             }
-            return Next::Moved;
+            return PollResult::Transitioned;
         }
-        self.ask_for_votes(false, now);
-        Next::At(until)
+        self.request_votes(false, now);
+        PollResult::At(until)
     }
 
-    fn ask_for_votes(&mut self, is_pre_vote: bool, now: Instant) {
+    fn request_votes(&mut self, is_pre_vote: bool, now: Instant) {
         let (EpochState::Prospective { tally, .. } | EpochState::Candidate { tally, .. }) = &self.state else { return };
         if tally.is_lost() {
             return;
         }
         let last = self.log.last();
         for voter in tally.unanswered().collect::<Vec<_>>() {
-            self.ask_voter(voter, RequestKind::Vote, now, || RequestBody::Vote {
+            self.send_to_voter(voter, RequestKind::Vote, now, || RequestBody::Vote {
                 voter: Some(voter),
                 last,
                 is_pre_vote,
@@ -123,13 +123,13 @@ impl Machine {
         }
     }
 
-    fn turn_leader(&mut self, now: Instant) -> Next {
+    fn poll_leader(&mut self, now: Instant) -> PollResult {
         let EpochState::Leader(leading) = &mut self.state else { unreachable!("only in its state") };
         let has_majority = leading.is_alone() || leading.quorum_until > now;
         if leading.is_resigning || !has_majority || self.is_stopping {
             let successors = leading.successors();
             self.resign_now(successors, now);
-            return Next::Moved;
+            return PollResult::Transitioned;
         }
         let mut at = if leading.is_alone() { Instant::NEVER } else { leading.quorum_until };
         let interval = self.config.timing.fetch_timeout / 2;
@@ -144,45 +144,45 @@ impl Machine {
         }
         let endpoints = self.config.own.endpoints.clone();
         for voter in silent {
-            self.ask_voter(voter, RequestKind::BeginEpoch, now, || RequestBody::BeginEpoch {
+            self.send_to_voter(voter, RequestKind::BeginEpoch, now, || RequestBody::BeginEpoch {
                 voter: Some(voter),
                 endpoints: endpoints.clone(),
             });
         }
         self.expire_change(now);
-        self.answer_late_fetches(now);
+        self.expire_delayed_fetches(now);
         let EpochState::Leader(leading) = &self.state else { unreachable!("nothing here ends it") };
         let change_until = leading.change.as_ref().map_or(Instant::NEVER, |change| change.until);
-        let parked_until = leading.parked.iter().map(|parked| parked.until).min().unwrap_or(Instant::NEVER);
-        Next::At(at.min(change_until).min(parked_until))
+        let parked_until = leading.delayed.iter().map(|delayed| delayed.until).min().unwrap_or(Instant::NEVER);
+        PollResult::At(at.min(change_until).min(parked_until))
     }
 
     /// Tells the other voters until all have answered. After the timeout the next epoch begins, since nobody may lead
     /// this one again.
-    fn turn_resigned(&mut self, until: Instant, now: Instant) -> Next {
+    fn poll_resigned(&mut self, until: Instant, now: Instant) -> PollResult {
         if until <= now && !self.is_stopping {
-            let Some(next) = self.epoch.0.checked_add(1) else { return Next::At(Instant::NEVER) };
+            let Some(next) = self.epoch.0.checked_add(1) else { return PollResult::At(Instant::NEVER) };
             self.become_unattached(LeaderEpoch(next), None, now);
-            return Next::Moved;
+            return PollResult::Transitioned;
         }
-        let EpochState::Resigned { told, successors, .. } = &self.state else { unreachable!("only in its state") };
-        let (told, successors) = (told.clone(), successors.clone());
+        let EpochState::Resigned { notified, successors, .. } = &self.state else { unreachable!("only in its state") };
+        let (notified, successors) = (notified.clone(), successors.clone());
         let endpoints = self.config.own.endpoints.clone();
-        let untold = self.voters.latest().iter().map(|voter| voter.key);
-        for voter in untold.filter(|voter| !told.contains(&voter.id)).collect::<Vec<_>>() {
-            self.ask_voter(voter, RequestKind::EndEpoch, now, || RequestBody::EndEpoch {
+        let unnotified = self.voters.latest().iter().map(|voter| voter.key);
+        for voter in unnotified.filter(|voter| !notified.contains(&voter.id)).collect::<Vec<_>>() {
+            self.send_to_voter(voter, RequestKind::EndEpoch, now, || RequestBody::EndEpoch {
                 successors: successors.clone(),
                 endpoints: endpoints.clone(),
             });
         }
-        Next::At(if self.is_stopping { Instant::NEVER } else { until })
+        PollResult::At(if self.is_stopping { Instant::NEVER } else { until })
     }
 
-    fn turn_follower(&mut self, now: Instant) -> Next {
-        let EpochState::Follower(following) = &self.state else { unreachable!("only in its state") };
-        let (until, update_at) = (following.until, following.update_at);
+    fn poll_follower(&mut self, now: Instant) -> PollResult {
+        let EpochState::Follower(follower) = &self.state else { unreachable!("only in its state") };
+        let (until, update_at) = (follower.until, follower.update_at);
         if self.is_stopping {
-            return Next::At(Instant::NEVER);
+            return PollResult::At(Instant::NEVER);
         }
         if until <= now {
             if self.may_campaign() {
@@ -193,50 +193,50 @@ impl Machine {
                 let leader = Leader { id, endpoints: Endpoints::default() };
                 self.become_unattached(self.epoch, Some(leader), now);
             }
-            return Next::Moved;
+            return PollResult::Transitioned;
         }
         let mut at = until;
         if update_at <= now {
             let change = self.wanted_change();
             let leader = self.leader.as_ref().expect("a follower has a leader").id;
             let is_sent = match change {
-                Some((asked, ask)) => self.ask_peer(Peer::Replica(leader), asked, now, || ask),
+                Some((kind, body)) => self.send_to_peer(Peer::Replica(leader), kind, now, || body),
                 None => {
                     self.compare_voters();
                     true
                 }
             };
-            if is_sent && let EpochState::Follower(following) = &mut self.state {
-                following.update_at = now + self.config.timing.fetch_timeout;
+            if is_sent && let EpochState::Follower(follower) = &mut self.state {
+                follower.update_at = now + self.config.timing.fetch_timeout;
             }
         }
-        if let EpochState::Follower(following) = &self.state {
-            at = at.min(if following.update_at > now { following.update_at } else { Instant::NEVER });
+        if let EpochState::Follower(follower) = &self.state {
+            at = at.min(if follower.update_at > now { follower.update_at } else { Instant::NEVER });
         }
-        Next::At(at.min(self.fetch_as_follower(now)))
+        PollResult::At(at.min(self.fetch_as_follower(now)))
     }
 
     /// Fetches from the leader or, if that fails, from any node that may know another leader. Returns when to try
     /// again.
     fn fetch_as_follower(&mut self, now: Instant) -> Instant {
         let leader = Peer::Replica(self.leader.as_ref().expect("a follower has a leader").id);
-        let EpochState::Follower(following) = &self.state else { unreachable!("only in its state") };
-        let download = following.download;
+        let EpochState::Follower(follower) = &self.state else { unreachable!("only in its state") };
+        let download = follower.download;
         if !(self.may_fetch() || self.may_read_ahead()) || download.is_some_and(|download| download.is_storing) {
             return Instant::NEVER;
         }
         if self.peers.is_busy() {
             return Instant::NEVER; // The answer wakes the machine, or the request's deadline.
         }
-        if self.peers.may_ask(leader, now) {
+        if self.peers.may_send(leader, now) {
             match download {
                 Some(download) => {
                     let fetch = FetchSnapshot { id: download.id, position: download.position };
-                    self.ask_peer(leader, RequestKind::FetchSnapshot, now, || RequestBody::FetchSnapshot(fetch));
+                    self.send_to_peer(leader, RequestKind::FetchSnapshot, now, || RequestBody::FetchSnapshot(fetch));
                 }
                 None => {
                     let fetch = RequestBody::Fetch(self.next_fetch());
-                    self.ask_peer(leader, RequestKind::Fetch, now, || fetch);
+                    self.send_to_peer(leader, RequestKind::Fetch, now, || fetch);
                 }
             }
             return Instant::NEVER;
@@ -271,51 +271,57 @@ impl Machine {
         let is_other = |address: &Address| own.endpoints.of(&self.config.listener) != Some(address);
         let bootstrap = self.config.bootstrap.iter().enumerate().filter(|(_, address)| is_other(address));
         places.extend(bootstrap.map(|(index, _)| Peer::Bootstrap(index)));
-        places.retain(|peer| self.peers.may_ask(*peer, now));
+        places.retain(|peer| self.peers.may_send(*peer, now));
         if places.is_empty() {
             return Instant::NEVER; // `next_at` knows when a pause ends.
         }
-        let peer = places[self.draw(places.len() as u64) as usize];
+        let peer = places[self.random_below(places.len() as u64) as usize];
         let fetch = RequestBody::Fetch(self.next_fetch());
-        if self.ask_peer(peer, RequestKind::Fetch, now, || fetch) {
+        if self.send_to_peer(peer, RequestKind::Fetch, now, || fetch) {
             return Instant::NEVER;
         }
         now + self.config.timing.retry_backoff
     }
 
-    fn ask_voter(&mut self, voter: ReplicaKey, asked: RequestKind, now: Instant, ask: impl FnOnce() -> RequestBody) {
+    fn send_to_voter(
+        &mut self,
+        voter: ReplicaKey,
+        kind: RequestKind,
+        now: Instant,
+        body: impl FnOnce() -> RequestBody,
+    ) {
         if !self.is_own(voter.id) {
-            self.ask_peer(Peer::Replica(voter.id), asked, now, ask);
+            self.send_to_peer(Peer::Replica(voter.id), kind, now, body);
         }
     }
 
     /// Sends a request, unless one is under way or has just failed. Returns whether it did.
-    pub(super) fn ask_peer(
+    pub(super) fn send_to_peer(
         &mut self,
         peer: Peer,
-        asked: RequestKind,
+        kind: RequestKind,
         now: Instant,
-        ask: impl FnOnce() -> RequestBody,
+        body: impl FnOnce() -> RequestBody,
     ) -> bool {
-        if !self.peers.may_ask(peer, now) {
+        if !self.peers.may_send(peer, now) {
             return false;
         }
         let Some(address) = self.address_of(peer) else {
             if let Peer::Replica(id) = peer {
-                self.surprise(Surprise::UnreachableVoter { id });
-                self.peers.rest(peer, now + Duration::from_secs(1));
+                self.report_anomaly(Anomaly::UnreachableVoter { id });
+                self.peers.delay(peer, now + Duration::from_secs(1));
             }
             return false;
         };
-        self.send(peer, address, asked, now, ask());
+        self.send(peer, address, kind, now, body());
         true
     }
 
     pub(super) fn address_of(&self, peer: Peer) -> Option<Address> {
         match peer {
             Peer::Bootstrap(index) => self.config.bootstrap.get(index).cloned(),
-            Peer::Namesake => self.standing.asked().cloned(),
-            Peer::Place(index) => self.looking.address(index).cloned(),
+            Peer::Duplicate => self.duplicate_check.pending().cloned(),
+            Peer::Discovery(index) => self.discovery.address(index).cloned(),
             Peer::Probe(index) => self.probe_address(index).cloned(),
             Peer::Replica(id) => {
                 let leader = self.leader.as_ref().filter(|leader| leader.id == id);
@@ -327,28 +333,29 @@ impl Machine {
         }
     }
 
-    pub(super) fn send(&mut self, peer: Peer, address: Address, asked: RequestKind, now: Instant, ask: RequestBody) {
-        let wait = if asked == RequestKind::Fetch { self.config.timing.fetch_wait } else { Duration::ZERO };
+    pub(super) fn send(&mut self, peer: Peer, address: Address, kind: RequestKind, now: Instant, body: RequestBody) {
+        let wait = if kind == RequestKind::Fetch { self.config.timing.fetch_wait } else { Duration::ZERO };
         let until = now + self.config.timing.request_timeout.max(wait * 2);
-        let correlation = self.peers.ask(peer, asked, until);
+        let correlation = self.peers.register(peer, kind, until);
         let request =
-            QuorumRequest { from: self.sender_of(asked), cluster_id: self.cluster_id.clone(), epoch: self.epoch, ask };
+            QuorumRequest { from: self.sender_of(kind), cluster_id: self.cluster_id.clone(), epoch: self.epoch, body };
         self.effects.push(Effect::Send { address, correlation, request });
     }
 
-    fn answer_late_fetches(&mut self, now: Instant) {
+    fn expire_delayed_fetches(&mut self, now: Instant) {
         let EpochState::Leader(leading) = &mut self.state else { return };
-        let (late, waiting) = std::mem::take(&mut leading.parked).into_iter().partition(|parked| parked.until <= now);
-        leading.parked = waiting;
-        let late: Vec<super::leader_state::Parked> = late;
-        for parked in late {
-            let answer = self.nothing_new(parked.from, parked.fetch.offset);
-            self.answer(parked.token, answer);
+        let (late, waiting) =
+            std::mem::take(&mut leading.delayed).into_iter().partition(|delayed| delayed.until <= now);
+        leading.delayed = waiting;
+        let late: Vec<super::leader_state::DelayedFetch> = late;
+        for delayed in late {
+            let response = self.empty_fetch_response(delayed.from, delayed.fetch.offset);
+            self.respond(delayed.token, response);
         }
     }
 
     /// Answers with an error of the whole request.
-    pub(super) fn refuse(&mut self, token: super::Token, error: ErrorCode) {
-        self.answer(token, QuorumAnswer::Refused(error));
+    pub(super) fn respond_with_error(&mut self, token: super::Token, error: ErrorCode) {
+        self.respond(token, QuorumResponse::Error(error));
     }
 }

@@ -13,9 +13,9 @@ pub enum Peer {
     /// An address of `Config::bootstrap`, by its index. Which node answers there is not known before.
     Bootstrap(usize),
     /// Another process that may act as this node.
-    Namesake,
+    Duplicate,
     /// An address where a founder should be, by its index.
-    Place(usize),
+    Discovery(usize),
     /// An address that is probed while there is no leader, by its index.
     Probe(usize),
 }
@@ -36,47 +36,49 @@ pub enum RequestKind {
 }
 
 #[derive(Debug)]
-pub struct Peers {
-    states: BTreeMap<Peer, State>,
+pub struct RequestTracker {
+    states: BTreeMap<Peer, PeerState>,
     next_correlation: u64,
     /// The pause after the first failure. Each further failure in a row doubles it.
-    back_off: Duration,
+    backoff: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct State {
-    waiting: Option<Waiting>,
+struct PeerState {
+    in_flight: Option<InFlight>,
     failures: u32,
-    quiet_until: Instant,
+    backoff_until: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct InFlight {
     correlation: u64,
-    asked: RequestKind,
+    kind: RequestKind,
     until: Instant,
 }
 
 /// A pause is doubled at most this often: from 20 ms to 640.
 const DOUBLINGS_MAX: u32 = 5;
 
-impl Peers {
-    pub fn new(back_off: Duration) -> Self {
-        Self { states: BTreeMap::new(), next_correlation: 0, back_off }
+impl RequestTracker {
+    pub fn new(backoff: Duration) -> Self {
+        Self { states: BTreeMap::new(), next_correlation: 0, backoff }
     }
 
-    pub fn may_ask(&self, peer: Peer, now: Instant) -> bool {
-        self.states.get(&peer).is_none_or(|state| state.waiting.is_none() && state.quiet_until <= now)
+    pub fn may_send(&self, peer: Peer, now: Instant) -> bool {
+        self.states.get(&peer).is_none_or(|state| state.in_flight.is_none() && state.backoff_until <= now)
     }
 
     /// Whether any request is under way, except for those that look for founders.
     pub fn is_busy(&self) -> bool {
-        self.states.values().any(|state| state.waiting.is_some_and(|waiting| waiting.asked != RequestKind::Identify))
+        self.states
+            .values()
+            .any(|state| state.in_flight.is_some_and(|in_flight| in_flight.kind != RequestKind::Identify))
     }
 
     /// Whether this peer may still answer a request.
-    pub fn is_asked(&self, peer: Peer) -> bool {
-        self.states.get(&peer).is_some_and(|state| state.waiting.is_some())
+    pub fn has_request_in_flight(&self, peer: Peer) -> bool {
+        self.states.get(&peer).is_some_and(|state| state.in_flight.is_some())
     }
 
     /// Whether the last request to this peer failed, or was not answered.
@@ -85,19 +87,19 @@ impl Peers {
     }
 
     /// Notes a request. Returns the number that its answer will have.
-    pub fn ask(&mut self, peer: Peer, asked: RequestKind, until: Instant) -> u64 {
+    pub fn register(&mut self, peer: Peer, kind: RequestKind, until: Instant) -> u64 {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
-        let before = self.states.entry(peer).or_default().waiting.replace(Waiting { correlation, asked, until });
+        let before = self.states.entry(peer).or_default().in_flight.replace(InFlight { correlation, kind, until });
         assert!(before.is_none(), "a peer is asked one thing after the other");
         correlation
     }
 
     /// The peer and the request that an answer belongs to, if it is still waited for.
     pub fn take(&mut self, correlation: u64) -> Option<(Peer, RequestKind)> {
-        let is_it = |state: &State| state.waiting.is_some_and(|waiting| waiting.correlation == correlation);
+        let is_it = |state: &PeerState| state.in_flight.is_some_and(|in_flight| in_flight.correlation == correlation);
         let (peer, state) = self.states.iter_mut().find(|(_, state)| is_it(state))?;
-        state.waiting.take().map(|waiting| (*peer, waiting.asked))
+        state.in_flight.take().map(|in_flight| (*peer, in_flight.kind))
     }
 
     pub fn succeeded(&mut self, peer: Peer) {
@@ -107,24 +109,24 @@ impl Peers {
     }
 
     pub fn failed(&mut self, peer: Peer, now: Instant) {
-        let back_off = self.back_off;
+        let backoff = self.backoff;
         let state = self.states.entry(peer).or_default();
-        state.quiet_until = now + back_off * (1 << state.failures.min(DOUBLINGS_MAX));
+        state.backoff_until = now + backoff * (1 << state.failures.min(DOUBLINGS_MAX));
         state.failures = state.failures.saturating_add(1);
     }
 
     /// Asks this peer nothing until then: its last answer was of no use.
-    pub fn rest(&mut self, peer: Peer, until: Instant) {
+    pub fn delay(&mut self, peer: Peer, until: Instant) {
         let state = self.states.entry(peer).or_default();
-        state.quiet_until = state.quiet_until.max(until);
+        state.backoff_until = state.backoff_until.max(until);
     }
 
     /// Requests that were not answered in time have failed. Returns whether there were any.
     pub fn expire(&mut self, now: Instant) -> bool {
-        let late = |state: &State| state.waiting.is_some_and(|waiting| waiting.until <= now);
+        let late = |state: &PeerState| state.in_flight.is_some_and(|in_flight| in_flight.until <= now);
         let expired: Vec<Peer> = self.states.iter().filter(|(_, state)| late(state)).map(|(peer, _)| *peer).collect();
         for peer in &expired {
-            self.states.get_mut(peer).expect("just seen").waiting = None;
+            self.states.get_mut(peer).expect("just seen").in_flight = None;
             self.failed(*peer, now);
         }
         !expired.is_empty()
@@ -133,7 +135,7 @@ impl Peers {
     /// Forgets all requests, so that their answers will be ignored. Only those stay that ask who is at an address:
     /// they do not depend on the epoch.
     pub fn forget_requests(&mut self) {
-        self.states.retain(|peer, _| matches!(peer, Peer::Namesake | Peer::Probe(_)));
+        self.states.retain(|peer, _| matches!(peer, Peer::Duplicate | Peer::Probe(_)));
     }
 
     pub fn forget_probes(&mut self) {
@@ -142,9 +144,9 @@ impl Peers {
 
     /// When the next request expires or the next pause ends.
     pub fn next_at(&self, now: Instant) -> Instant {
-        let at = |state: &State| match state.waiting {
-            Some(waiting) => waiting.until,
-            None if state.quiet_until > now => state.quiet_until,
+        let at = |state: &PeerState| match state.in_flight {
+            Some(in_flight) => in_flight.until,
+            None if state.backoff_until > now => state.backoff_until,
             None => Instant::NEVER,
         };
         self.states.values().map(at).min().unwrap_or(Instant::NEVER)

@@ -9,65 +9,65 @@ use protocol::ErrorCode;
 use record::{LeaderEpoch, OffsetAndEpoch};
 
 use super::planted_bugs::Bug;
-use super::{EpochState, Machine, Surprise, Token};
-use crate::kraft::message::{AnswerBody, Leader, QuorumAnswer, QuorumRequest, RequestBody};
+use super::{Anomaly, EpochState, RaftStateMachine, Token};
+use crate::kraft::message::{Leader, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 
-impl Machine {
+impl RaftStateMachine {
     /// Takes a request. The answer comes as an effect, at once or later.
     pub fn request(&mut self, token: Token, request: QuorumRequest, now: Instant) {
         if self.meet_former_peer(&request) {
-            return self.refuse(token, ErrorCode::InconsistentClusterId);
+            return self.respond_with_error(token, ErrorCode::InconsistentClusterId);
         }
-        let QuorumRequest { from, cluster_id, epoch, ask } = request;
-        if matches!(ask, RequestBody::Identify) {
+        let QuorumRequest { from, cluster_id, epoch, body } = request;
+        if matches!(body, RequestBody::Identify) {
             let identity = self.identity();
-            self.answer(token, QuorumAnswer::Identity(identity));
+            self.respond(token, QuorumResponse::Identity(identity));
             return;
         }
         let is_of_replicas = !matches!(
-            ask,
+            body,
             RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. }
         );
         // Founders have no cluster id until they have found one another. That makes them no other cluster.
         let may_become_ours = cluster_id.is_some()
             && self.config.cluster_id.as_ref().is_none_or(|given| Some(given) == cluster_id.as_ref());
         if is_of_replicas && self.cluster_id.is_none() && may_become_ours {
-            return self.refuse(token, ErrorCode::BrokerNotAvailable);
+            return self.respond_with_error(token, ErrorCode::BrokerNotAvailable);
         }
         if !self.is_of_cluster(cluster_id.as_ref(), is_of_replicas) {
             let error = ErrorCode::InconsistentClusterId;
-            if !matches!(ask, RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. }) {
-                return self.refuse(token, error);
+            if !matches!(body, RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. }) {
+                return self.respond_with_error(token, error);
             }
             let (given, own) = (cluster_id.unwrap_or_default(), self.cluster_id.clone().unwrap_or_default());
             let message = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
-            return self.answer(token, QuorumAnswer::VoterChanged { error, message: Some(message) });
+            return self.respond(token, QuorumResponse::VoterChanged { error, message: Some(message) });
         }
-        let sender = match &ask {
+        let sender = match &body {
             RequestBody::UpdateVoter { voter } => Some(voter.key),
             _ => is_of_replicas.then_some(from),
         };
         if let Some(by) = sender.filter(|sender| self.is_own(sender.id)) {
             // A Kafka node with our id would end its process at an answer that names its own id as leader.
             if by != self.config.own.key {
-                self.surprise(Surprise::IdTaken { by });
+                self.report_anomaly(Anomaly::IdTaken { by });
             }
-            self.refuse(token, ErrorCode::InvalidRequest);
+            self.respond_with_error(token, ErrorCode::InvalidRequest);
             return;
         }
-        match ask {
+        match body {
             RequestBody::Vote { voter, last, is_pre_vote } => {
-                let answer = self.vote(from, epoch, voter, last, is_pre_vote, now);
-                self.answer(token, answer);
+                let response = self.vote(from, epoch, voter, last, is_pre_vote, now);
+                self.respond(token, response);
             }
             RequestBody::BeginEpoch { voter, endpoints } => {
-                let answer = self.begin_epoch(from, epoch, voter, endpoints, now);
-                self.answer(token, answer);
+                let response = self.begin_epoch(from, epoch, voter, endpoints, now);
+                self.respond(token, response);
             }
             RequestBody::EndEpoch { successors, endpoints } => {
-                let answer = self.end_epoch(from, epoch, &successors, endpoints, now);
-                self.answer(token, answer);
+                let response = self.end_epoch(from, epoch, &successors, endpoints, now);
+                self.respond(token, response);
             }
             RequestBody::Fetch(fetch) => self.fetch(token, from, epoch, fetch, now),
             RequestBody::FetchSnapshot(fetch) => self.fetch_snapshot(token, from, epoch, fetch, now),
@@ -75,12 +75,12 @@ impl Machine {
             RequestBody::RemoveVoter { voter } => self.remove_voter(token, voter, now),
             RequestBody::UpdateVoter { voter } => self.update_voter(token, epoch, voter, now),
             RequestBody::ApiVersions => {
-                self.answer(token, QuorumAnswer::KRaftVersions(Some(self.config.own.kraft_versions.clone())))
+                self.respond(token, QuorumResponse::KRaftVersions(Some(self.config.own.kraft_versions.clone())))
             }
-            RequestBody::Unreadable => self.refuse(token, ErrorCode::InvalidRequest),
+            RequestBody::Unreadable => self.respond_with_error(token, ErrorCode::InvalidRequest),
             RequestBody::Identify => unreachable!("answered above"),
         }
-        self.turn(now);
+        self.poll(now);
     }
 
     /// Whether the request is meant for this cluster. Replicas must name it; tools may not know its id.
@@ -93,9 +93,9 @@ impl Machine {
 
     /// The answer with the present epoch and its leader. A node is never told that it leads itself: if it does not know
     /// that, its disk was replaced, and a Kafka node would end its process.
-    pub(super) fn tell(&self, to: ReplicaKey, error: ErrorCode, reply: AnswerBody) -> QuorumAnswer {
+    pub(super) fn response_for(&self, to: ReplicaKey, error: ErrorCode, body: ResponseBody) -> QuorumResponse {
         let leader = self.leader.clone().filter(|leader| leader.id != to.id);
-        QuorumAnswer::Told { error, epoch: self.epoch, leader, reply }
+        QuorumResponse::Partition { error, epoch: self.epoch, leader, body }
     }
 
     /// `validateVoterOnlyRequest`
@@ -109,7 +109,7 @@ impl Machine {
 
     /// Whether the request is meant for this replica. A request that names no voter is meant for any.
     fn is_meant(&self, voter: Option<ReplicaKey>) -> bool {
-        voter.is_none_or(|voter| voter.stands_for(self.config.own.key)) || self.has(Bug::VoteAsAnother)
+        voter.is_none_or(|voter| voter.matches(self.config.own.key)) || self.has(Bug::VoteAsAnother)
     }
 
     fn vote(
@@ -120,27 +120,27 @@ impl Machine {
         last: OffsetAndEpoch,
         is_pre_vote: bool,
         now: Instant,
-    ) -> QuorumAnswer {
-        let refused = AnswerBody::Vote { is_granted: false };
+    ) -> QuorumResponse {
+        let refused = ResponseBody::Vote { is_granted: false };
         // A candidate has raised its epoch, so its log has no record of that epoch. Before a pre-vote nothing is
         // raised.
         let is_beyond = if is_pre_vote { last.epoch > epoch } else { last.epoch >= epoch };
         if last.offset.is_none() || last.epoch.is_none() || is_beyond {
-            return self.tell(from, ErrorCode::InvalidRequest, refused);
+            return self.response_for(from, ErrorCode::InvalidRequest, refused);
         }
         let error = self.check_epoch(from, epoch);
         if error != ErrorCode::None {
-            return self.tell(from, error, refused);
+            return self.response_for(from, error, refused);
         }
         if epoch > self.epoch {
             self.become_unattached(epoch, None, now);
         }
         if !self.is_meant(voter) {
-            return self.tell(from, ErrorCode::InvalidVoterKey, refused);
+            return self.response_for(from, ErrorCode::InvalidVoterKey, refused);
         }
         let is_fresh = last >= self.log.last() || self.has(Bug::VoteForAnyLog);
         self.note_candidate(now);
-        let is_granted = self.grants(from, is_fresh, is_pre_vote) && !self.holds_back(last);
+        let is_granted = self.grants(from, is_fresh, is_pre_vote) && !self.withholds_vote(last);
         if is_granted && !is_pre_vote && self.voted.is_none() {
             self.voted = Some(from);
             // The candidate has at least as good a log as this replica: it gets time to win.
@@ -150,21 +150,21 @@ impl Machine {
             }
             self.save();
         }
-        self.tell(from, ErrorCode::None, AnswerBody::Vote { is_granted })
+        self.response_for(from, ErrorCode::None, ResponseBody::Vote { is_granted })
     }
 
     fn grants(&self, from: ReplicaKey, is_fresh: bool, is_pre_vote: bool) -> bool {
         // The candidate may lack what this replica has lost. And another process may have given this replica's vote.
-        if self.is_suspect && !self.has(Bug::VoteThoughSuspect) || self.standing.is_doubtful() {
+        if self.is_suspect && !self.has(Bug::VoteThoughSuspect) || self.duplicate_check.may_have_duplicate() {
             return false;
         }
         match &self.state {
             EpochState::Leader(_) => false,
-            EpochState::Follower(following) => is_pre_vote && is_fresh && !following.has_fetched,
+            EpochState::Follower(follower) => is_pre_vote && is_fresh && !follower.has_fetched,
             EpochState::Candidate { .. } | EpochState::Resigned { .. } => is_pre_vote && is_fresh,
             EpochState::Unattached { .. } | EpochState::Prospective { .. } if is_pre_vote => is_fresh,
             EpochState::Unattached { .. } | EpochState::Prospective { .. } => match self.voted {
-                Some(voted) => voted.stands_for(from),
+                Some(voted) => voted.matches(from),
                 None => self.leader.is_none() && is_fresh,
             },
         }
@@ -183,16 +183,16 @@ impl Machine {
         voter: Option<ReplicaKey>,
         endpoints: Endpoints,
         now: Instant,
-    ) -> QuorumAnswer {
+    ) -> QuorumResponse {
         let error = self.check_epoch(from, epoch);
         if error != ErrorCode::None {
-            return self.tell(from, error, AnswerBody::Nothing);
+            return self.response_for(from, error, ResponseBody::Nothing);
         }
-        if !self.hear_of(epoch, self.named_leader(from, endpoints), now) {
-            return QuorumAnswer::Refused(ErrorCode::InvalidRequest);
+        if !self.maybe_transition(epoch, self.named_leader(from, endpoints), now) {
+            return QuorumResponse::Error(ErrorCode::InvalidRequest);
         }
         let error = if self.is_meant(voter) { ErrorCode::None } else { ErrorCode::InvalidVoterKey };
-        self.tell(from, error, AnswerBody::Nothing)
+        self.response_for(from, error, ResponseBody::Nothing)
     }
 
     /// The leader gives up. The successor with the most of its log asks for votes first.
@@ -203,23 +203,23 @@ impl Machine {
         successors: &[ReplicaKey],
         endpoints: Endpoints,
         now: Instant,
-    ) -> QuorumAnswer {
+    ) -> QuorumResponse {
         let error = self.check_epoch(from, epoch);
         if error != ErrorCode::None {
-            return self.tell(from, error, AnswerBody::Nothing);
+            return self.response_for(from, error, ResponseBody::Nothing);
         }
-        if !self.hear_of(epoch, self.named_leader(from, endpoints), now) {
-            return QuorumAnswer::Refused(ErrorCode::InvalidRequest);
+        if !self.maybe_transition(epoch, self.named_leader(from, endpoints), now) {
+            return QuorumResponse::Error(ErrorCode::InvalidRequest);
         }
         let own = self.config.own.key;
-        let place = successors.iter().position(|successor| successor.stands_for(own));
+        let place = successors.iter().position(|successor| successor.matches(own));
         let wait = wait_of_successor(place, successors.len(), self.config.timing.election_backoff_max);
-        if let EpochState::Follower(following) = &mut self.state
+        if let EpochState::Follower(follower) = &mut self.state
             && self.leader.as_ref().is_some_and(|leader| leader.id == from.id)
         {
-            following.until = now + wait;
+            follower.until = now + wait;
         }
-        self.tell(from, ErrorCode::None, AnswerBody::Nothing)
+        self.response_for(from, ErrorCode::None, ResponseBody::Nothing)
     }
 }
 

@@ -8,96 +8,100 @@ use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::fetch_handler::LEADER_LACKS_COMMITTED;
 use super::request_tracker::{Peer, RequestKind};
-use super::{Append, Download, Effect, EpochState, Following, Machine, Surprise};
-use crate::kraft::message::{AnswerBody, Batch, FetchOutcome, Identity, Leader, QuorumAnswer};
+use super::{Anomaly, Append, Download, Effect, EpochState, FollowerState, RaftStateMachine};
+use crate::kraft::message::{Batch, FetchOutcome, Identity, Leader, QuorumResponse, ResponseBody};
 
 /// Why there is no answer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Unanswered {
+pub enum RequestFailure {
     /// No connection, no answer in time, or none that could be read.
     Failed,
     /// The peer's host refuses the connection: the peer's process is gone.
-    Refused,
+    ConnectionRefused,
     /// The peer knows no version of the request that can say this.
     Unsupported,
 }
 
 /// Time for one successor to win an election, two synced votes included, on a disk that is not busy.
-const SUCCESSION_PAUSE: Duration = Duration::from_millis(80);
+const SUCCESSION_DELAY: Duration = Duration::from_millis(80);
 
 /// When the peer may be asked again.
-pub(super) enum Then {
+pub(super) enum NextRequest {
     /// The next request may follow at once.
-    Go,
+    Now,
     /// After a short pause: the answer was of no use, and two nodes that know no leader must not keep each other busy.
-    Rest,
-    BackOff,
+    AfterDelay,
+    AfterBackoff,
 }
 
-impl Machine {
+impl RaftStateMachine {
     /// Takes the answer to a request, or the reason why there is none. `batches` came with the answer to a fetch.
-    pub fn answered(
+    pub fn handle_response(
         &mut self,
         correlation: u64,
-        answer: Result<QuorumAnswer, Unanswered>,
+        response: Result<QuorumResponse, RequestFailure>,
         batches: &[Batch],
         now: Instant,
     ) {
         // This request was given up, so nobody needs its answer.
-        let Some((peer, asked)) = self.peers.take(correlation) else { return };
-        let then = match (answer, asked) {
-            (Err(Unanswered::Unsupported), RequestKind::Vote)
+        let Some((peer, kind)) = self.peers.take(correlation) else { return };
+        let then = match (response, kind) {
+            (Err(RequestFailure::Unsupported), RequestKind::Vote)
                 if matches!(self.state, EpochState::Prospective { .. }) =>
             {
                 // The voter knows no pre-vote (KIP-996), so it is asked for a real one.
                 self.become_candidate(now);
-                Then::Go
+                NextRequest::Now
             }
-            (Err(Unanswered::Refused), RequestKind::Fetch | RequestKind::FetchSnapshot) if self.follows(peer) => {
+            (Err(RequestFailure::ConnectionRefused), RequestKind::Fetch | RequestKind::FetchSnapshot)
+                if self.follows(peer) =>
+            {
                 self.leader_is_gone(peer, now);
-                Then::BackOff
+                NextRequest::AfterBackoff
             }
-            (Err(_), RequestKind::ApiVersions) => self.newcomer_versions(Err(()), now),
+            (Err(_), RequestKind::ApiVersions) => self.handle_new_voter_versions(Err(()), now),
             (Err(_), RequestKind::Identify) => self.identified(peer, None, now),
-            (Err(_), _) => Then::BackOff,
-            (Ok(QuorumAnswer::Identity(identity)), RequestKind::Identify) => self.identified(peer, Some(identity), now),
+            (Err(_), _) => NextRequest::AfterBackoff,
+            (Ok(QuorumResponse::Identity(identity)), RequestKind::Identify) => {
+                self.identified(peer, Some(identity), now)
+            }
             // The node runs, but does not tell who it is.
-            (Ok(QuorumAnswer::Refused(_)), RequestKind::Identify) if matches!(peer, Peer::Probe(_)) => {
+            (Ok(QuorumResponse::Error(_)), RequestKind::Identify) if matches!(peer, Peer::Probe(_)) => {
                 self.identified(peer, Some(Identity::default()), now)
             }
-            (Ok(QuorumAnswer::Refused(error)), _) => self.refused(peer, asked, error),
-            (Ok(QuorumAnswer::KRaftVersions(versions)), RequestKind::ApiVersions) => {
-                self.newcomer_versions(Ok(versions), now)
+            (Ok(QuorumResponse::Error(error)), _) => self.handle_error_response(peer, kind, error),
+            (Ok(QuorumResponse::KRaftVersions(versions)), RequestKind::ApiVersions) => {
+                self.handle_new_voter_versions(Ok(versions), now)
             }
-            (Ok(QuorumAnswer::VoterChanged { error, .. }), RequestKind::AddVoter | RequestKind::RemoveVoter) => {
+            (Ok(QuorumResponse::VoterChanged { error, .. }), RequestKind::AddVoter | RequestKind::RemoveVoter) => {
                 match error {
                     ErrorCode::None
                     | ErrorCode::RequestTimedOut
                     | ErrorCode::DuplicateVoter
-                    | ErrorCode::VoterNotFound => Then::Go,
-                    _ => Then::BackOff,
+                    | ErrorCode::VoterNotFound => NextRequest::Now,
+                    _ => NextRequest::AfterBackoff,
                 }
             }
-            (Ok(QuorumAnswer::Told { error, epoch, leader, reply }), _) => {
-                match self.hear_answer(peer, asked, error, epoch, leader, now) {
+            (Ok(QuorumResponse::Partition { error, epoch, leader, body }), _) => {
+                match self.handle_common_response(peer, kind, error, epoch, leader, now) {
                     Some(then) => then,
-                    None => self.replied(peer, asked, error, reply, batches, now),
+                    None => self.handle_response_body(peer, kind, error, body, batches, now),
                 }
             }
             _ => {
-                self.surprise_by(peer, |at| Surprise::WrongAnswer { at });
-                Then::BackOff
+                self.report_peer_anomaly(peer, |at| Anomaly::UnexpectedResponse { at });
+                NextRequest::AfterBackoff
             }
         };
         match then {
-            Then::Go => self.peers.succeeded(peer),
-            Then::Rest => {
+            NextRequest::Now => self.peers.succeeded(peer),
+            NextRequest::AfterDelay => {
                 self.peers.succeeded(peer);
-                self.peers.rest(peer, now + self.config.timing.retry_backoff);
+                self.peers.delay(peer, now + self.config.timing.retry_backoff);
             }
-            Then::BackOff => self.peers.failed(peer, now),
+            NextRequest::AfterBackoff => self.peers.failed(peer, now),
         }
-        self.turn(now);
+        self.poll(now);
     }
 
     /// The leader's process is gone, so nobody waits for the fetch timeout. The voters try one after the other, in the
@@ -106,102 +110,101 @@ impl Machine {
         let Peer::Replica(leader) = peer else { return };
         let own = self.config.own.key.id;
         let before = self.voters.latest().iter().filter(|voter| voter.key.id != leader && voter.key.id < own).count();
-        let chance = Duration::from_nanos(self.draw(SUCCESSION_PAUSE.as_nanos() as u64 / 4));
-        let at = now + SUCCESSION_PAUSE / 4 + SUCCESSION_PAUSE * before as u32 + chance;
-        if let EpochState::Follower(following) = &mut self.state {
+        let jitter = Duration::from_nanos(self.random_below(SUCCESSION_DELAY.as_nanos() as u64 / 4));
+        let at = now + SUCCESSION_DELAY / 4 + SUCCESSION_DELAY * before as u32 + jitter;
+        if let EpochState::Follower(follower) = &mut self.state {
             // Only the first refusal sets the time: the leader is asked again meanwhile, and refuses again.
-            if following.has_fetched {
-                following.until = following.until.min(at);
+            if follower.has_fetched {
+                follower.until = follower.until.min(at);
             }
-            following.has_fetched = false;
+            follower.has_fetched = false;
         }
     }
 
-    fn refused(&mut self, peer: Peer, asked: RequestKind, error: ErrorCode) -> Then {
-        if asked == RequestKind::FetchSnapshot && error == ErrorCode::UnknownServerError {
+    fn handle_error_response(&mut self, peer: Peer, kind: RequestKind, error: ErrorCode) -> NextRequest {
+        if kind == RequestKind::FetchSnapshot && error == ErrorCode::UnknownServerError {
             // The leader cannot serve this snapshot any more. The next fetch tells which one it has.
             self.drop_download();
         }
-        if asked == RequestKind::Fetch && error == ErrorCode::UnknownServerError {
-            self.surprise_by(peer, |at| Surprise::FetchRefused { at });
+        if kind == RequestKind::Fetch && error == ErrorCode::UnknownServerError {
+            self.report_peer_anomaly(peer, |at| Anomaly::FetchRefused { at });
         }
-        if asked == RequestKind::Fetch && error == LEADER_LACKS_COMMITTED {
+        if kind == RequestKind::Fetch && error == LEADER_LACKS_COMMITTED {
             let committed = self.committed;
-            self.surprise_by(peer, |at| Surprise::LeaderLacksCommitted { at, committed });
+            self.report_peer_anomaly(peer, |at| Anomaly::LeaderLacksCommitted { at, committed });
         }
-        Then::BackOff
+        NextRequest::AfterBackoff
     }
 
     /// Handles error, epoch and leader (`maybeHandleCommonResponse`). `None` if the reply is still to be handled.
-    fn hear_answer(
+    fn handle_common_response(
         &mut self,
         peer: Peer,
-        asked: RequestKind,
+        kind: RequestKind,
         error: ErrorCode,
         epoch: LeaderEpoch,
         leader: Option<Leader>,
         now: Instant,
-    ) -> Option<Then> {
+    ) -> Option<NextRequest> {
         let leader = leader.map(|leader| match leader.endpoints.is_empty() {
             true => Leader { id: leader.id, endpoints: self.voters.latest().endpoints(leader.id) },
             false => leader,
         });
         if epoch < self.epoch || error == ErrorCode::UnknownLeaderEpoch {
-            return Some(Then::Rest);
+            return Some(NextRequest::AfterDelay);
         }
         let is_elsewhere = matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower);
         if epoch > self.epoch || is_elsewhere {
-            self.hear_of(epoch, leader, now);
-            return Some(Then::Rest);
+            self.maybe_transition(epoch, leader, now);
+            return Some(NextRequest::AfterDelay);
         }
-        let has_way = |leader: &Leader| !leader.endpoints.is_empty();
-        if leader.as_ref().is_some_and(has_way) && !self.leader.as_ref().is_some_and(has_way) {
-            let is_possible = self.hear_of(epoch, leader, now);
+        let is_reachable = |leader: &Leader| !leader.endpoints.is_empty();
+        if leader.as_ref().is_some_and(is_reachable) && !self.leader.as_ref().is_some_and(is_reachable) {
+            let is_possible = self.maybe_transition(epoch, leader, now);
             // The same answer may bring batches: then an observer finds the leader and its first records with one
             // request.
-            let is_fetched = error == ErrorCode::None
-                && asked == RequestKind::Fetch
-                && matches!(self.state, EpochState::Follower(_));
-            return (!is_possible || !is_fetched).then_some(Then::Rest);
+            let is_fetched =
+                error == ErrorCode::None && kind == RequestKind::Fetch && matches!(self.state, EpochState::Follower(_));
+            return (!is_possible || !is_fetched).then_some(NextRequest::AfterDelay);
         }
         match error {
-            ErrorCode::BrokerNotAvailable => Some(Then::BackOff),
-            ErrorCode::InvalidVoterKey => Some(Then::Rest),
+            ErrorCode::BrokerNotAvailable => Some(NextRequest::AfterBackoff),
+            ErrorCode::InvalidVoterKey => Some(NextRequest::AfterDelay),
             ErrorCode::InvalidRequest => {
-                self.surprise_by(peer, |at| Surprise::InvalidRequest { at });
-                Some(Then::BackOff)
+                self.report_peer_anomaly(peer, |at| Anomaly::InvalidRequest { at });
+                Some(NextRequest::AfterBackoff)
             }
             _ => None,
         }
     }
 
-    fn replied(
+    fn handle_response_body(
         &mut self,
         peer: Peer,
-        asked: RequestKind,
+        kind: RequestKind,
         error: ErrorCode,
-        reply: AnswerBody,
+        body: ResponseBody,
         batches: &[Batch],
         now: Instant,
-    ) -> Then {
-        match (asked, reply) {
+    ) -> NextRequest {
+        match (kind, body) {
             (RequestKind::FetchSnapshot, _) if error == ErrorCode::SnapshotNotFound => {
                 // The leader has replaced the snapshot with a newer one.
                 self.drop_download();
-                self.fetched_well(now);
-                Then::Go
+                self.reset_fetch_timeout(now);
+                NextRequest::Now
             }
             // A leader of an older release with a static quorum need not support UpdateRaftVoter.
             (RequestKind::UpdateVoter, _) if matches!(error, ErrorCode::None | ErrorCode::UnsupportedVersion) => {
-                if let EpochState::Follower(following) = &mut self.state {
-                    following.has_updated = true;
+                if let EpochState::Follower(follower) = &mut self.state {
+                    follower.has_updated = true;
                 }
-                self.fetched_well(now);
-                Then::Go
+                self.reset_fetch_timeout(now);
+                NextRequest::Now
             }
-            _ if error != ErrorCode::None => Then::BackOff,
-            (RequestKind::Vote, AnswerBody::Vote { is_granted }) => {
-                let Peer::Replica(id) = peer else { return Then::BackOff };
+            _ if error != ErrorCode::None => NextRequest::AfterBackoff,
+            (RequestKind::Vote, ResponseBody::Vote { is_granted }) => {
+                let Peer::Replica(id) = peer else { return NextRequest::AfterBackoff };
                 if let EpochState::Prospective { tally, .. } | EpochState::Candidate { tally, .. } = &mut self.state {
                     tally.note(id, is_granted);
                 }
@@ -209,24 +212,24 @@ impl Machine {
                 if matches!(&self.state, EpochState::Prospective { tally, .. } if tally.is_lost()) {
                     self.give_up_candidacy(now);
                 }
-                Then::Go
+                NextRequest::Now
             }
-            (RequestKind::BeginEpoch, _) => Then::Go,
+            (RequestKind::BeginEpoch, _) => NextRequest::Now,
             (RequestKind::EndEpoch, _) => {
-                if let (EpochState::Resigned { told, .. }, Peer::Replica(id)) = (&mut self.state, peer) {
-                    told.push(id);
+                if let (EpochState::Resigned { notified, .. }, Peer::Replica(id)) = (&mut self.state, peer) {
+                    notified.push(id);
                 }
-                Then::Go
+                NextRequest::Now
             }
-            (RequestKind::Fetch, AnswerBody::Fetched { high_watermark, found, .. }) if self.follows(peer) => {
+            (RequestKind::Fetch, ResponseBody::Fetched { high_watermark, found, .. }) if self.follows(peer) => {
                 self.fetched_from_leader(high_watermark, found, batches, now)
             }
-            (RequestKind::FetchSnapshot, AnswerBody::Snapshot { id, position, size_bytes }) if self.follows(peer) => {
-                self.chunk_came(id, position, size_bytes, now)
+            (RequestKind::FetchSnapshot, ResponseBody::Snapshot { id, position, size_bytes }) if self.follows(peer) => {
+                self.handle_snapshot_chunk(id, position, size_bytes, now)
             }
             _ => {
-                self.surprise_by(peer, |at| Surprise::WrongAnswer { at });
-                Then::BackOff
+                self.report_peer_anomaly(peer, |at| Anomaly::UnexpectedResponse { at });
+                NextRequest::AfterBackoff
             }
         }
     }
@@ -237,11 +240,11 @@ impl Machine {
         matches!(self.state, EpochState::Follower(_)) && !matches!(peer, Peer::Replica(id) if !is_leader(id))
     }
 
-    pub(super) fn fetched_well(&mut self, now: Instant) {
+    pub(super) fn reset_fetch_timeout(&mut self, now: Instant) {
         let until = now + self.config.timing.fetch_timeout;
-        if let EpochState::Follower(following) = &mut self.state {
-            following.until = until;
-            following.has_fetched = true;
+        if let EpochState::Follower(follower) = &mut self.state {
+            follower.until = until;
+            follower.has_fetched = true;
         }
     }
 
@@ -251,21 +254,21 @@ impl Machine {
         found: FetchOutcome,
         batches: &[Batch],
         now: Instant,
-    ) -> Then {
+    ) -> NextRequest {
         let is_good = match found {
             FetchOutcome::Records { .. } => {
                 let is_good = self.append_fetched(batches);
                 self.learn_from_leader(high_watermark);
                 is_good
             }
-            FetchOutcome::Diverges(end) => self.cut_to_leader(end),
+            FetchOutcome::Diverges(end) => self.truncate_to_leader(end),
             FetchOutcome::Snapshot(id) => self.begin_download(id),
         };
         if !is_good {
-            return Then::BackOff;
+            return NextRequest::AfterBackoff;
         }
-        self.fetched_well(now);
-        Then::Go
+        self.reset_fetch_timeout(now);
+        NextRequest::Now
     }
 
     /// Appends the batches that continue the log. After a change of leader a batch may be of a later epoch than the
@@ -280,7 +283,7 @@ impl Machine {
             }
             if batch.base != self.log.end || batch.end <= batch.base || batch.epoch < self.log.last_epoch() {
                 let (base, epoch, end) = (batch.base, batch.epoch, self.log.end);
-                self.surprise(Surprise::BadBatch { base, epoch, end });
+                self.report_anomaly(Anomaly::BadBatch { base, epoch, end });
                 is_good = false;
                 break;
             }
@@ -297,8 +300,8 @@ impl Machine {
 
     fn learn_from_leader(&mut self, high_watermark: Option<Offset>) {
         let Some(high_watermark) = high_watermark.filter(|known| !known.is_none()) else { return };
-        if let EpochState::Follower(following) = &mut self.state {
-            following.leader_committed = Some(high_watermark);
+        if let EpochState::Follower(follower) = &mut self.state {
+            follower.leader_committed = Some(high_watermark);
         }
         if high_watermark <= self.log.end {
             self.start_check = None; // Whatever disk this replica started with, it has every committed record now.
@@ -313,7 +316,7 @@ impl Machine {
         if !self.is_suspect {
             return;
         }
-        if let EpochState::Follower(Following { leader_committed: Some(committed), .. }) = &self.state
+        if let EpochState::Follower(FollowerState { leader_committed: Some(committed), .. }) = &self.state
             && self.log.durable_end >= *committed
         {
             self.is_suspect = false;
@@ -322,25 +325,25 @@ impl Machine {
     }
 
     /// Cuts the log where the leader's log parts from it. Committed records are never cut.
-    fn cut_to_leader(&mut self, end: OffsetAndEpoch) -> bool {
-        let to = self.log.cut_for(end);
+    fn truncate_to_leader(&mut self, end: OffsetAndEpoch) -> bool {
+        let to = self.log.truncation_offset(end);
         if to < self.committed || to >= self.log.end || to < self.log.start {
-            self.surprise(Surprise::CutBelowCommitted { to, committed: self.committed });
+            self.report_anomaly(Anomaly::TruncationBelowCommitted { to, committed: self.committed });
             return false;
         }
         if self.has_missed_the_wait() {
-            self.surprise(Surprise::TruncatedAfterAbsence { from: to, end: self.log.end });
+            self.report_anomaly(Anomaly::TruncatedAfterAbsence { from: to, end: self.log.end });
         }
-        self.log.cut(to);
-        self.cuts += 1;
-        self.voters.cut(to);
-        self.effects.push(Effect::Cut { to });
+        self.log.truncate(to);
+        self.truncations += 1;
+        self.voters.truncate(to);
+        self.effects.push(Effect::Truncate { to });
         true
     }
 
     pub(super) fn download(&mut self) -> Option<&mut Download> {
         match &mut self.state {
-            EpochState::Follower(following) => following.download.as_mut(),
+            EpochState::Follower(follower) => follower.download.as_mut(),
             _ => None,
         }
     }

@@ -3,9 +3,9 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::responses::Then;
-use super::{Download, Effect, EpochState, Machine, RECOVERY_EPOCH_GAP, Surprise, Token};
-use crate::kraft::message::{AnswerBody, FetchSnapshot};
+use super::responses::NextRequest;
+use super::{Anomaly, Download, Effect, EpochState, RECOVERY_EPOCH_GAP, RaftStateMachine, Token};
+use crate::kraft::message::{FetchSnapshot, ResponseBody};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::{VoterChange, VoterSet};
 
@@ -19,7 +19,7 @@ pub struct SnapshotVoters {
     pub voters: Option<VoterSet>,
 }
 
-impl Machine {
+impl RaftStateMachine {
     /// What a snapshot with this id must say of voters. `None` if it may not be made: it is not committed, or not newer
     /// than the last one.
     pub fn may_snapshot(&self, id: OffsetAndEpoch) -> Option<SnapshotVoters> {
@@ -41,11 +41,11 @@ impl Machine {
         // Records that a majority has committed may not be synced here yet.
         let may_go = |oldest: &OffsetAndEpoch| oldest.offset > self.log.start && oldest.offset <= self.log.durable_end;
         if let Some(oldest) = oldest.filter(may_go) {
-            self.log.forget_below(oldest);
-            self.voters.forget_below(oldest.offset);
-            self.effects.push(Effect::ForgetBelow { snapshot: oldest });
+            self.log.advance_log_start(oldest);
+            self.voters.advance_log_start(oldest.offset);
+            self.effects.push(Effect::AdvanceLogStart { snapshot: oldest });
         }
-        self.turn(now);
+        self.poll(now);
     }
 
     /// Notes that the file of a snapshot is damaged, so that no follower gets it. Returns whether followers can do
@@ -72,8 +72,8 @@ impl Machine {
     ) {
         let error = self.check_leads(epoch);
         if error != ErrorCode::None {
-            let answer = self.tell(from, error, AnswerBody::Nothing);
-            self.answer(token, answer);
+            let response = self.response_for(from, error, ResponseBody::Nothing);
+            self.respond(token, response);
             return;
         }
         if let EpochState::Leader(leading) = &mut self.state {
@@ -85,59 +85,65 @@ impl Machine {
             () if position < 0 => ErrorCode::PositionOutOfRange,
             () => ErrorCode::None,
         };
-        let answer = self.tell(from, error, AnswerBody::Snapshot { id, position, size_bytes: 0 });
-        self.answer(token, answer);
+        let response = self.response_for(from, error, ResponseBody::Snapshot { id, position, size_bytes: 0 });
+        self.respond(token, response);
     }
 
     /// Begins to fetch a snapshot, since the leader's log begins later than this one ends.
     pub(super) fn begin_download(&mut self, id: OffsetAndEpoch) -> bool {
-        if !self.is_blank() && id.epoch.0.saturating_sub(self.log.last_epoch().0) > RECOVERY_EPOCH_GAP / 2 {
+        if !self.is_log_empty() && id.epoch.0.saturating_sub(self.log.last_epoch().0) > RECOVERY_EPOCH_GAP / 2 {
             // This log may have topics that the recovered one lacks, and the snapshot would make them look deleted. As
             // a suspect, this replica cannot form a second quorum with other voters from before the recovery.
             self.is_suspect = true;
             self.save();
-            self.standing.displace();
-            self.surprise(Surprise::Recovered);
+            self.duplicate_check.displace();
+            self.report_anomaly(Anomaly::Recovered);
             return false;
         }
         if id.offset < self.committed || id.offset.is_none() || id.epoch.is_none() || id.epoch > self.epoch {
-            self.surprise(Surprise::CutBelowCommitted { to: id.offset, committed: self.committed });
+            self.report_anomaly(Anomaly::TruncationBelowCommitted { to: id.offset, committed: self.committed });
             return false;
         }
         if self.log.snapshots.contains(&id) && self.damaged_snapshot != Some(id) {
             // The snapshot is here already, so only the log must go.
             self.log.reset(id);
-            self.cuts += 1;
-            self.voters.cut(id.offset);
+            self.truncations += 1;
+            self.voters.truncate(id.offset);
             self.effects.push(Effect::Reset { to: Some(id) });
             return true;
         }
-        if let EpochState::Follower(following) = &mut self.state {
-            following.download = Some(Download { id, position: 0, is_storing: false });
+        if let EpochState::Follower(follower) = &mut self.state {
+            follower.download = Some(Download { id, position: 0, is_storing: false });
         }
         true
     }
 
     pub(super) fn drop_download(&mut self) {
-        if let EpochState::Follower(following) = &mut self.state
-            && let Some(download) = following.download.take()
+        if let EpochState::Follower(follower) = &mut self.state
+            && let Some(download) = follower.download.take()
         {
             self.effects.push(Effect::DropDownload { snapshot: download.id });
         }
     }
 
     /// Checks a part of the snapshot that has come. Whoever carries out the effect has its bytes.
-    pub(super) fn chunk_came(&mut self, id: OffsetAndEpoch, position: i64, size_bytes: i64, now: Instant) -> Then {
+    pub(super) fn handle_snapshot_chunk(
+        &mut self,
+        id: OffsetAndEpoch,
+        position: i64,
+        size_bytes: i64,
+        now: Instant,
+    ) -> NextRequest {
         let is_next = self.download().is_some_and(|known| known.id == id && known.position == position);
         if !is_next || position >= size_bytes {
-            self.surprise(Surprise::BadSnapshotChunk { snapshot: id, position });
+            self.report_anomaly(Anomaly::BadSnapshotChunk { snapshot: id, position });
             self.drop_download();
-            return Then::BackOff;
+            return NextRequest::AfterBackoff;
         }
         self.download().expect("just seen").is_storing = true;
         self.effects.push(Effect::StoreChunk { snapshot: id, position, size_bytes });
-        self.fetched_well(now);
-        Then::Go
+        self.reset_fetch_timeout(now);
+        NextRequest::Now
     }
 
     /// A chunk is written; the next one begins at `position`.
@@ -145,7 +151,7 @@ impl Machine {
         if let Some(download) = self.download().filter(|download| download.id == snapshot) {
             (download.position, download.is_storing) = (position, false);
         }
-        self.turn(now);
+        self.poll(now);
     }
 
     /// The whole snapshot was fetched. `voters` is `None` if it is damaged; otherwise the log begins anew behind it.
@@ -153,28 +159,28 @@ impl Machine {
         let is_wanted = self.download().is_some_and(|download| download.id == id);
         match voters {
             Some(voters) if is_wanted && id.offset >= self.committed => {
-                if let EpochState::Follower(following) = &mut self.state {
-                    following.download = None;
+                if let EpochState::Follower(follower) = &mut self.state {
+                    follower.download = None;
                 }
                 let version = (voters.kraft_version > 0).then_some(VoterChange::KRaftVersion(voters.kraft_version));
                 let changes: Vec<_> = version.into_iter().chain(voters.voters.map(VoterChange::Voters)).collect();
                 self.log.reset(id);
                 self.damaged_snapshot = None;
-                self.cuts += 1;
+                self.truncations += 1;
                 self.voters.reset(id.offset - 1, &changes);
                 self.effects.push(Effect::Reset { to: Some(id) });
                 self.learn_committed(id.offset);
-                self.fetched_well(now);
+                self.reset_fetch_timeout(now);
                 self.note_cluster();
                 self.maybe_trust();
             }
             Some(_) => self.effects.push(Effect::DropDownload { snapshot: id }),
             None if is_wanted => {
-                self.surprise(Surprise::BadSnapshotChunk { snapshot: id, position: 0 });
+                self.report_anomaly(Anomaly::BadSnapshotChunk { snapshot: id, position: 0 });
                 self.drop_download();
             }
             None => {}
         }
-        self.turn(now);
+        self.poll(now);
     }
 }

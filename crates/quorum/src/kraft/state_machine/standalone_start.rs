@@ -6,23 +6,23 @@ use std::time::Duration;
 use env::Instant;
 use record::Offset;
 
-use super::{Machine, RECOVERY_EPOCH_GAP, Surprise};
+use super::{Anomaly, RECOVERY_EPOCH_GAP, RaftStateMachine};
 use crate::kraft::message::{QuorumRequest, RequestBody};
 
 /// The settings of a controller whose configuration names no other node.
 #[derive(Clone, Copy, Debug)]
-pub struct Alone {
+pub struct Standalone {
     /// How long the controller listens for former peers before it founds a cluster.
     pub listen_for: Duration,
     /// The operator has named the cluster, so the nodes of any other are strangers.
     pub has_configured_cluster_id: bool,
 }
 
-impl Machine {
+impl RaftStateMachine {
     /// Founds the cluster once nobody has come for long enough. Returns when to call it again.
     pub(super) fn listen_for_former_peers(&mut self, now: Instant) -> Instant {
         if self.listens_until.take_if(|until| *until <= now).is_some() {
-            self.agree(vec![self.config.own.key], now);
+            self.adopt_initial_voters(vec![self.config.own.key], now);
         }
         self.listens_until.unwrap_or(Instant::NEVER)
     }
@@ -30,14 +30,14 @@ impl Machine {
     /// Joins the sender's cluster if this node has none yet. Returns whether this node has founded a second cluster
     /// beside the sender's, and stops for that reason.
     pub(super) fn meet_former_peer(&mut self, request: &QuorumRequest) -> bool {
-        let (Some(alone), Some(theirs)) = (self.config.alone, &request.cluster_id) else { return false };
-        if alone.has_configured_cluster_id && self.config.cluster_id.as_ref() != Some(theirs) {
+        let (Some(standalone), Some(theirs)) = (self.config.standalone, &request.cluster_id) else { return false };
+        if standalone.has_configured_cluster_id && self.config.cluster_id.as_ref() != Some(theirs) {
             return false;
         }
         let own = self.config.own.key;
-        let (names_old_disk, has_log) = match &request.ask {
+        let (names_old_disk, has_log) = match &request.body {
             RequestBody::Vote { voter, .. } | RequestBody::BeginEpoch { voter, .. } => {
-                (voter.is_some_and(|voter| voter.id == own.id && !voter.stands_for(own)), false)
+                (voter.is_some_and(|voter| voter.id == own.id && !voter.matches(own)), false)
             }
             RequestBody::Fetch(fetch) => (false, fetch.offset > Offset::ZERO),
             _ => (false, false),
@@ -51,8 +51,12 @@ impl Machine {
             && self.epoch.0.saturating_sub(request.epoch.0) > RECOVERY_EPOCH_GAP / 2;
         let is_second = names_old_disk && !is_outdated && self.voters.latest().is_only(own);
         if is_second {
-            self.standing.displace();
-            self.surprise(Surprise::SecondCluster { own: own.id, peer: request.from.id, cluster_id: theirs.clone() });
+            self.duplicate_check.displace();
+            self.report_anomaly(Anomaly::SecondCluster {
+                own: own.id,
+                peer: request.from.id,
+                cluster_id: theirs.clone(),
+            });
         }
         is_second
     }

@@ -8,11 +8,11 @@ use env::Instant;
 use record::{BrokerId, LeaderEpoch, OffsetAndEpoch};
 
 use super::voter_probes::Target;
-use super::{EpochState, Machine};
+use super::{EpochState, RaftStateMachine};
 use crate::kraft::message::{Identity, LogReport};
 
 #[derive(Debug)]
-pub(super) struct StartCheck {
+pub(super) struct StartupLogCheck {
     /// The epoch that the disk had at the start.
     epoch: LeaderEpoch,
     /// When another voter was first heard. The wait begins then, since no election was possible before.
@@ -27,18 +27,18 @@ pub(super) struct StartCheck {
 /// had two leaders would have different records at the same offsets, which no fetch could tell apart.
 const EPOCHS_SKIPPED: i32 = 100;
 
-impl StartCheck {
+impl StartupLogCheck {
     pub fn new(epoch: LeaderEpoch) -> Self {
         Self { epoch, contact_at: None, has_timed_out: false, is_scheduled: false }
     }
 }
 
-impl Machine {
+impl RaftStateMachine {
     /// What this replica tells a controller that probes it.
     pub(super) fn log_report(&self) -> LogReport {
         LogReport {
             last: self.log.last(),
-            is_electable: !self.is_blank()
+            is_electable: !self.is_log_empty()
                 && !self.is_suspect
                 && self.voters.may_lead(self.config.own.key, self.committed),
             is_starting: self.start_check.is_some(),
@@ -47,7 +47,7 @@ impl Machine {
     }
 
     /// Whether this replica must not support, for now, a candidate whose log ends at `last`.
-    pub(super) fn holds_back(&self, last: OffsetAndEpoch) -> bool {
+    pub(super) fn withholds_vote(&self, last: OffsetAndEpoch) -> bool {
         let Some(check) = &self.start_check else { return false };
         let Some(probes) = self.active_probes() else { return true };
         // The copy may be from before the quorum grew, so the only voter awaits one probe of each configured address.
@@ -80,7 +80,7 @@ impl Machine {
         let has_timed_out = self.start_check.as_ref().is_some_and(|check| check.has_timed_out);
         let counts = move |target: &&Target| !has_timed_out || target.responds == Some(true);
         let targets = self.active_probes().into_iter().flat_map(|probes| &probes.targets);
-        targets.filter(counts).filter_map(|target| target.heard.as_ref())
+        targets.filter(counts).filter_map(|target| target.identity.as_ref())
     }
 
     /// Kafka's nodes and older builds of Ottla send no report unless they lead.
@@ -98,7 +98,7 @@ impl Machine {
 
     /// The leader was lost before this replica had caught up with it, so the logs are compared again.
     pub(super) fn restart_check(&mut self) {
-        self.start_check = self.start_check.take().map(|check| StartCheck::new(check.epoch));
+        self.start_check = self.start_check.take().map(|check| StartupLogCheck::new(check.epoch));
     }
 
     /// False for a replica that has been alone for long, which need not probe often.
@@ -153,10 +153,10 @@ impl Machine {
         let (own, last) = (Some(self.config.own.key.id), self.log.last());
         let before = self.reports().filter(|(id, report)| report.is_electable && report.last == last && *id < own);
         // The other voters need one more probe to hear this one.
-        let delay: Duration = self.config.timing.look_every * (2 + 4 * before.count() as u32);
+        let delay: Duration = self.config.timing.discovery_interval * (2 + 4 * before.count() as u32);
         match &mut self.state {
             EpochState::Unattached { until } | EpochState::Resigned { until, .. } => *until = now + delay,
-            EpochState::Follower(following) => following.until = now + delay,
+            EpochState::Follower(follower) => follower.until = now + delay,
             _ => {}
         }
         self.start_check.iter_mut().for_each(|check| check.is_scheduled = true);

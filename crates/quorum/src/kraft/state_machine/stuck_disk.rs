@@ -5,21 +5,21 @@ use env::Instant;
 use protocol::Uuid;
 use record::BrokerId;
 
-use super::Machine;
+use super::RaftStateMachine;
 use super::request_tracker::RequestKind;
 use crate::kraft::replica::ReplicaKey;
 
 /// Reading stops when this many records wait in memory for the disk. An idle cluster writes them in 14 hours.
 const UNSYNCED_RECORDS_MAX: i64 = 100_000;
 
-impl Machine {
+impl RaftStateMachine {
     pub fn is_disk_stuck(&self) -> bool {
         self.is_disk_stuck
     }
 
     pub fn set_disk_stuck(&mut self, is_stuck: bool, now: Instant) {
         self.is_disk_stuck = is_stuck;
-        self.turn(now);
+        self.poll(now);
     }
 
     /// Whether this replica may fetch although its log is not synced.

@@ -4,23 +4,23 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch, Offset};
 
-use super::epoch_election::Tally;
-use super::leader_state::Leading;
+use super::epoch_election::EpochElection;
+use super::leader_state::LeaderState;
 use super::planted_bugs::Bug;
-use super::startup_log_check::StartCheck;
-use super::{Append, ControlRecord, Effect, Election, EpochState, Following, Machine, Surprise};
-use crate::kraft::message::{AnswerBody, Leader, QuorumAnswer};
+use super::startup_log_check::StartupLogCheck;
+use super::{Anomaly, Append, ControlRecord, Effect, ElectionState, EpochState, FollowerState, RaftStateMachine};
+use crate::kraft::message::{Leader, QuorumResponse, ResponseBody};
 use crate::kraft::replica::Endpoints;
 use crate::kraft::voters::{BEFORE_THE_LOG, VoterChange};
 
-impl Machine {
+impl RaftStateMachine {
     /// Goes on from the saved state, except that a leader resigns: records that it had not synced may be lost, and
     /// their offsets must not come back in the same epoch.
     pub(super) fn begin(&mut self, leader: Option<BrokerId>, now: Instant) {
         self.begin_cluster(now);
-        let has_peers = self.config.may_become_voter && !self.is_blank() && !self.targets().is_empty();
+        let has_peers = self.config.may_become_voter && !self.is_log_empty() && !self.targets().is_empty();
         if has_peers && !self.has(Bug::VoteAtOnceAfterStart) {
-            self.start_check = Some(StartCheck::new(self.epoch.max(self.log.last_epoch())));
+            self.start_check = Some(StartupLogCheck::new(self.epoch.max(self.log.last_epoch())));
         }
         let until = self.election_timeout(now);
         if self.epoch < self.log.last_epoch() {
@@ -40,7 +40,7 @@ impl Machine {
             self.leader = Some(Leader { id, endpoints: endpoints.clone() });
             self.state = match endpoints.is_empty() {
                 true => EpochState::Unattached { until },
-                false => EpochState::Follower(self.following(now)),
+                false => EpochState::Follower(self.new_follower_state(now)),
             };
         } else {
             self.state = EpochState::Unattached { until };
@@ -53,25 +53,25 @@ impl Machine {
                 _ => self.become_prospective(now),
             }
         }
-        self.turn(now);
+        self.poll(now);
     }
 
     /// Whether this replica may vote and ask for votes.
     pub(super) fn may_campaign(&self) -> bool {
         let is_needed = self.voters.may_lead(self.config.own.key, self.committed);
         let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
-        is_needed && is_trusted && !self.is_stopping && !self.holds_back(self.log.last())
+        is_needed && is_trusted && !self.is_stopping && !self.withholds_vote(self.log.last())
     }
 
     pub(super) fn election_timeout(&mut self, now: Instant) -> Instant {
         let timeout = self.config.timing.election_timeout;
-        now + timeout + std::time::Duration::from_nanos(self.draw(timeout.as_nanos() as u64 + 1))
+        now + timeout + std::time::Duration::from_nanos(self.random_below(timeout.as_nanos() as u64 + 1))
     }
 
     /// Has epoch, leader and vote saved, if they have changed. If no other effect follows the last save, the new one
     /// replaces it.
     pub(super) fn save(&mut self) {
-        let election = Election {
+        let election = ElectionState {
             epoch: self.epoch,
             leader: self.leader.as_ref().map(|leader| leader.id),
             voted: self.voted,
@@ -83,11 +83,11 @@ impl Machine {
             let is_kept = keeps(&self.saved.voted, &election.voted) && keeps(&self.saved.leader, &election.leader);
             assert!(is_kept || election.epoch > self.saved.epoch, "an epoch has one vote and one leader");
             self.saved = election;
-            self.give_out_saved();
+            self.emit_save();
         }
     }
 
-    pub(super) fn give_out_saved(&mut self) {
+    pub(super) fn emit_save(&mut self) {
         let is_inward = |effect: &&mut Effect| matches!(effect, Effect::Save(_) | Effect::RoleChanged);
         let newest =
             self.effects.iter_mut().rev().take_while(is_inward).find(|effect| matches!(effect, Effect::Save(_)));
@@ -114,16 +114,17 @@ impl Machine {
         }
         match before {
             EpochState::Leader(leading) => {
-                for parked in leading.parked {
-                    let answer = self.tell(parked.from, ErrorCode::NotLeaderOrFollower, AnswerBody::Nothing);
-                    self.answer(parked.token, answer);
+                for delayed in leading.delayed {
+                    let response =
+                        self.response_for(delayed.from, ErrorCode::NotLeaderOrFollower, ResponseBody::Nothing);
+                    self.respond(delayed.token, response);
                 }
                 if let Some(token) = leading.change.and_then(|change| change.token) {
                     let error = ErrorCode::NotLeaderOrFollower;
-                    self.answer(token, QuorumAnswer::VoterChanged { error, message: None });
+                    self.respond(token, QuorumResponse::VoterChanged { error, message: None });
                 }
             }
-            EpochState::Follower(Following { download: Some(download), .. }) => {
+            EpochState::Follower(FollowerState { download: Some(download), .. }) => {
                 self.effects.push(Effect::DropDownload { snapshot: download.id });
             }
             _ => {}
@@ -147,12 +148,12 @@ impl Machine {
 
     pub(super) fn become_follower(&mut self, epoch: LeaderEpoch, leader: Leader, now: Instant) {
         assert!(!self.is_own(leader.id) && !leader.endpoints.is_empty(), "a follower has a way to another replica");
-        let following = self.following(now);
-        self.enter(EpochState::Follower(following), epoch, Some(leader));
+        let follower = self.new_follower_state(now);
+        self.enter(EpochState::Follower(follower), epoch, Some(leader));
     }
 
-    fn following(&self, now: Instant) -> Following {
-        Following {
+    fn new_follower_state(&self, now: Instant) -> FollowerState {
+        FollowerState {
             until: now + self.config.timing.fetch_timeout,
             has_fetched: false,
             update_at: now + self.config.timing.fetch_timeout,
@@ -162,8 +163,8 @@ impl Machine {
         }
     }
 
-    fn tally(&self) -> Tally {
-        Tally::new(self.voters.latest(), self.config.own.key.id, self.needs_all_votes())
+    fn tally(&self) -> EpochElection {
+        EpochElection::new(self.voters.latest(), self.config.own.key.id, self.needs_all_votes())
     }
 
     /// Asks for pre-votes. Epoch, vote and leader stay as they are.
@@ -207,7 +208,7 @@ impl Machine {
         let own = self.config.own.clone();
         let start = self.log.end;
         let voters = self.voters.latest().clone();
-        let mut leading = Leading::new(own.key, &voters, start, &self.config.timing, now);
+        let mut leading = LeaderState::new(own.key, &voters, start, &self.config.timing, now);
         leading.reported = (self.kraft_version() == 0).then(|| voters.updated_by_id(own.clone())).flatten();
         let leader = Leader { id: own.key.id, endpoints: own.endpoints.clone() };
         self.voted = None;
@@ -250,23 +251,23 @@ impl Machine {
         let own = &self.config.own;
         let leader = Leader { id: own.key.id, endpoints: own.endpoints.clone() };
         let epoch = self.epoch;
-        self.enter(EpochState::Resigned { until, told: Vec::new(), successors }, epoch, Some(leader));
+        self.enter(EpochState::Resigned { until, notified: Vec::new(), successors }, epoch, Some(leader));
     }
 
     /// Takes note of an epoch that somebody names, and perhaps of its leader (`KafkaRaftClient.maybeTransition`). False
     /// if that cannot be true.
-    pub(super) fn hear_of(&mut self, epoch: LeaderEpoch, leader: Option<Leader>, now: Instant) -> bool {
+    pub(super) fn maybe_transition(&mut self, epoch: LeaderEpoch, leader: Option<Leader>, now: Instant) -> bool {
         if epoch < self.epoch {
             return true;
         }
         if let Some(named) = &leader {
             if self.is_own(named.id) {
-                return self.hear_of_own(epoch, now);
+                return self.handle_own_leadership_claim(epoch, now);
             }
             if epoch == self.epoch
                 && let Some(known) = self.leader.as_ref().map(|known| known.id).filter(|known| *known != named.id)
             {
-                self.surprise(Surprise::TwoLeaders { epoch, known, named: named.id });
+                self.report_anomaly(Anomaly::TwoLeaders { epoch, known, named: named.id });
                 return false;
             }
         }
@@ -289,10 +290,10 @@ impl Machine {
 
     /// Somebody says that this replica leads `epoch`. If it does not know of that, its vote files were lost, and nobody
     /// may lead that epoch again.
-    fn hear_of_own(&mut self, epoch: LeaderEpoch, now: Instant) -> bool {
+    fn handle_own_leadership_claim(&mut self, epoch: LeaderEpoch, now: Instant) -> bool {
         let knows = epoch == self.epoch && self.leader.as_ref().is_some_and(|leader| self.is_own(leader.id));
         if !knows {
-            self.surprise(Surprise::NotLeading { epoch });
+            self.report_anomaly(Anomaly::NotLeading { epoch });
             if epoch > self.epoch {
                 let leader = Leader { id: self.config.own.key.id, endpoints: Endpoints::default() };
                 self.become_unattached(epoch, Some(leader), now);

@@ -10,15 +10,15 @@ use record::{LeaderEpoch, Offset};
 
 use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
-use super::responses::Then;
-use super::{ControlRecord, Effect, EpochState, Machine, Token};
-use crate::kraft::message::{AnswerBody, QuorumAnswer, RequestBody};
-use crate::kraft::replica::{InKafkaWords, ReplicaKey};
+use super::responses::NextRequest;
+use super::{ControlRecord, Effect, EpochState, RaftStateMachine, Token};
+use crate::kraft::message::{QuorumResponse, RequestBody, ResponseBody};
+use crate::kraft::replica::{KafkaDisplay, ReplicaKey};
 use crate::kraft::voters::{Voter, VoterChange, VoterSet};
 
 /// A change that is under way.
 #[derive(Clone, Debug)]
-pub struct Change {
+pub struct PendingVoterChange {
     /// The request that waits for the change. `None` once it is answered, which may be before the commit.
     pub token: Option<Token>,
     pub until: Instant,
@@ -28,35 +28,35 @@ pub struct Change {
 #[derive(Clone, Debug)]
 enum Stage {
     /// The new voter is asked which levels of `kraft.version` it knows.
-    Asking { voter: Voter, waits_for_commit: bool },
+    CheckingVersions { voter: Voter, waits_for_commit: bool },
     /// The record with the new set is appended at this offset.
     Appended { at: Offset },
 }
 
 /// Error and text. The text is Kafka's where Kafka has one (`AddVoterHandler`, `RemoveVoterHandler`).
-type Refusal = (ErrorCode, String);
+type Rejection = (ErrorCode, String);
 
-fn not_yet(reason: impl Into<String>) -> Refusal {
+fn timed_out(reason: impl Into<String>) -> Rejection {
     (ErrorCode::RequestTimedOut, reason.into())
 }
 
 fn listed(voters: &VoterSet) -> String {
-    let names: Vec<String> = voters.iter().map(|voter| InKafkaWords(voter.key).to_string()).collect();
+    let names: Vec<String> = voters.iter().map(|voter| KafkaDisplay(voter.key).to_string()).collect();
     format!("[{}]", names.join(", "))
 }
 
-impl Machine {
+impl RaftStateMachine {
     /// The voter set that a change begins with, or why no change may begin.
-    fn changeable_voters(&self, doing: &str) -> Result<VoterSet, Refusal> {
+    fn changeable_voters(&self, doing: &str) -> Result<VoterSet, Rejection> {
         let EpochState::Leader(leading) = &self.state else { unreachable!("checked before") };
         if self.has(Bug::TwoChangesAtOnce) {
             return Ok(self.voters.latest().clone());
         }
         if leading.change.is_some() {
-            return Err(not_yet("Request timed out waiting for leader to handle previous voter change request"));
+            return Err(timed_out("Request timed out waiting for leader to handle previous voter change request"));
         }
         let Some(high_watermark) = leading.high_watermark else {
-            return Err(not_yet(
+            return Err(timed_out(
                 "Request timed out waiting for leader to establish HWM and fence previous voter changes",
             ));
         };
@@ -68,24 +68,24 @@ impl Machine {
         }
         match self.voters.latest_offset() {
             Some(offset) if offset < high_watermark => Ok(self.voters.latest().clone()),
-            _ => Err(not_yet("Request timed out waiting for voters to commit the latest voter change")),
+            _ => Err(timed_out("Request timed out waiting for voters to commit the latest voter change")),
         }
     }
 
-    fn change_refused(&mut self, token: Token, (error, message): Refusal) {
-        self.answer(token, QuorumAnswer::VoterChanged { error, message: Some(message) });
+    fn reject_change(&mut self, token: Token, (error, message): Rejection) {
+        self.respond(token, QuorumResponse::VoterChanged { error, message: Some(message) });
     }
 
     /// Whether this replica leads and the request names a voter. If not, the request is answered here.
     fn may_change(&mut self, token: Token, request: &str, voter: ReplicaKey) -> bool {
         let error = self.check_leads(self.epoch);
         if error != ErrorCode::None {
-            self.answer(token, QuorumAnswer::VoterChanged { error, message: None });
+            self.respond(token, QuorumResponse::VoterChanged { error, message: None });
             return false;
         }
         if voter.id.is_none() || voter.directory_id.is_zero() {
             let message = format!("{request} voter request didn't include a valid voter");
-            self.change_refused(token, (ErrorCode::InvalidRequest, message));
+            self.reject_change(token, (ErrorCode::InvalidRequest, message));
             return false;
         }
         true
@@ -106,67 +106,68 @@ impl Machine {
                 addresses.join(", "),
                 self.config.listener
             );
-            return self.change_refused(token, (ErrorCode::InvalidRequest, message));
+            return self.reject_change(token, (ErrorCode::InvalidRequest, message));
         };
         let voters = match self.changeable_voters("adding") {
             Ok(voters) => voters,
-            Err(refusal) => return self.change_refused(token, refusal),
+            Err(rejection) => return self.reject_change(token, rejection),
         };
         if voters.get(voter.key.id).is_some() {
             let message = format!(
                 "The voter id for {} is already part of the set of voters {}.",
-                InKafkaWords(voter.key),
+                KafkaDisplay(voter.key),
                 listed(&voters)
             );
-            return self.change_refused(token, (ErrorCode::DuplicateVoter, message));
+            return self.reject_change(token, (ErrorCode::DuplicateVoter, message));
         }
         let peer = Peer::Replica(voter.key.id);
-        if !self.peers.may_ask(peer, now) {
-            return self.change_refused(
+        if !self.peers.may_send(peer, now) {
+            return self.reject_change(
                 token,
-                not_yet(format!("New voter {} is not ready to receive requests", InKafkaWords(voter.key))),
+                timed_out(format!("New voter {} is not ready to receive requests", KafkaDisplay(voter.key))),
             );
         }
         self.send(peer, address, RequestKind::ApiVersions, now, RequestBody::ApiVersions);
         let until = now + self.config.timing.request_timeout;
-        let stage = Stage::Asking { voter, waits_for_commit };
+        let stage = Stage::CheckingVersions { voter, waits_for_commit };
         if let EpochState::Leader(leading) = &mut self.state {
-            leading.change = Some(Change { token: Some(token), until, stage });
+            leading.change = Some(PendingVoterChange { token: Some(token), until, stage });
         }
     }
 
     /// Takes the levels of `kraft.version` that the new voter supports. It must support the one in use, and hold nearly
     /// all of the log: otherwise every commit would wait for it.
-    pub(super) fn newcomer_versions(
+    pub(super) fn handle_new_voter_versions(
         &mut self,
         versions: Result<Option<RangeInclusive<i16>>, ()>,
         now: Instant,
-    ) -> Then {
+    ) -> NextRequest {
         let version = self.kraft_version();
-        let EpochState::Leader(leading) = &mut self.state else { return Then::Go };
-        let Some(Change { token, until, stage: Stage::Asking { voter, waits_for_commit } }) = leading.change.take()
+        let EpochState::Leader(leading) = &mut self.state else { return NextRequest::Now };
+        let Some(PendingVoterChange { token, until, stage: Stage::CheckingVersions { voter, waits_for_commit } }) =
+            leading.change.take()
         else {
-            return Then::Go;
+            return NextRequest::Now;
         };
         let is_caught_up = leading.is_caught_up(voter.key, now);
-        let refusal = match &versions {
-            Err(()) => Some(not_yet(
+        let rejection = match &versions {
+            Err(()) => Some(timed_out(
                 "Aborted add voter operation for since API_VERSIONS returned an error BROKER_NOT_AVAILABLE",
             )),
             Ok(known) if !known.as_ref().is_some_and(|known| known.contains(&version)) => {
                 let message = format!("{} does not support kraft.version {version}", voter.key);
                 Some((ErrorCode::InvalidRequest, message))
             }
-            Ok(_) if !is_caught_up => Some(not_yet(format!(
+            Ok(_) if !is_caught_up => Some(timed_out(format!(
                 "Aborted add voter operation for {} since it is lagging behind",
-                InKafkaWords(voter.key)
+                KafkaDisplay(voter.key)
             ))),
             Ok(_) => None,
         };
-        let then = if versions.is_err() { Then::BackOff } else { Then::Go };
-        if let Some(refusal) = refusal {
+        let then = if versions.is_err() { NextRequest::AfterBackoff } else { NextRequest::Now };
+        if let Some(rejection) = rejection {
             if let Some(token) = token {
-                self.change_refused(token, refusal);
+                self.reject_change(token, rejection);
             }
             return then;
         }
@@ -174,7 +175,7 @@ impl Machine {
         let voters = self.voters.latest().with(Voter { kraft_versions, ..voter }).expect("no voter changed meanwhile");
         let token = match (token, waits_for_commit) {
             (Some(token), false) => {
-                self.answer(token, QuorumAnswer::VoterChanged { error: ErrorCode::None, message: None });
+                self.respond(token, QuorumResponse::VoterChanged { error: ErrorCode::None, message: None });
                 None
             }
             (token, _) => token,
@@ -187,7 +188,7 @@ impl Machine {
         // Set before the append, which commits at once if the set has one voter.
         let at = self.log.end;
         if let EpochState::Leader(leading) = &mut self.state {
-            leading.change = Some(Change { token, until, stage: Stage::Appended { at } });
+            leading.change = Some(PendingVoterChange { token, until, stage: Stage::Appended { at } });
         }
         self.append_control(vec![ControlRecord::Voters(VoterChange::Voters(voters))], now);
     }
@@ -198,23 +199,23 @@ impl Machine {
         }
         let voters = match self.changeable_voters("removing") {
             Ok(voters) => voters,
-            Err(refusal) => return self.change_refused(token, refusal),
+            Err(rejection) => return self.reject_change(token, rejection),
         };
         let Some(left) = voters.without(voter) else {
             let message =
-                format!("Cannot remove voter {} from the set of voters {}", InKafkaWords(voter), listed(&voters));
-            return self.change_refused(token, (ErrorCode::VoterNotFound, message));
+                format!("Cannot remove voter {} from the set of voters {}", KafkaDisplay(voter), listed(&voters));
+            return self.reject_change(token, (ErrorCode::VoterNotFound, message));
         };
-        if !self.is_majority_there(&left, now) {
+        if !self.is_majority_alive(&left, now) {
             // The new set counts from its append on: without a majority nothing would be committed again. Kafka does
             // not check this.
-            return self.change_refused(token, not_yet("Of the voters that would be left too few are there"));
+            return self.reject_change(token, timed_out("Of the voters that would be left too few are there"));
         }
         let until = now + self.config.timing.request_timeout;
         self.append_voters(left, Some(token), until, now);
     }
 
-    fn is_majority_there(&self, voters: &VoterSet, now: Instant) -> bool {
+    fn is_majority_alive(&self, voters: &VoterSet, now: Instant) -> bool {
         let EpochState::Leader(leading) = &self.state else { unreachable!("checked before") };
         let within = self.config.timing.fetch_timeout;
         let is_there = |voter: &&Voter| self.is_own(voter.key.id) || leading.has_fetched(voter.key.id, within, now);
@@ -232,8 +233,8 @@ impl Machine {
         {
             leading.heard_from(voter.key, now);
         }
-        let answer = self.tell(voter.key, error, AnswerBody::Nothing);
-        self.answer(token, answer);
+        let response = self.response_for(voter.key, error, ResponseBody::Nothing);
+        self.respond(token, response);
     }
 
     fn try_update_voter(&mut self, voter: &Voter, now: Instant) -> ErrorCode {
@@ -273,10 +274,11 @@ impl Machine {
     pub(super) fn change_committed(&mut self, high_watermark: Offset) {
         let is_voter = self.is_voter();
         let EpochState::Leader(leading) = &mut self.state else { return };
-        let is_done = |change: &Change| matches!(change.stage, Stage::Appended { at } if at < high_watermark);
-        if let Some(Change { token: Some(token), .. }) = leading.change.take_if(|change| is_done(change)) {
-            let answer = QuorumAnswer::VoterChanged { error: ErrorCode::None, message: None };
-            self.effects.push(Effect::Answer { token, answer });
+        let is_done =
+            |change: &PendingVoterChange| matches!(change.stage, Stage::Appended { at } if at < high_watermark);
+        if let Some(PendingVoterChange { token: Some(token), .. }) = leading.change.take_if(|change| is_done(change)) {
+            let response = QuorumResponse::VoterChanged { error: ErrorCode::None, message: None };
+            self.effects.push(Effect::Respond { token, response });
         }
         // A leader that was removed resigns, whether or not somebody waits for the answer.
         leading.is_resigning |= !is_voter && self.voters.latest_offset().is_some_and(|at| at < high_watermark);
@@ -287,7 +289,7 @@ impl Machine {
         if let Some(change) = leading.change.take_if(|change| change.until <= now)
             && let Some(token) = change.token
         {
-            self.change_refused(token, not_yet("The change took too long, and may still come about"));
+            self.reject_change(token, timed_out("The change took too long, and may still come about"));
         }
     }
 
@@ -297,7 +299,7 @@ impl Machine {
         let was_voter = self.voters.was_voter(self.config.own.key, self.committed);
         if let Some(was_voter) = was_voter.filter(|was_voter| *was_voter != self.saved.was_voter) {
             self.saved.was_voter = was_voter;
-            self.give_out_saved();
+            self.emit_save();
         }
     }
 
@@ -305,7 +307,7 @@ impl Machine {
     pub(super) fn wanted_change(&self) -> Option<(RequestKind, RequestBody)> {
         let own = &self.config.own;
         let voters = self.voters.latest();
-        let has_reported = matches!(&self.state, EpochState::Follower(following) if following.has_updated);
+        let has_reported = matches!(&self.state, EpochState::Follower(follower) if follower.has_updated);
         if self.is_voter() {
             let is_wanted = if self.kraft_version() > 0 { voters.is_outdated(own) } else { !has_reported };
             return is_wanted.then(|| (RequestKind::UpdateVoter, RequestBody::UpdateVoter { voter: own.clone() }));

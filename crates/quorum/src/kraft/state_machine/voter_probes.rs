@@ -5,7 +5,7 @@ use env::Instant;
 use record::BrokerId;
 
 use super::request_tracker::{Peer, RequestKind};
-use super::{EpochState, Machine};
+use super::{EpochState, RaftStateMachine};
 use crate::kraft::message::{Identity, RequestBody};
 
 /// The probes of one period without a leader.
@@ -25,7 +25,7 @@ pub(super) struct Target {
     /// The node that the log or the configuration names for this address.
     expected: Option<BrokerId>,
     /// The last response of a node that may be of this cluster.
-    pub heard: Option<Identity>,
+    pub identity: Option<Identity>,
     /// Whether the last probe got such a response. `None` until the first probe has ended.
     pub responds: Option<bool>,
 }
@@ -36,15 +36,15 @@ const SLOWDOWN: u32 = 10;
 impl Target {
     /// The node that has responded. A Kafka node names itself only if it leads.
     pub fn node(&self) -> Option<BrokerId> {
-        self.heard.as_ref()?.own.map(|own| own.id).or(self.expected)
+        self.identity.as_ref()?.own.map(|own| own.id).or(self.expected)
     }
 }
 
-impl Machine {
+impl RaftStateMachine {
     pub(super) fn has_live_leader(&self) -> bool {
         match &self.state {
             EpochState::Leader(_) => true,
-            EpochState::Follower(following) => following.has_fetched,
+            EpochState::Follower(follower) => follower.has_fetched,
             _ => false,
         }
     }
@@ -55,7 +55,7 @@ impl Machine {
 
     /// Sends the probes that are due. Returns when to call it again.
     pub(super) fn probe(&mut self, now: Instant) -> Instant {
-        if self.has_live_leader() || self.is_blank() || self.is_stopping || !self.config.may_become_voter {
+        if self.has_live_leader() || self.is_log_empty() || self.is_stopping || !self.config.may_become_voter {
             self.probes.iter_mut().for_each(|probes| probes.is_active = false);
             return Instant::NEVER;
         }
@@ -71,11 +71,11 @@ impl Machine {
         if probes.next_at > now {
             return probes.next_at;
         }
-        let next_at = now + if is_urgent { timing.look_every } else { timing.look_every * SLOWDOWN };
+        let next_at = now + if is_urgent { timing.discovery_interval } else { timing.discovery_interval * SLOWDOWN };
         probes.next_at = next_at;
         let addresses: Vec<Address> = probes.targets.iter().map(|target| target.address.clone()).collect();
         for (index, address) in addresses.into_iter().enumerate() {
-            if self.peers.may_ask(Peer::Probe(index), now) {
+            if self.peers.may_send(Peer::Probe(index), now) {
                 self.send(Peer::Probe(index), address, RequestKind::Identify, now, RequestBody::Identify);
             }
         }
@@ -86,14 +86,14 @@ impl Machine {
         let config = &self.config;
         let voters = self.voters.latest().iter();
         let logged = voters.filter_map(|voter| Some((Some(voter.key.id), voter.endpoints.of(&config.listener)?)));
-        let listed = config.founders.iter().map(|founder| (Some(founder.id), &founder.address));
+        let listed = config.initial_voters.iter().map(|voter| (Some(voter.id), &voter.address));
         let bootstrap = config.bootstrap.iter().map(|address| (None, address));
         let own = config.own.endpoints.of(&config.listener);
         let mut targets: Vec<Target> = Vec::new();
         for (expected, address) in logged.chain(listed).chain(bootstrap) {
             let is_own = expected == Some(config.own.key.id) || own == Some(address);
             if !is_own && targets.iter().all(|known| known.address != *address) {
-                targets.push(Target { address: address.clone(), expected, heard: None, responds: None });
+                targets.push(Target { address: address.clone(), expected, identity: None, responds: None });
             }
         }
         targets
@@ -104,7 +104,7 @@ impl Machine {
         let identity = identity.filter(may_be_ours);
         let Some(target) = self.probes.as_mut().and_then(|probes| probes.targets.get_mut(index)) else { return };
         target.responds = Some(identity.is_some());
-        target.heard = identity.or(target.heard.take());
+        target.identity = identity.or(target.identity.take());
         // The saved leader may have moved since this replica last heard from it.
         if !self.has_live_leader()
             && let Some(id) = self.leader.as_ref().filter(|leader| !leader.endpoints.is_empty()).map(|leader| leader.id)
@@ -121,10 +121,8 @@ impl Machine {
         let targets = &self.probes.as_ref()?.targets;
         let logged = voter.endpoints.of(&self.config.listener);
         let is_there = |target: &&Target| {
-            let own = target.heard.as_ref().and_then(|heard| heard.own);
-            target.responds == Some(true)
-                && target.node() == Some(id)
-                && own.is_none_or(|own| voter.key.stands_for(own))
+            let own = target.identity.as_ref().and_then(|identity| identity.own);
+            target.responds == Some(true) && target.node() == Some(id) && own.is_none_or(|own| voter.key.matches(own))
         };
         // The voter has updated its entry since the probes began, so the log is newer than they are.
         let is_newer =

@@ -8,7 +8,7 @@ use env::Disk;
 use env::disk::read_file;
 use record::Batches;
 
-use super::vote_files::Votes;
+use super::vote_files::VoteFiles;
 use crate::kraft::records::{Content, Control, content};
 use crate::kraft::voters::{VoterChange, VoterSet};
 
@@ -18,31 +18,31 @@ const FILES: [&str; 2] = ["__cluster_metadata-0/00000000000000000000-0000000000.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Default)]
-pub struct Prepared {
+pub struct BootstrapCheckpoint {
     /// Empty where the configuration names the voters.
     pub voters: VoterSet,
     /// The values of the state machine's records.
     pub records: Vec<Bytes>,
 }
 
-impl Prepared {
+impl BootstrapCheckpoint {
     /// Reads what was formatted in `directory`. The metadata log is to be in `log`: once that belongs to a cluster,
     /// there is nothing to read.
-    pub fn read(disk: &dyn Disk, directory: &Path, log: &Path) -> io::Result<Prepared> {
-        if Votes::read(disk, log)?.is_some_and(|election| election.cluster_id.is_some()) {
-            return Ok(Prepared::default());
+    pub fn read(disk: &dyn Disk, directory: &Path, log: &Path) -> io::Result<BootstrapCheckpoint> {
+        if VoteFiles::read(disk, log)?.is_some_and(|election| election.cluster_id.is_some()) {
+            return Ok(BootstrapCheckpoint::default());
         }
-        let mut prepared = Prepared::default();
+        let mut checkpoint = BootstrapCheckpoint::default();
         for path in FILES.map(|name| directory.join(name)) {
             let bytes = match read_file(disk, &path, FILE_BYTES_MAX) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 read => read?,
             };
-            prepared
+            checkpoint
                 .take(&bytes.into())
                 .map_err(|reason| io::Error::new(ErrorKind::InvalidData, format!("{}: {reason}", path.display())))?;
         }
-        Ok(prepared)
+        Ok(checkpoint)
     }
 
     fn take(&mut self, bytes: &Bytes) -> Result<(), String> {

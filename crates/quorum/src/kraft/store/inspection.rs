@@ -9,16 +9,16 @@ use storage::inspect::{hold, read_log};
 
 use super::recovery::OpenError;
 use super::snapshots::SnapshotFiles;
-use super::vote_files::Votes;
+use super::vote_files::VoteFiles;
 use crate::kraft::records::{Content, Control, content};
 
 #[derive(Debug)]
-pub struct Inspected {
+pub struct InspectedLog {
     /// `None` if both files with the votes are missing or damaged.
     pub epoch: Option<LeaderEpoch>,
     pub cluster_id: Option<Arc<str>>,
     /// The newest sound snapshot, and what its batches say.
-    pub snapshot: Option<(OffsetAndEpoch, Vec<Said>)>,
+    pub snapshot: Option<(OffsetAndEpoch, Vec<BatchContent>)>,
     /// The batches behind the snapshot. Only a quorum knows whether the last ones are committed.
     pub batches: Vec<InspectedBatch>,
     /// What cannot be read, and why.
@@ -33,11 +33,11 @@ pub struct InspectedBatch {
     pub epoch: LeaderEpoch,
     pub append_time: Timestamp,
     pub size_bytes: usize,
-    pub said: Said,
+    pub content: BatchContent,
 }
 
 #[derive(Debug)]
-pub enum Said {
+pub enum BatchContent {
     /// A leader has begun its epoch.
     EpochBegan,
     /// Another batch that only the quorum needs.
@@ -46,12 +46,12 @@ pub enum Said {
     Records(Vec<Bytes>),
 }
 
-impl Said {
+impl BatchContent {
     fn of(content: Content) -> Self {
         match content {
-            Content::Records(records) => Said::Records(records),
-            Content::Control(records) if records.contains(&Control::Other) => Said::EpochBegan,
-            Content::Control(_) => Said::Quorum,
+            Content::Records(records) => BatchContent::Records(records),
+            Content::Control(records) if records.contains(&Control::Other) => BatchContent::EpochBegan,
+            Content::Control(_) => BatchContent::Quorum,
         }
     }
 }
@@ -62,19 +62,19 @@ pub fn is_quorum(disk: &dyn Disk, directory: &Path) -> bool {
 }
 
 /// Reads the whole log into memory. Blocks.
-pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, OpenError> {
+pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, OpenError> {
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
     let held = hold(&**disk, directory).map_err(OpenError::Storage)?;
-    let election = Votes::read(&**disk, directory).map_err(io)?;
+    let election = VoteFiles::read(&**disk, directory).map_err(io)?;
     let (epoch, cluster_id) = election.map_or((None, None), |election| (Some(election.epoch), election.cluster_id));
     let mut damage = Vec::new();
     let files = SnapshotFiles::new(disk, directory);
     let mut snapshot = None;
     for id in files.list_whole().map_err(io)?.into_iter().rev() {
         match read_snapshot(&files, id) {
-            Ok(said) => {
-                snapshot = Some((id, said));
+            Ok(content) => {
+                snapshot = Some((id, content));
                 break;
             }
             Err(error) => damage.push(format!("the snapshot at {} is damaged: {error}", id.offset)),
@@ -89,14 +89,14 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, Open
                 if batch.base_offset() < next || batch.next_offset() > end {
                     return Ok(None);
                 }
-                let said = Said::of(content(&batch, &bytes).map_err(|bad| bad.reason)?);
+                let content = BatchContent::of(content(&batch, &bytes).map_err(|bad| bad.reason)?);
                 Ok(Some(InspectedBatch {
                     base: batch.base_offset(),
                     end: batch.next_offset(),
                     epoch: batch.partition_leader_epoch(),
                     append_time: batch.max_timestamp(),
                     size_bytes: batch.size_bytes(),
-                    said,
+                    content,
                 }))
             });
             match read {
@@ -116,14 +116,14 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Inspected, Open
         }
     };
     read_log(disk, directory, TopicId::METADATA, &held, &mut take).map_err(OpenError::Storage)?;
-    Ok(Inspected { epoch, cluster_id, snapshot, batches, damage })
+    Ok(InspectedLog { epoch, cluster_id, snapshot, batches, damage })
 }
 
-fn read_snapshot(files: &SnapshotFiles, id: OffsetAndEpoch) -> std::io::Result<Vec<Said>> {
+fn read_snapshot(files: &SnapshotFiles, id: OffsetAndEpoch) -> std::io::Result<Vec<BatchContent>> {
     let mut reader = files.reader(id)?;
-    let mut said = Vec::new();
+    let mut batches = Vec::new();
     while let Some(content) = reader.read_batch()? {
-        said.push(Said::of(content));
+        batches.push(BatchContent::of(content));
     }
-    Ok(said)
+    Ok(batches)
 }

@@ -10,32 +10,32 @@ use parking_lot::Mutex;
 pub type Job = Box<dyn FnMut() -> bool + Send>;
 
 #[derive(Clone)]
-pub struct Hands {
-    shared: Arc<Shared>,
+pub struct IoThread {
+    shared: Arc<JobQueue>,
 }
 
 #[derive(Default)]
-struct Shared {
-    state: Mutex<State>,
+struct JobQueue {
+    state: Mutex<QueueState>,
     handle: OnceLock<WorkerHandle>,
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     jobs: VecDeque<Job>,
     is_stopping: bool,
 }
 
-impl Hands {
-    pub fn new(env: &Env, name: &'static str) -> Hands {
-        let shared = Arc::new(Shared::default());
-        let handle = env.spawn.worker(name, Box::new(Thread { shared: shared.clone() }));
+impl IoThread {
+    pub fn new(env: &Env, name: &'static str) -> IoThread {
+        let shared = Arc::new(JobQueue::default());
+        let handle = env.spawn.worker(name, Box::new(IoWorker { shared: shared.clone() }));
         assert!(shared.handle.set(handle).is_ok(), "set once");
-        Hands { shared }
+        IoThread { shared }
     }
 
     /// Queues a job. Each caller waits for its last job, which bounds the queue.
-    pub fn give(&self, job: impl FnMut() -> bool + Send + 'static) {
+    pub fn submit(&self, job: impl FnMut() -> bool + Send + 'static) {
         self.shared.state.lock().jobs.push_back(Box::new(job));
         self.wake();
     }
@@ -56,11 +56,11 @@ impl Hands {
     }
 }
 
-struct Thread {
-    shared: Arc<Shared>,
+struct IoWorker {
+    shared: Arc<JobQueue>,
 }
 
-impl Worker for Thread {
+impl Worker for IoWorker {
     fn step(&mut self) -> Next {
         let job = {
             let mut state = self.shared.state.lock();

@@ -17,14 +17,16 @@ use parking_lot::Mutex;
 use record::{Offset, OffsetAndEpoch, Timestamp, TopicId, TopicPartition};
 use storage::{AppendError, Log, LogConfig, LogDir, LogListener, Offline, Read, ReadError};
 
-pub use self::bootstrap_checkpoint::Prepared;
-pub use self::initial_snapshot::Beginning;
-pub use self::inspection::{Inspected, InspectedBatch, Said, inspect, is_quorum};
-pub use self::io_thread::Hands;
-pub use self::recovery::{OpenError, Opened, open};
-pub use self::snapshots::{BATCH_BYTES_MAX, Part, Pieces, Reader, SnapshotFiles, Writing, is_damage};
-use self::vote_files::Votes;
-use super::state_machine::Election;
+pub use self::bootstrap_checkpoint::BootstrapCheckpoint;
+pub use self::initial_snapshot::InitialSnapshot;
+pub use self::inspection::{BatchContent, InspectedBatch, InspectedLog, inspect, is_quorum};
+pub use self::io_thread::IoThread;
+pub use self::recovery::{OpenError, OpenedStore, open};
+pub use self::snapshots::{
+    BATCH_BYTES_MAX, SnapshotFiles, SnapshotPartFile, SnapshotReader, SnapshotRecords, SnapshotWriter, is_damage,
+};
+use self::vote_files::VoteFiles;
+use super::state_machine::ElectionState;
 
 /// Kafka's name of the only partition.
 pub const TOPIC: &str = "__cluster_metadata";
@@ -33,10 +35,10 @@ pub struct Store {
     pub env: Env,
     dir: LogDir,
     log: Mutex<Arc<Log>>,
-    votes: Arc<Mutex<Votes>>,
+    votes: Arc<Mutex<VoteFiles>>,
     /// A thread for votes alone: no vote waits for the sync of a snapshot.
-    vote_hands: Hands,
-    pub hands: Hands,
+    vote_thread: IoThread,
+    pub io_thread: IoThread,
     pub snapshots: SnapshotFiles,
 }
 
@@ -73,11 +75,11 @@ impl Store {
     }
 
     /// Both copies are synced when `done` is called.
-    pub fn save(&self, election: &Election, done: impl FnOnce(io::Result<()>) + Send + 'static) {
+    pub fn save(&self, election: &ElectionState, done: impl FnOnce(io::Result<()>) + Send + 'static) {
         let votes = self.votes.clone();
         let mut saving = votes.lock().begin(election);
         let mut done = Some(done);
-        self.vote_hands.give(move || {
+        self.vote_thread.submit(move || {
             let advanced = votes.lock().advance(&mut saving);
             let outcome = match advanced {
                 Ok(false) => return false,
@@ -92,7 +94,7 @@ impl Store {
     }
 
     /// Removes everything from `to` on. Returns when that is durable.
-    pub async fn cut(&self, to: Offset) -> Result<(), String> {
+    pub async fn truncate(&self, to: Offset) -> Result<(), String> {
         let cut = self.log().truncate_to(to).await.map_err(|_| Offline.to_string())?;
         match cut.map_err(|error| error.to_string())? {
             end if end == to => Ok(()),
@@ -114,7 +116,7 @@ impl Store {
 
     /// Removes the log and the snapshots below `snapshot`. The log goes first: one that begins above 0 needs a
     /// snapshot.
-    pub async fn forget_below(&self, snapshot: OffsetAndEpoch) {
+    pub async fn advance_log_start(&self, snapshot: OffsetAndEpoch) {
         if let Ok(Ok(_)) = self.log().advance_log_start(snapshot.offset).await {
             self.remove_snapshots(move |id| id < snapshot);
         }
@@ -123,7 +125,7 @@ impl Store {
     /// Removes snapshots in the background. A file that cannot be removed now goes with the next old snapshots.
     pub fn remove_snapshots(&self, is_old: impl Fn(OffsetAndEpoch) -> bool + Send + 'static) {
         let files = self.snapshots.clone();
-        self.hands.give(move || {
+        self.io_thread.submit(move || {
             let old = files.list_whole().unwrap_or_default().into_iter().filter(|id| is_old(*id));
             for id in old {
                 if let Err(error) = files.remove(id) {
@@ -158,8 +160,8 @@ impl Store {
     }
 
     pub async fn close(&self) {
-        self.vote_hands.stop().await;
-        self.hands.stop().await;
+        self.vote_thread.stop().await;
+        self.io_thread.stop().await;
         // An error means that the directory is offline already, and nothing can be written.
         let _ = self.dir.close().await;
     }

@@ -14,18 +14,18 @@ use record::{Batches, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, TopicId};
 use storage::leader_epochs::LeaderEpochs;
 use storage::{CompactionSettings, Identity, Log, LogDir, Settings, Slice};
 
-use super::io_thread::Hands;
+use super::io_thread::IoThread;
 use super::snapshots::{SnapshotFiles, is_damage};
-use super::vote_files::Votes;
+use super::vote_files::VoteFiles;
 use super::{Store, create_log};
 use crate::kraft::log_view::LogView;
 use crate::kraft::records;
-use crate::kraft::state_machine::{Election, Start};
+use crate::kraft::state_machine::{ElectionState, RecoveredState};
 use crate::kraft::voters::{VoterChange, VoterHistory, VoterSet};
 
-pub struct Opened {
+pub struct OpenedStore {
     pub store: Store,
-    pub start: Start,
+    pub start: RecoveredState,
     /// The id of `metadata/`, which is part of the voter's key.
     pub directory_id: Uuid,
 }
@@ -66,7 +66,7 @@ pub fn settings() -> Settings {
 
 /// Reads everything from the newest snapshot on. Blocks: for a thread of its own. `others` says whether other nodes may
 /// have what is lost here.
-pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Result<Opened, OpenError> {
+pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Result<OpenedStore, OpenError> {
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
     // The id of the cluster is kept with the votes: when the directory is made, nobody knows it yet.
@@ -74,21 +74,21 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
     let dir = LogDir::open(env, directory, &identity, settings()).map_err(OpenError::Storage)?;
     let files = SnapshotFiles::new(&env.disk, directory);
     let mut snapshots = files.list_whole().map_err(io)?;
-    let found = Votes::open(&*env.disk, directory).map_err(io)?;
+    let found = VoteFiles::open(&*env.disk, directory).map_err(io)?;
     let known = dir.log(TopicId::METADATA, 0);
-    let is_blank = known.as_ref().is_none_or(|log| log.ends().log_end == Offset::ZERO) && snapshots.is_empty();
+    let is_log_empty = known.as_ref().is_none_or(|log| log.ends().log_end == Offset::ZERO) && snapshots.is_empty();
     let mut losses = Losses::default();
     let (mut votes, mut election) = match found.election {
         Some(election) => (found.votes, election),
-        None if is_blank && !dir.may_lack_logs() => {
-            (Votes::create(&*env.disk, directory).map_err(io)?, Election::default())
+        None if is_log_empty && !dir.may_lack_logs() => {
+            (VoteFiles::create(&*env.disk, directory).map_err(io)?, ElectionState::default())
         }
         None => {
             losses.note("both files with the votes are missing or damaged");
-            (found.votes, Election::default())
+            (found.votes, ElectionState::default())
         }
     };
-    let Sound { newest, mut changes, damaged } = newest_sound(&files, &mut snapshots).map_err(io)?;
+    let SnapshotScan { newest, mut changes, damaged } = scan_snapshots(&files, &mut snapshots).map_err(io)?;
     if known.is_none() && dir.may_lack_logs() {
         losses.note("the log is missing, and so is the record of its creation");
     }
@@ -147,11 +147,11 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         dir,
         log: Mutex::new(log),
         votes: Arc::new(Mutex::new(votes)),
-        vote_hands: Hands::new(env, "quorum-votes"),
-        hands: Hands::new(env, "quorum-files"),
+        vote_thread: IoThread::new(env, "quorum-votes"),
+        io_thread: IoThread::new(env, "quorum-files"),
         snapshots: files,
     };
-    Ok(Opened { store, start: Start { election, log: view, changes }, directory_id })
+    Ok(OpenedStore { store, start: RecoveredState { election, log: view, changes }, directory_id })
 }
 
 fn offline(directory: &Path, error: &storage::Offline) -> OpenError {
@@ -173,7 +173,7 @@ impl Losses {
 type Changes = Vec<(Offset, VoterChange)>;
 
 #[derive(Default)]
-struct Sound {
+struct SnapshotScan {
     /// The newest snapshot without damage.
     newest: Option<OffsetAndEpoch>,
     /// What that snapshot says of voters.
@@ -183,25 +183,25 @@ struct Sound {
 }
 
 /// Finds the newest snapshot without damage. Damaged ones leave the list, and their files stay as they are.
-fn newest_sound(files: &SnapshotFiles, snapshots: &mut BTreeSet<OffsetAndEpoch>) -> std::io::Result<Sound> {
-    let mut sound = Sound::default();
+fn scan_snapshots(files: &SnapshotFiles, snapshots: &mut BTreeSet<OffsetAndEpoch>) -> std::io::Result<SnapshotScan> {
+    let mut scan = SnapshotScan::default();
     while let Some(id) = snapshots.last().copied() {
         match files.check(id) {
             Ok(voters) => {
                 let at = id.offset - 1;
                 let version = (voters.kraft_version > 0).then_some(VoterChange::KRaftVersion(voters.kraft_version));
                 let changes = version.into_iter().chain(voters.voters.map(VoterChange::Voters));
-                (sound.newest, sound.changes) = (Some(id), changes.map(|change| (at, change)).collect());
+                (scan.newest, scan.changes) = (Some(id), changes.map(|change| (at, change)).collect());
                 break;
             }
             Err(error) if is_damage(&error) => {
                 snapshots.remove(&id);
-                sound.damaged.push((id, error));
+                scan.damaged.push((id, error));
             }
             Err(error) => return Err(error),
         }
     }
-    Ok(sound)
+    Ok(scan)
 }
 
 /// Most bytes of one read.

@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 256 << 10;
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 
 /// The values of the records that a snapshot has, in the order in which they are to be read.
-pub type Pieces = Box<dyn Iterator<Item = Bytes> + Send>;
+pub type SnapshotRecords = Box<dyn Iterator<Item = Bytes> + Send>;
 
 fn name(id: OffsetAndEpoch, ending: &str) -> String {
     format!("{:020}-{:010}{ending}", id.offset.0, id.epoch.0)
@@ -90,43 +90,43 @@ impl SnapshotFiles {
         if position >= len {
             return Ok(Some((Bytes::new(), len)));
         }
-        let part = match Reader::at(file.clone(), position).read_part(bytes_max) {
-            Err(error) if is_damage(&error) => Reader::new(file).rest_of_batch(position)?.ok_or(error)?,
+        let part = match SnapshotReader::at(file.clone(), position).read_part(bytes_max) {
+            Err(error) if is_damage(&error) => SnapshotReader::new(file).rest_of_batch(position)?.ok_or(error)?,
             part => part?,
         };
         Ok(Some((part, len)))
     }
 
-    pub fn reader(&self, id: OffsetAndEpoch) -> io::Result<Reader> {
+    pub fn reader(&self, id: OffsetAndEpoch) -> io::Result<SnapshotReader> {
         let file = self.disk.open(&self.path(id, WHOLE), OpenOptions::READ)?;
-        Ok(Reader::new(file))
+        Ok(SnapshotReader::new(file))
     }
 
     /// Checks every byte. Returns what the snapshot says of voters.
     pub fn check(&self, id: OffsetAndEpoch) -> io::Result<SnapshotVoters> {
-        Reader::new(self.disk.open(&self.path(id, WHOLE), OpenOptions::READ)?).check()
+        SnapshotReader::new(self.disk.open(&self.path(id, WHOLE), OpenOptions::READ)?).check()
     }
 
-    pub fn begin(&self, id: OffsetAndEpoch) -> io::Result<Part> {
+    pub fn begin(&self, id: OffsetAndEpoch) -> io::Result<SnapshotPartFile> {
         let path = self.path(id, PART);
         match self.disk.remove_file(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         let file = self.disk.open(&path, OpenOptions::CREATE_NEW)?;
-        Ok(Part { files: self.clone(), id, file, size_bytes: 0 })
+        Ok(SnapshotPartFile { files: self.clone(), id, file, size_bytes: 0 })
     }
 }
 
-/// A snapshot that is still being written. [`Part::finish`] gives the file its name.
-pub struct Part {
+/// A snapshot that is still being written. [`SnapshotPartFile::finish`] gives the file its name.
+pub struct SnapshotPartFile {
     files: SnapshotFiles,
     id: OffsetAndEpoch,
     file: Arc<dyn File>,
     size_bytes: u64,
 }
 
-impl Part {
+impl SnapshotPartFile {
     pub fn id(&self) -> OffsetAndEpoch {
         self.id
     }
@@ -151,7 +151,7 @@ impl Part {
 
     /// Checks every byte of a snapshot that another node has sent.
     pub fn check(&self) -> io::Result<SnapshotVoters> {
-        Reader::new(self.file.clone()).check()
+        SnapshotReader::new(self.file.clone()).check()
     }
 
     pub fn abandon(&self) {
@@ -161,27 +161,27 @@ impl Part {
 }
 
 /// Makes a snapshot of records, a batch at each call.
-pub struct Writing {
-    part: Part,
-    pieces: std::iter::Peekable<Pieces>,
+pub struct SnapshotWriter {
+    part: SnapshotPartFile,
+    records: std::iter::Peekable<SnapshotRecords>,
     next: Offset,
     now: Timestamp,
 }
 
-impl Writing {
+impl SnapshotWriter {
     pub fn begin(
         files: &SnapshotFiles,
         id: OffsetAndEpoch,
         voters: &SnapshotVoters,
         last_record: Timestamp,
         now: Timestamp,
-        pieces: Pieces,
-    ) -> io::Result<Writing> {
+        records: SnapshotRecords,
+    ) -> io::Result<SnapshotWriter> {
         let mut part = files.begin(id)?;
         let header = records::snapshot_header(id.epoch, now, last_record, voters);
         let next = BatchView::parse(&header).expect("it was just made").next_offset();
         part.write(&header)?;
-        Ok(Writing { part, pieces: pieces.peekable(), next, now })
+        Ok(SnapshotWriter { part, records: records.peekable(), next, now })
     }
 
     /// Writes the next batch. Returns true after the footer, when only the sync is left.
@@ -189,7 +189,7 @@ impl Writing {
         let (mut values, mut size_bytes) = (Vec::new(), 0);
         while size_bytes < BATCH_BYTES
             && let Some(value) =
-                self.pieces.next_if(|value| size_bytes + value.len() < BATCH_BYTES_MAX / 2 || size_bytes == 0)
+                self.records.next_if(|value| size_bytes + value.len() < BATCH_BYTES_MAX / 2 || size_bytes == 0)
         {
             size_bytes += value.len();
             values.push(value);
@@ -204,13 +204,13 @@ impl Writing {
         Ok(false)
     }
 
-    pub fn part(&self) -> &Part {
+    pub fn part(&self) -> &SnapshotPartFile {
         &self.part
     }
 }
 
 /// Reads a snapshot batch by batch.
-pub struct Reader {
+pub struct SnapshotReader {
     file: Arc<dyn File>,
     position: u64,
     buffer: BytesMut,
@@ -228,7 +228,7 @@ fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, reason.into())
 }
 
-impl Reader {
+impl SnapshotReader {
     fn new(file: Arc<dyn File>) -> Self {
         Self::at(file, 0)
     }

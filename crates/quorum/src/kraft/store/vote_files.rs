@@ -11,7 +11,7 @@ use protocol::Uuid;
 use record::{BrokerId, LeaderEpoch};
 
 use crate::kraft::replica::ReplicaKey;
-use crate::kraft::state_machine::Election;
+use crate::kraft::state_machine::ElectionState;
 
 const NAMES: [&str; 2] = ["vote-0", "vote-1"];
 const MAGIC: [u8; 8] = *b"OTTLAKVT";
@@ -22,28 +22,28 @@ const CLUSTER_ID_BYTES_MAX: usize = 255;
 const IS_SUSPECT: u16 = 1;
 const WAS_VOTER: u16 = 2;
 
-pub struct Votes {
+pub struct VoteFiles {
     files: [Arc<dyn File>; 2],
     sequence: u64,
 }
 
 /// What the files say at a start.
-pub struct Found {
-    pub votes: Votes,
+pub struct OpenedVoteFiles {
+    pub votes: VoteFiles,
     /// `None` if both files are missing or damaged: then nobody knows whom this replica has voted for.
-    pub election: Option<Election>,
+    pub election: Option<ElectionState>,
 }
 
 /// A save that is under way. Each write and each sync of a file is a step of its own.
-pub struct Saving {
+pub struct PendingSave {
     bytes: Vec<u8>,
     /// Steps 0 and 1 write and sync the first file, 2 and 3 the second.
     step: usize,
 }
 
-impl Votes {
+impl VoteFiles {
     /// Makes the files of a directory that is being formatted, without a vote.
-    pub fn create(disk: &dyn Disk, directory: &Path) -> std::io::Result<Votes> {
+    pub fn create(disk: &dyn Disk, directory: &Path) -> std::io::Result<VoteFiles> {
         let mut files: Vec<Arc<dyn File>> = Vec::new();
         for name in NAMES {
             let path = directory.join(name);
@@ -53,15 +53,16 @@ impl Votes {
             }
             files.push(disk.open(&path, OpenOptions::CREATE_NEW)?);
         }
-        let mut votes = Votes { files: files.try_into().unwrap_or_else(|_| unreachable!("two names")), sequence: 0 };
-        votes.save_now(&Election::default())?;
+        let mut votes =
+            VoteFiles { files: files.try_into().unwrap_or_else(|_| unreachable!("two names")), sequence: 0 };
+        votes.save_now(&ElectionState::default())?;
         disk.sync_dir(directory)?;
         Ok(votes)
     }
 
     /// What a start would find. Nothing is changed.
-    pub fn read(disk: &dyn Disk, directory: &Path) -> std::io::Result<Option<Election>> {
-        let mut newest: Option<(u64, Election)> = None;
+    pub fn read(disk: &dyn Disk, directory: &Path) -> std::io::Result<Option<ElectionState>> {
+        let mut newest: Option<(u64, ElectionState)> = None;
         for name in NAMES {
             match read_file(disk, &directory.join(name), FILE_BYTES as u64) {
                 Ok(bytes) => newest = newest.into_iter().chain(decode(&bytes)).max_by_key(|(sequence, _)| *sequence),
@@ -73,9 +74,9 @@ impl Votes {
     }
 
     /// Reads the newer file, and writes it to both again: it may be in a cache only, and the other file may be damaged.
-    pub fn open(disk: &dyn Disk, directory: &Path) -> std::io::Result<Found> {
+    pub fn open(disk: &dyn Disk, directory: &Path) -> std::io::Result<OpenedVoteFiles> {
         let mut files: Vec<Arc<dyn File>> = Vec::new();
-        let mut newest: Option<(u64, Election)> = None;
+        let mut newest: Option<(u64, ElectionState)> = None;
         for path in NAMES.map(|name| -> PathBuf { directory.join(name) }) {
             let file = match disk.open(&path, OpenOptions::WRITE) {
                 Err(error) if error.kind() == ErrorKind::NotFound => disk.open(&path, OpenOptions::CREATE_NEW)?,
@@ -92,24 +93,24 @@ impl Votes {
         }
         let files = files.try_into().unwrap_or_else(|_| unreachable!("two names"));
         let (sequence, election) = newest.map_or((0, None), |(sequence, election)| (sequence, Some(election)));
-        let mut votes = Votes { files, sequence };
+        let mut votes = VoteFiles { files, sequence };
         if let Some(election) = &election {
             votes.save_now(election)?;
             disk.sync_dir(directory)?;
         }
-        Ok(Found { votes, election })
+        Ok(OpenedVoteFiles { votes, election })
     }
 
-    pub fn begin(&mut self, election: &Election) -> Saving {
+    pub fn begin(&mut self, election: &ElectionState) -> PendingSave {
         self.sequence += 1;
         let bytes = encode(self.sequence, election);
         let read = decode(&bytes).map(|(sequence, read)| (sequence, read.epoch, read.voted));
         assert_eq!(read, Some((self.sequence, election.epoch, election.voted)), "a start finds the vote again");
-        Saving { bytes, step: 0 }
+        PendingSave { bytes, step: 0 }
     }
 
     /// Makes one call of the disk. Returns whether the save is done.
-    pub fn advance(&self, saving: &mut Saving) -> std::io::Result<bool> {
+    pub fn advance(&self, saving: &mut PendingSave) -> std::io::Result<bool> {
         let file = &self.files[saving.step / 2];
         match saving.step % 2 {
             0 => file.write_all_at(&[IoSlice::new(&saving.bytes)], 0)?,
@@ -119,14 +120,14 @@ impl Votes {
         Ok(saving.step == 4)
     }
 
-    pub fn save_now(&mut self, election: &Election) -> std::io::Result<()> {
+    pub fn save_now(&mut self, election: &ElectionState) -> std::io::Result<()> {
         let mut saving = self.begin(election);
         while !self.advance(&mut saving)? {}
         Ok(())
     }
 }
 
-fn encode(sequence: u64, election: &Election) -> Vec<u8> {
+fn encode(sequence: u64, election: &ElectionState) -> Vec<u8> {
     let cluster_id = election.cluster_id.as_deref().unwrap_or_default();
     // `decode` refuses half a character.
     let cluster_id = &cluster_id.as_bytes()[..cluster_id.floor_char_boundary(CLUSTER_ID_BYTES_MAX)];
@@ -148,7 +149,7 @@ fn encode(sequence: u64, election: &Election) -> Vec<u8> {
     bytes
 }
 
-fn decode(bytes: &[u8]) -> Option<(u64, Election)> {
+fn decode(bytes: &[u8]) -> Option<(u64, ElectionState)> {
     let mut rest = bytes;
     let mut take = |count: usize| -> Option<&[u8]> {
         let (taken, left) = rest.split_at_checked(count)?;
@@ -173,7 +174,7 @@ fn decode(bytes: &[u8]) -> Option<(u64, Election)> {
     if crc != crc32c::crc32c(&bytes[..covered]).to_be_bytes() || epoch.is_none() {
         return None;
     }
-    let election = Election {
+    let election = ElectionState {
         epoch,
         leader: (!leader.is_none()).then_some(leader),
         voted: (!voted.is_none()).then_some(ReplicaKey::new(voted, directory_id)),
@@ -190,8 +191,8 @@ mod tests {
 
     use super::*;
 
-    fn election(epoch: i32) -> Election {
-        Election {
+    fn election(epoch: i32) -> ElectionState {
+        ElectionState {
             epoch: LeaderEpoch(epoch),
             leader: Some(BrokerId(0)),
             voted: Some(ReplicaKey::new(BrokerId(7), Uuid([9; 16]))),
@@ -203,7 +204,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_again_and_any_flipped_bit_is_seen() {
-        for election in [election(3), election(4), Election::default()] {
+        for election in [election(3), election(4), ElectionState::default()] {
             let bytes = encode(5, &election);
             assert_eq!((bytes.len(), decode(&bytes)), (FILE_BYTES, Some((5, election))));
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
@@ -216,10 +217,10 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_id_that_is_too_long_is_cut_between_characters() {
-        let election = Election { cluster_id: Some("é".repeat(200).into()), ..election(3) };
+    fn a_cluster_id_that_is_too_long_is_truncated_between_characters() {
+        let election = ElectionState { cluster_id: Some("é".repeat(200).into()), ..election(3) };
         let (_, read) = decode(&encode(5, &election)).unwrap();
-        assert_eq!(read, Election { cluster_id: Some("é".repeat(127).into()), ..election });
+        assert_eq!(read, ElectionState { cluster_id: Some("é".repeat(127).into()), ..election });
     }
 
     /// The power fails at every call of the disk in turn. What was saved before is there, or what was being saved.
@@ -230,29 +231,29 @@ mod tests {
             let disk = sim::Disk::new(crash_at);
             disk.create_dir(directory).unwrap();
             disk.sync_dir(Path::new("/")).unwrap();
-            let mut votes = Votes::create(&disk, directory).unwrap();
+            let mut votes = VoteFiles::create(&disk, directory).unwrap();
             votes.save_now(&election(1)).unwrap();
             disk.crash_at(disk.operations() + crash_at);
             let was_saved = votes.save_now(&election(2)).is_ok() && !disk.is_off();
-            let disk = disk.power_loss(&mut sim::Chance::new(crash_at));
-            let found = Votes::open(&disk, directory).unwrap().election.expect("one of the two is always whole");
+            let disk = disk.power_loss(&mut sim::SeededRng::new(crash_at));
+            let found = VoteFiles::open(&disk, directory).unwrap().election.expect("one of the two is always whole");
             assert!(found == election(2) || !was_saved && found == election(1), "{crash_at}: {found:?}");
         }
     }
 
     #[test]
-    fn one_rotten_file_costs_nothing_and_two_are_told() {
+    fn one_corrupt_file_is_tolerated_and_two_are_reported() {
         let directory = Path::new("/m");
         for rotten in [&NAMES[..1], &NAMES[1..], &NAMES[..]] {
             let disk = sim::Disk::new(1);
             disk.create_dir(directory).unwrap();
-            let mut votes = Votes::create(&disk, directory).unwrap();
+            let mut votes = VoteFiles::create(&disk, directory).unwrap();
             votes.save_now(&election(8)).unwrap();
             for name in rotten {
                 let file = disk.open(&directory.join(name), OpenOptions::WRITE).unwrap();
                 file.write_all_at(&[IoSlice::new(&[0xff; 40])], 0).unwrap();
             }
-            let found = Votes::open(&disk, directory).unwrap().election;
+            let found = VoteFiles::open(&disk, directory).unwrap().election;
             assert_eq!(found, (rotten.len() < 2).then(|| election(8)));
         }
     }

@@ -28,27 +28,27 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::{PARTITION, TOPIC, log_report, voter_of};
 use crate::kraft::message::{
-    AnswerBody, Fetch, FetchOutcome, FetchSnapshot, Identity, Leader, QuorumAnswer, QuorumRequest, RequestBody,
+    Fetch, FetchOutcome, FetchSnapshot, Identity, Leader, QuorumRequest, QuorumResponse, RequestBody, ResponseBody,
 };
 use crate::kraft::replica::{Endpoints, ReplicaKey};
-use crate::kraft::state_machine::{Description, Replica};
+use crate::kraft::state_machine::{QuorumDescription, ReplicaDescription};
 use crate::kraft::voters::Voter;
 
 /// The listener and the version of a request. They decide what the answer may say, and which address of the leader is
 /// of use.
 #[derive(Clone, Copy, Debug)]
-pub struct Through<'a> {
+pub struct RequestContext<'a> {
     pub listener: &'a str,
     pub version: i16,
 }
 
-fn request(cluster_id: &Option<String>, from: (i32, Uuid), epoch: i32, ask: Option<RequestBody>) -> QuorumRequest {
+fn request(cluster_id: &Option<String>, from: (i32, Uuid), epoch: i32, body: Option<RequestBody>) -> QuorumRequest {
     QuorumRequest {
         from: ReplicaKey::new(BrokerId(from.0), from.1),
         cluster_id: cluster_id.as_deref().map(Arc::from),
         epoch: LeaderEpoch(epoch),
         // Only one partition exists. A request that names another one, or several, is unreadable.
-        ask: ask.unwrap_or(RequestBody::Unreadable),
+        body: body.unwrap_or(RequestBody::Unreadable),
     }
 }
 
@@ -61,13 +61,13 @@ fn only<T>(items: &[T]) -> Option<&T> {
 }
 
 /// What an answer says of the leader: its id, and its address for this listener.
-fn named(leader: Option<Leader>, through: Through<'_>, has_endpoints_from: i16) -> (i32, Option<Address>) {
+fn leader_for(leader: Option<Leader>, context: RequestContext<'_>, has_endpoints_from: i16) -> (i32, Option<Address>) {
     let Some(leader) = leader else { return (-1, None) };
-    if through.version < has_endpoints_from {
+    if context.version < has_endpoints_from {
         // The asker knows the voters' addresses from its configuration.
         return (leader.id.0, None);
     }
-    leader.endpoints.of(through.listener).map_or((-1, None), |address| (leader.id.0, Some(address.clone())))
+    leader.endpoints.of(context.listener).map_or((-1, None), |address| (leader.id.0, Some(address.clone())))
 }
 
 fn code(error: ErrorCode) -> i16 {
@@ -78,26 +78,26 @@ pub fn vote(wire: &VoteRequest) -> QuorumRequest {
     let topic = only(&wire.topics).filter(|topic| topic.topic_name == TOPIC);
     let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition_index == PARTITION);
     let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
-    let ask = RequestBody::Vote {
+    let body = RequestBody::Vote {
         voter: voter_of(wire.voter_id, partition.voter_directory_id),
         last: OffsetAndEpoch { epoch: LeaderEpoch(partition.last_offset_epoch), offset: Offset(partition.last_offset) },
         is_pre_vote: partition.pre_vote,
     };
     let from = (partition.replica_id, partition.replica_directory_id);
-    request(&wire.cluster_id, from, partition.replica_epoch, Some(ask))
+    request(&wire.cluster_id, from, partition.replica_epoch, Some(body))
 }
 
-pub fn voted(answer: QuorumAnswer, through: Through<'_>) -> VoteResponse {
-    let QuorumAnswer::Told { error, epoch, leader, reply } = answer else {
-        return VoteResponse { error_code: refusal(&answer), ..Default::default() };
+pub fn vote_response(response: QuorumResponse, context: RequestContext<'_>) -> VoteResponse {
+    let QuorumResponse::Partition { error, epoch, leader, body } = response else {
+        return VoteResponse { error_code: error_code_of(&response), ..Default::default() };
     };
-    let (leader_id, address) = named(leader, through, 1);
+    let (leader_id, address) = leader_for(leader, context, 1);
     let partition = vote_response::PartitionData {
         partition_index: PARTITION,
         error_code: code(error),
         leader_id,
         leader_epoch: epoch.0,
-        vote_granted: reply == AnswerBody::Vote { is_granted: true },
+        vote_granted: body == ResponseBody::Vote { is_granted: true },
         ..Default::default()
     };
     let topic =
@@ -112,9 +112,9 @@ pub fn voted(answer: QuorumAnswer, through: Through<'_>) -> VoteResponse {
     VoteResponse { topics: vec![topic], node_endpoints, ..Default::default() }
 }
 
-fn refusal(answer: &QuorumAnswer) -> i16 {
-    match answer {
-        QuorumAnswer::Refused(error) => code(*error),
+fn error_code_of(response: &QuorumResponse) -> i16 {
+    match response {
+        QuorumResponse::Error(error) => code(*error),
         _ => code(ErrorCode::UnknownServerError),
     }
 }
@@ -130,15 +130,15 @@ pub fn begin_epoch(wire: &BeginQuorumEpochRequest) -> QuorumRequest {
     let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
     let endpoints = wire.leader_endpoints.iter().map(|it| endpoint(&it.name, &it.host, it.port));
     let voter = voter_of(wire.voter_id, partition.voter_directory_id);
-    let ask = RequestBody::BeginEpoch { voter, endpoints: Endpoints::new(endpoints) };
-    request(&wire.cluster_id, (partition.leader_id, Uuid::ZERO), partition.leader_epoch, Some(ask))
+    let body = RequestBody::BeginEpoch { voter, endpoints: Endpoints::new(endpoints) };
+    request(&wire.cluster_id, (partition.leader_id, Uuid::ZERO), partition.leader_epoch, Some(body))
 }
 
-pub fn begun(answer: QuorumAnswer, through: Through<'_>) -> BeginQuorumEpochResponse {
-    let QuorumAnswer::Told { error, epoch, leader, .. } = answer else {
-        return BeginQuorumEpochResponse { error_code: refusal(&answer), ..Default::default() };
+pub fn begin_epoch_response(response: QuorumResponse, context: RequestContext<'_>) -> BeginQuorumEpochResponse {
+    let QuorumResponse::Partition { error, epoch, leader, .. } = response else {
+        return BeginQuorumEpochResponse { error_code: error_code_of(&response), ..Default::default() };
     };
-    let (leader_id, address) = named(leader, through, 1);
+    let (leader_id, address) = leader_for(leader, context, 1);
     let partition = begin_quorum_epoch_response::PartitionData {
         partition_index: PARTITION,
         error_code: code(error),
@@ -171,15 +171,15 @@ pub fn end_epoch(wire: &EndQuorumEpochRequest) -> QuorumRequest {
     let candidates = partition.preferred_candidates.iter();
     let by_key = candidates.map(|it| ReplicaKey::new(BrokerId(it.candidate_id), it.candidate_directory_id));
     let successors = if partition.preferred_candidates.is_empty() { by_id.collect() } else { by_key.collect() };
-    let ask = RequestBody::EndEpoch { successors, endpoints: Endpoints::new(endpoints) };
-    request(&wire.cluster_id, (partition.leader_id, Uuid::ZERO), partition.leader_epoch, Some(ask))
+    let body = RequestBody::EndEpoch { successors, endpoints: Endpoints::new(endpoints) };
+    request(&wire.cluster_id, (partition.leader_id, Uuid::ZERO), partition.leader_epoch, Some(body))
 }
 
-pub fn ended(answer: QuorumAnswer, through: Through<'_>) -> EndQuorumEpochResponse {
-    let QuorumAnswer::Told { error, epoch, leader, .. } = answer else {
-        return EndQuorumEpochResponse { error_code: refusal(&answer), ..Default::default() };
+pub fn end_epoch_response(response: QuorumResponse, context: RequestContext<'_>) -> EndQuorumEpochResponse {
+    let QuorumResponse::Partition { error, epoch, leader, .. } = response else {
+        return EndQuorumEpochResponse { error_code: error_code_of(&response), ..Default::default() };
     };
-    let (leader_id, address) = named(leader, through, 1);
+    let (leader_id, address) = leader_for(leader, context, 1);
     let partition = end_quorum_epoch_response::PartitionData {
         partition_index: PARTITION,
         error_code: code(error),
@@ -222,11 +222,11 @@ pub fn fetch(wire: &FetchRequest, version: i16) -> QuorumRequest {
 }
 
 /// `records` are those that the answer points to.
-pub fn fetched(answer: QuorumAnswer, records: Bytes, through: Through<'_>) -> FetchResponse {
-    let QuorumAnswer::Told { error, epoch, leader, reply } = answer else {
-        return FetchResponse { error_code: refusal(&answer), ..Default::default() };
+pub fn fetch_response(response: QuorumResponse, records: Bytes, context: RequestContext<'_>) -> FetchResponse {
+    let QuorumResponse::Partition { error, epoch, leader, body } = response else {
+        return FetchResponse { error_code: error_code_of(&response), ..Default::default() };
     };
-    let (leader_id, address) = named(leader, through, 17);
+    let (leader_id, address) = leader_for(leader, context, 17);
     if error == ErrorCode::None && leader_id < 0 {
         // The leader has no address under this listener's name. An answer without a leader would end a Kafka node.
         return FetchResponse { error_code: code(ErrorCode::UnknownServerError), ..Default::default() };
@@ -239,7 +239,7 @@ pub fn fetched(answer: QuorumAnswer, records: Bytes, through: Through<'_>) -> Fe
         records: Some(Records::Here(records)),
         ..Default::default()
     };
-    if let AnswerBody::Fetched { log_start, high_watermark, found } = reply {
+    if let ResponseBody::Fetched { log_start, high_watermark, found } = body {
         partition.log_start_offset = log_start.0;
         partition.high_watermark = high_watermark.map_or(-1, |known| known.0);
         match found {
@@ -278,16 +278,20 @@ pub fn fetch_snapshot(wire: &FetchSnapshotRequest) -> QuorumRequest {
         epoch: LeaderEpoch(partition.snapshot_id.epoch),
         offset: Offset(partition.snapshot_id.end_offset),
     };
-    let ask = RequestBody::FetchSnapshot(FetchSnapshot { id, position: partition.position });
+    let body = RequestBody::FetchSnapshot(FetchSnapshot { id, position: partition.position });
     let from = (wire.replica_id, partition.replica_directory_id);
-    request(&wire.cluster_id, from, partition.current_leader_epoch, Some(ask))
+    request(&wire.cluster_id, from, partition.current_leader_epoch, Some(body))
 }
 
-pub fn snapshot_fetched(answer: QuorumAnswer, bytes: Bytes, through: Through<'_>) -> FetchSnapshotResponse {
-    let QuorumAnswer::Told { error, epoch, leader, reply } = answer else {
-        return FetchSnapshotResponse { error_code: refusal(&answer), ..Default::default() };
+pub fn fetch_snapshot_response(
+    response: QuorumResponse,
+    bytes: Bytes,
+    context: RequestContext<'_>,
+) -> FetchSnapshotResponse {
+    let QuorumResponse::Partition { error, epoch, leader, body } = response else {
+        return FetchSnapshotResponse { error_code: error_code_of(&response), ..Default::default() };
     };
-    let (leader_id, address) = named(leader, through, 1);
+    let (leader_id, address) = leader_for(leader, context, 1);
     let mut partition = fetch_snapshot_response::PartitionSnapshot {
         index: PARTITION,
         error_code: code(error),
@@ -299,7 +303,7 @@ pub fn snapshot_fetched(answer: QuorumAnswer, bytes: Bytes, through: Through<'_>
         unaligned_records: Records::Here(bytes),
         ..Default::default()
     };
-    if let (ErrorCode::None, AnswerBody::Snapshot { id, position, size_bytes }) = (error, reply) {
+    if let (ErrorCode::None, ResponseBody::Snapshot { id, position, size_bytes }) = (error, body) {
         let (end_offset, epoch) = (id.offset.0, id.epoch.0);
         partition.snapshot_id = fetch_snapshot_response::SnapshotId { end_offset, epoch, ..Default::default() };
         (partition.position, partition.size) = (position, size_bytes);
@@ -326,29 +330,29 @@ pub fn add_voter(wire: &AddRaftVoterRequest) -> QuorumRequest {
         endpoints: Endpoints::new(endpoints),
         kraft_versions: 0..=0, // The leader asks the new voter for its versions.
     };
-    let ask = RequestBody::AddVoter { voter, waits_for_commit: wire.ack_when_committed };
-    request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(ask))
+    let body = RequestBody::AddVoter { voter, waits_for_commit: wire.ack_when_committed };
+    request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(body))
 }
 
-pub fn voter_added(answer: QuorumAnswer) -> AddRaftVoterResponse {
-    let (error_code, error_message) = changed(answer);
+pub fn add_voter_response(response: QuorumResponse) -> AddRaftVoterResponse {
+    let (error_code, error_message) = changed(response);
     AddRaftVoterResponse { error_code, error_message, ..Default::default() }
 }
 
 pub fn remove_voter(wire: &RemoveRaftVoterRequest) -> QuorumRequest {
-    let ask = RequestBody::RemoveVoter { voter: ReplicaKey::new(BrokerId(wire.voter_id), wire.voter_directory_id) };
-    request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(ask))
+    let body = RequestBody::RemoveVoter { voter: ReplicaKey::new(BrokerId(wire.voter_id), wire.voter_directory_id) };
+    request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(body))
 }
 
-pub fn voter_removed(answer: QuorumAnswer) -> RemoveRaftVoterResponse {
-    let (error_code, error_message) = changed(answer);
+pub fn remove_voter_response(response: QuorumResponse) -> RemoveRaftVoterResponse {
+    let (error_code, error_message) = changed(response);
     RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
 }
 
-fn changed(answer: QuorumAnswer) -> (i16, Option<String>) {
-    match answer {
-        QuorumAnswer::VoterChanged { error, message } => (code(error), message),
-        other => (refusal(&other), None),
+fn changed(response: QuorumResponse) -> (i16, Option<String>) {
+    match response {
+        QuorumResponse::VoterChanged { error, message } => (code(error), message),
+        other => (error_code_of(&other), None),
     }
 }
 
@@ -360,15 +364,15 @@ pub fn update_voter(wire: &UpdateRaftVoterRequest) -> QuorumRequest {
         endpoints: Endpoints::new(endpoints),
         kraft_versions: versions.min_supported_version..=versions.max_supported_version,
     };
-    let ask = RequestBody::UpdateVoter { voter };
-    request(&wire.cluster_id, (-1, Uuid::ZERO), wire.current_leader_epoch, Some(ask))
+    let body = RequestBody::UpdateVoter { voter };
+    request(&wire.cluster_id, (-1, Uuid::ZERO), wire.current_leader_epoch, Some(body))
 }
 
-pub fn voter_updated(answer: QuorumAnswer, through: Through<'_>) -> UpdateRaftVoterResponse {
-    let QuorumAnswer::Told { error, epoch, leader, .. } = answer else {
-        return UpdateRaftVoterResponse { error_code: refusal(&answer), ..Default::default() };
+pub fn update_voter_response(response: QuorumResponse, context: RequestContext<'_>) -> UpdateRaftVoterResponse {
+    let QuorumResponse::Partition { error, epoch, leader, .. } = response else {
+        return UpdateRaftVoterResponse { error_code: error_code_of(&response), ..Default::default() };
     };
-    let (leader_id, address) = named(leader, through, 0);
+    let (leader_id, address) = leader_for(leader, context, 0);
     let (host, port) = address.map_or((String::new(), 0), |address| (address.host, address.port));
     let current_leader = update_raft_voter_response::CurrentLeader {
         leader_id,
@@ -394,13 +398,13 @@ impl WallClock {
 }
 
 /// The leader's answer: how far each voter and each observer is.
-pub fn described(
-    description: &Description,
+pub fn describe_response(
+    description: &QuorumDescription,
     leader: BrokerId,
     clock: WallClock,
     version: i16,
 ) -> DescribeQuorumResponse {
-    let state = |replica: &Replica| describe_quorum_response::ReplicaState {
+    let state = |replica: &ReplicaDescription| describe_quorum_response::ReplicaState {
         replica_id: replica.key.id.0,
         replica_directory_id: if version < 2 { Uuid::ZERO } else { replica.key.directory_id },
         log_end_offset: replica.end.map_or(-1, |end| end.0),
@@ -423,7 +427,7 @@ pub fn described(
         port: address.port,
         ..Default::default()
     };
-    let node = |voter: &Replica| describe_quorum_response::Node {
+    let node = |voter: &ReplicaDescription| describe_quorum_response::Node {
         node_id: voter.key.id.0,
         listeners: voter.endpoints.iter().map(listener).collect(),
         ..Default::default()
@@ -434,7 +438,7 @@ pub fn described(
 
 /// The answer of a node that does not lead. It lists itself, with the number of its process in the place of a time, and
 /// the replicas that it has seen at the founders' addresses. Tools look only at the error.
-pub fn identified(identity: &Identity, version: i16) -> DescribeQuorumResponse {
+pub fn identity_response(identity: &Identity, version: i16) -> DescribeQuorumResponse {
     let state = |key: &ReplicaKey| describe_quorum_response::ReplicaState {
         replica_id: key.id.0,
         replica_directory_id: if version < 2 { Uuid::ZERO } else { key.directory_id },

@@ -28,7 +28,9 @@ use protocol::{ErrorCode, Records, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::{PARTITION, TOPIC, error_of, id_of, leader_of, log_report};
-use crate::kraft::message::{AnswerBody, Fetch, FetchOutcome, FetchSnapshot, Identity, QuorumAnswer, QuorumRequest};
+use crate::kraft::message::{
+    Fetch, FetchOutcome, FetchSnapshot, Identity, QuorumRequest, QuorumResponse, ResponseBody,
+};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 use crate::kraft::voters::Voter;
 
@@ -42,8 +44,8 @@ fn cluster_id(request: &QuorumRequest) -> Option<String> {
 }
 
 /// Stands for a response that names no partition.
-fn unreadable() -> QuorumAnswer {
-    QuorumAnswer::Refused(ErrorCode::UnknownServerError)
+fn unreadable() -> QuorumResponse {
+    QuorumResponse::Error(ErrorCode::UnknownServerError)
 }
 
 pub fn vote(
@@ -69,19 +71,19 @@ pub fn vote(
     VoteRequest { cluster_id: cluster_id(request), voter_id: voter.id.0, topics: vec![topic], ..Default::default() }
 }
 
-pub fn voted(response: VoteResponse, listener: &str) -> QuorumAnswer {
+pub fn vote_response(response: VoteResponse, listener: &str) -> QuorumResponse {
     if response.error_code != 0 {
-        return QuorumAnswer::Refused(error_of(response.error_code));
+        return QuorumResponse::Error(error_of(response.error_code));
     }
     let endpoints = response.node_endpoints.into_iter().map(|it| (it.node_id, it.host, it.port));
     let Some(partition) = response.topics.first().and_then(|topic| topic.partitions.first()) else {
         return unreadable();
     };
-    QuorumAnswer::Told {
+    QuorumResponse::Partition {
         error: error_of(partition.error_code),
         epoch: LeaderEpoch(partition.leader_epoch),
         leader: leader_of(partition.leader_id, listener, endpoints),
-        reply: AnswerBody::Vote { is_granted: partition.vote_granted },
+        body: ResponseBody::Vote { is_granted: partition.vote_granted },
     }
 }
 
@@ -118,19 +120,19 @@ pub fn begin_epoch(
     }
 }
 
-pub fn begun(response: BeginQuorumEpochResponse, listener: &str) -> QuorumAnswer {
+pub fn begin_epoch_response(response: BeginQuorumEpochResponse, listener: &str) -> QuorumResponse {
     if response.error_code != 0 {
-        return QuorumAnswer::Refused(error_of(response.error_code));
+        return QuorumResponse::Error(error_of(response.error_code));
     }
     let endpoints = response.node_endpoints.into_iter().map(|it| (it.node_id, it.host, it.port));
     let Some(partition) = response.topics.first().and_then(|topic| topic.partitions.first()) else {
         return unreadable();
     };
-    QuorumAnswer::Told {
+    QuorumResponse::Partition {
         error: error_of(partition.error_code),
         epoch: LeaderEpoch(partition.leader_epoch),
         leader: leader_of(partition.leader_id, listener, endpoints),
-        reply: AnswerBody::Nothing,
+        body: ResponseBody::Nothing,
     }
 }
 
@@ -167,19 +169,19 @@ pub fn end_epoch(request: &QuorumRequest, successors: &[ReplicaKey], endpoints: 
     }
 }
 
-pub fn ended(response: EndQuorumEpochResponse, listener: &str) -> QuorumAnswer {
+pub fn end_epoch_response(response: EndQuorumEpochResponse, listener: &str) -> QuorumResponse {
     if response.error_code != 0 {
-        return QuorumAnswer::Refused(error_of(response.error_code));
+        return QuorumResponse::Error(error_of(response.error_code));
     }
     let endpoints = response.node_endpoints.into_iter().map(|it| (it.node_id, it.host, it.port));
     let Some(partition) = response.topics.first().and_then(|topic| topic.partitions.first()) else {
         return unreadable();
     };
-    QuorumAnswer::Told {
+    QuorumResponse::Partition {
         error: error_of(partition.error_code),
         epoch: LeaderEpoch(partition.leader_epoch),
         leader: leader_of(partition.leader_id, listener, endpoints),
-        reply: AnswerBody::Nothing,
+        body: ResponseBody::Nothing,
     }
 }
 
@@ -216,9 +218,9 @@ pub fn fetch(request: &QuorumRequest, fetch: &Fetch, bytes_max: i32, version: i1
 }
 
 /// The answer, and the batches that came with it.
-pub fn fetched(mut response: FetchResponse, listener: &str) -> (QuorumAnswer, Bytes) {
+pub fn fetch_response(mut response: FetchResponse, listener: &str) -> (QuorumResponse, Bytes) {
     if response.error_code != 0 {
-        return (QuorumAnswer::Refused(error_of(response.error_code)), Bytes::new());
+        return (QuorumResponse::Error(error_of(response.error_code)), Bytes::new());
     }
     let endpoints = response.node_endpoints.into_iter();
     let endpoints = endpoints.filter_map(|it| Some((it.node_id, it.host, u16::try_from(it.port).ok()?)));
@@ -239,17 +241,17 @@ pub fn fetched(mut response: FetchResponse, listener: &str) -> (QuorumAnswer, By
         FetchOutcome::Records { from: Offset::ZERO }
     };
     let current = &partition.current_leader;
-    let answer = QuorumAnswer::Told {
+    let response = QuorumResponse::Partition {
         error: error_of(partition.error_code),
         epoch: LeaderEpoch(current.leader_epoch),
         leader: leader_of(current.leader_id, listener, endpoints),
-        reply: AnswerBody::Fetched {
+        body: ResponseBody::Fetched {
             log_start: Offset(partition.log_start_offset),
             high_watermark: (partition.high_watermark >= 0).then_some(Offset(partition.high_watermark)),
             found,
         },
     };
-    (answer, records)
+    (response, records)
 }
 
 pub fn fetch_snapshot(request: &QuorumRequest, fetch: &FetchSnapshot, bytes_max: i32) -> FetchSnapshotRequest {
@@ -280,9 +282,9 @@ pub fn fetch_snapshot(request: &QuorumRequest, fetch: &FetchSnapshot, bytes_max:
 }
 
 /// The answer, and the piece of the file that came with it.
-pub fn snapshot_fetched(mut response: FetchSnapshotResponse, listener: &str) -> (QuorumAnswer, Bytes) {
+pub fn fetch_snapshot_response(mut response: FetchSnapshotResponse, listener: &str) -> (QuorumResponse, Bytes) {
     if response.error_code != 0 {
-        return (QuorumAnswer::Refused(error_of(response.error_code)), Bytes::new());
+        return (QuorumResponse::Error(error_of(response.error_code)), Bytes::new());
     }
     let endpoints = response.node_endpoints.into_iter().map(|it| (it.node_id, it.host, it.port));
     let Some(partition) = response.topics.first_mut().and_then(|topic| topic.partitions.first_mut()) else {
@@ -293,17 +295,17 @@ pub fn snapshot_fetched(mut response: FetchSnapshotResponse, listener: &str) -> 
         Records::Elsewhere(_) => Bytes::new(),
     };
     let id = &partition.snapshot_id;
-    let answer = QuorumAnswer::Told {
+    let response = QuorumResponse::Partition {
         error: error_of(partition.error_code),
         epoch: LeaderEpoch(partition.current_leader.leader_epoch),
         leader: leader_of(partition.current_leader.leader_id, listener, endpoints),
-        reply: AnswerBody::Snapshot {
+        body: ResponseBody::Snapshot {
             id: OffsetAndEpoch { epoch: LeaderEpoch(id.epoch), offset: Offset(id.end_offset) },
             position: partition.position,
             size_bytes: partition.size,
         },
     };
-    (answer, bytes)
+    (response, bytes)
 }
 
 pub fn add_voter(
@@ -329,8 +331,8 @@ pub fn add_voter(
     }
 }
 
-pub fn voter_added(response: AddRaftVoterResponse) -> QuorumAnswer {
-    QuorumAnswer::VoterChanged { error: error_of(response.error_code), message: response.error_message }
+pub fn add_voter_response(response: AddRaftVoterResponse) -> QuorumResponse {
+    QuorumResponse::VoterChanged { error: error_of(response.error_code), message: response.error_message }
 }
 
 pub fn remove_voter(request: &QuorumRequest, voter: ReplicaKey) -> RemoveRaftVoterRequest {
@@ -342,8 +344,8 @@ pub fn remove_voter(request: &QuorumRequest, voter: ReplicaKey) -> RemoveRaftVot
     }
 }
 
-pub fn voter_removed(response: RemoveRaftVoterResponse) -> QuorumAnswer {
-    QuorumAnswer::VoterChanged { error: error_of(response.error_code), message: response.error_message }
+pub fn remove_voter_response(response: RemoveRaftVoterResponse) -> QuorumResponse {
+    QuorumResponse::VoterChanged { error: error_of(response.error_code), message: response.error_message }
 }
 
 pub fn update_voter(request: &QuorumRequest, voter: &Voter) -> UpdateRaftVoterRequest {
@@ -368,25 +370,25 @@ pub fn update_voter(request: &QuorumRequest, voter: &Voter) -> UpdateRaftVoterRe
     }
 }
 
-pub fn voter_updated(response: UpdateRaftVoterResponse, listener: &str) -> QuorumAnswer {
+pub fn update_voter_response(response: UpdateRaftVoterResponse, listener: &str) -> QuorumResponse {
     let leader = response.current_leader;
     let has_host = !leader.host.is_empty();
     let port = u16::try_from(leader.port).ok().filter(|_| has_host);
     let endpoints = port.into_iter().map(|port| (leader.leader_id, leader.host.clone(), port));
-    QuorumAnswer::Told {
+    QuorumResponse::Partition {
         error: error_of(response.error_code),
         epoch: LeaderEpoch(leader.leader_epoch),
         leader: leader_of(leader.leader_id, listener, endpoints),
-        reply: AnswerBody::Nothing,
+        body: ResponseBody::Nothing,
     }
 }
 
-pub fn versions(response: ApiVersionsResponse) -> QuorumAnswer {
+pub fn versions(response: ApiVersionsResponse) -> QuorumResponse {
     if response.error_code != 0 {
-        return QuorumAnswer::Refused(error_of(response.error_code));
+        return QuorumResponse::Error(error_of(response.error_code));
     }
     let level = response.supported_features.into_iter().find(|feature| feature.name == KRAFT_VERSION);
-    QuorumAnswer::KRaftVersions(level.map(|level| level.min_version..=level.max_version))
+    QuorumResponse::KRaftVersions(level.map(|level| level.min_version..=level.max_version))
 }
 
 /// The requests that ask which cluster and which node is there. They are two, since each node of Kafka answers the
@@ -404,9 +406,9 @@ pub fn identify() -> (DescribeClusterRequest, DescribeQuorumRequest) {
 
 /// A node that does not lead lists itself as the only observer, and as voters the replicas that it has seen at the
 /// founders' addresses. A Kafka node that does not lead lists nobody.
-pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumResponse>) -> QuorumAnswer {
+pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumResponse>) -> QuorumResponse {
     if cluster.error_code != 0 {
-        return QuorumAnswer::Refused(error_of(cluster.error_code));
+        return QuorumResponse::Error(error_of(cluster.error_code));
     }
     let mut identity = Identity {
         cluster_id: (!cluster.cluster_id.is_empty()).then(|| Arc::from(cluster.cluster_id)),
@@ -431,5 +433,5 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
             }
         }
     }
-    QuorumAnswer::Identity(identity)
+    QuorumResponse::Identity(identity)
 }

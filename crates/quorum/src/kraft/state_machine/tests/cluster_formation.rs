@@ -1,20 +1,20 @@
-//! A cluster begins without a format step, and only once: attacks on that, one by one and by chance.
+//! A cluster begins without a format step, and only once: attacks on that, one by one and by rng.
 use std::time::Duration;
 
 use record::{BrokerId, Offset};
 
 use super::Bug;
 use super::disk::Disk;
-use super::faults::{Faults, ROUGH};
+use super::faults::{DEFAULT_FAULTS, Faults};
 use super::scenarios::seeds;
 use super::simulation::World;
-use crate::kraft::state_machine::{Founder, Reason, Surprise};
+use crate::kraft::state_machine::{Anomaly, BlockerReason, InitialVoter};
 
-fn founders(seed: u64, count: usize) -> World {
+fn initial_voters(seed: u64, count: usize) -> World {
     let mut world = World::new(seed);
     for id in 1..=count {
         world.add_node(id as i32);
-        world.founders.push(BrokerId(id as i32));
+        world.initial_voters.push(BrokerId(id as i32));
     }
     world
 }
@@ -31,7 +31,7 @@ impl World {
 
     pub fn wipe(&mut self, node: usize) {
         self.crash(node);
-        self.nodes[node].disk = Disk::new(&mut self.chance);
+        self.nodes[node].disk = Disk::new(&mut self.rng);
         self.nodes[node].epoch = Default::default();
         self.has_lost = true;
     }
@@ -39,7 +39,7 @@ impl World {
 
 #[test]
 fn a_node_alone_leads_at_once_and_saves_twice() {
-    let mut world = founders(1, 1);
+    let mut world = initial_voters(1, 1);
     world.start(0);
     assert_eq!(world.leader(), Some(0), "before any time has passed");
     world.run_ms(20);
@@ -55,48 +55,52 @@ fn a_node_alone_leads_at_once_and_saves_twice() {
 }
 
 #[test]
-fn founders_find_each_other_in_any_order() {
+fn initial_voters_find_each_other_in_any_order() {
     for seed in 0..100 {
-        let mut world = founders(seed, 3);
-        let late = world.chance.index(3);
+        let mut world = initial_voters(seed, 3);
+        let late = world.rng.index(3);
         for node in (0..3).filter(|node| *node != late) {
             world.start(node);
-            let pause = world.chance.in_range(0..200);
+            let pause = world.rng.in_range(0..200);
             world.run_ms(pause);
         }
         // Time alone changes nothing.
         world.run_ms(5_000);
-        assert_eq!(world.ledger.end(), Offset::ZERO, "two of three found nothing");
+        assert_eq!(world.invariants.end(), Offset::ZERO, "two of three found nothing");
         let waiting = world.nodes[(late + 1) % 3].machine.as_ref().unwrap().waiting();
-        assert_eq!(waiting.iter().filter(|waiting| waiting.reason == Reason::NoAnswer).count(), 1, "{waiting:?}");
+        assert_eq!(
+            waiting.iter().filter(|waiting| waiting.reason == BlockerReason::NoResponse).count(),
+            1,
+            "{waiting:?}"
+        );
         world.start(late);
-        world.assert_settles();
-        assert_eq!(world.surprises, []);
+        world.assert_converges();
+        assert_eq!(world.anomalies, []);
         assert!(world.cluster_id(0).is_some() && (0..3).all(|node| world.cluster_id(node) == world.cluster_id(0)));
     }
 }
 
 #[test]
-fn a_founder_that_dies_early_founds_the_same_cluster_again() {
+fn an_initial_voter_that_dies_early_forms_the_same_cluster_again() {
     for seed in 0..200 {
-        let mut world = founders(seed, 3);
+        let mut world = initial_voters(seed, 3);
         (0..3).for_each(|node| world.start(node));
-        let pause = world.chance.in_range(10..120);
+        let pause = world.rng.in_range(10..120);
         world.run_ms(pause);
         world.crash(0);
         world.run_ms(1_000);
         world.start(0);
-        world.assert_settles();
+        world.assert_converges();
         let saved: Vec<_> = world.nodes.iter().map(|node| node.disk.election.cluster_id.clone()).collect();
         assert!(saved[0].is_some() && saved.iter().all(|id| *id == saved[0]));
     }
 }
 
 pub fn two_new_disks_of_three(bug: Option<Bug>) {
-    let mut world = founders(3, 3);
+    let mut world = initial_voters(3, 3);
     world.bug = bug;
     (0..3).for_each(|node| world.start(node));
-    world.assert_settles();
+    world.assert_converges();
     let id = world.cluster_id(0);
     world.crash(2);
     (0..2).for_each(|node| world.wipe(node));
@@ -111,19 +115,19 @@ pub fn two_new_disks_of_three(bug: Option<Bug>) {
 }
 
 #[test]
-fn two_new_disks_of_three_found_no_second_cluster() {
+fn two_new_disks_of_three_form_no_second_cluster() {
     two_new_disks_of_three(None);
 }
 
 #[test]
 fn one_new_disk_of_three_joins() {
-    let mut world = founders(4, 3);
+    let mut world = initial_voters(4, 3);
     (0..3).for_each(|node| world.start(node));
-    world.assert_settles();
+    world.assert_converges();
     let id = world.cluster_id(0);
     for node in [1, 0, 2] {
         world.wipe(node);
-        world.assert_settles();
+        world.assert_converges();
         assert!((0..3).all(|node| world.cluster_id(node) == id));
         let voters = world.nodes[0].machine.as_ref().unwrap().voters();
         assert!(voters.contains(world.nodes[node].key()), "it has made itself a voter");
@@ -132,7 +136,7 @@ fn one_new_disk_of_three_joins() {
 
 #[test]
 fn a_log_with_nothing_in_it_gives_way_where_nobody_is_left_to_agree_on_it() {
-    let mut world = founders(5, 3);
+    let mut world = initial_voters(5, 3);
     (0..3).for_each(|node| world.start(node));
     // The winner has its batch, and the others do not yet.
     while world.nodes[0].disk.durable_end == Offset::ZERO {
@@ -141,31 +145,31 @@ fn a_log_with_nothing_in_it_gives_way_where_nobody_is_left_to_agree_on_it() {
     world.crash(0);
     (1..3).for_each(|node| world.wipe(node));
     assert_eq!(world.nodes[0].disk.end(), Offset(3));
-    world.assert_settles();
+    world.assert_converges();
     assert!(world.cluster_id(0).is_some());
 }
 
 #[test]
-fn a_directory_of_another_cluster_stops_the_founding() {
-    let mut world = founders(6, 3);
-    world.found(&[2]);
+fn a_directory_of_another_cluster_stops_the_formation() {
+    let mut world = initial_voters(6, 3);
+    world.format(&[2]);
     world.nodes[2].disk.election.cluster_id = Some("other".into());
     // These two nodes have a configured cluster id.
-    world.given = Some("mine".into());
+    world.configured_cluster_id = Some("mine".into());
     (0..2).for_each(|node| world.start(node));
-    world.given = None;
+    world.configured_cluster_id = None;
     world.start(2);
     world.run_ms(5_000);
     assert_eq!([world.cluster_id(0), world.cluster_id(1)], [None, None]);
     let waiting = world.nodes[0].machine.as_ref().unwrap().waiting();
-    let is_other = |reason: &Reason| matches!(reason, Reason::OtherCluster { cluster_id } if &**cluster_id == "other");
+    let is_other = |reason: &BlockerReason| matches!(reason, BlockerReason::OtherCluster { cluster_id } if &**cluster_id == "other");
     assert!(waiting.iter().any(|waiting| is_other(&waiting.reason)), "{waiting:?}");
 }
 
 #[test]
 fn a_node_that_cannot_reach_its_own_address_takes_the_others_word() {
-    let mut world = founders(7, 3);
-    world.parted = (0..3).map(|node| (node, node)).collect();
+    let mut world = initial_voters(7, 3);
+    world.partitions = (0..3).map(|node| (node, node)).collect();
     (0..3).for_each(|node| world.start(node));
     world.run_ms(2_000);
     assert!(world.cluster_id(0).is_some() && world.leader().is_some());
@@ -174,18 +178,19 @@ fn a_node_that_cannot_reach_its_own_address_takes_the_others_word() {
 /// The first node lists nobody else, so it founds a cluster alone, and the others find it.
 #[test]
 fn who_lists_other_voters_than_the_log_has_says_so() {
-    let mut world = founders(9, 3);
-    let listed = std::mem::replace(&mut world.founders, vec![BrokerId(1)]);
+    let mut world = initial_voters(9, 3);
+    let listed = std::mem::replace(&mut world.initial_voters, vec![BrokerId(1)]);
     world.start(0);
     world.run_ms(100);
-    (world.founders, world.joins) = (listed.clone(), false);
+    (world.initial_voters, world.joins) = (listed.clone(), false);
     (1..3).for_each(|node| world.start(node));
     world.run_ms(2_000);
     let id = world.cluster_id(0);
     assert!(id.is_some() && (1..3).all(|node| world.cluster_id(node) == id), "there is one cluster");
-    let listed: Vec<Founder> = listed.iter().map(|id| Founder { id: *id, address: World::address(*id) }).collect();
-    let says = |id| (BrokerId(id), Surprise::OtherVoters { listed: listed.clone(), voters: vec![BrokerId(1)] });
-    assert!(world.surprises.contains(&says(2)) && world.surprises.contains(&says(3)));
+    let listed: Vec<InitialVoter> =
+        listed.iter().map(|id| InitialVoter { id: *id, address: World::address(*id) }).collect();
+    let says = |id| (BrokerId(id), Anomaly::OtherVoters { listed: listed.clone(), voters: vec![BrokerId(1)] });
+    assert!(world.anomalies.contains(&says(2)) && world.anomalies.contains(&says(3)));
     // Once all three are voters, their lists are right.
     world.joins = true;
     for node in 1..3 {
@@ -193,16 +198,16 @@ fn who_lists_other_voters_than_the_log_has_says_so() {
         world.start(node);
         world.run_ms(2_000);
     }
-    world.surprises.clear();
+    world.anomalies.clear();
     world.run_ms(2_000);
-    assert_eq!(world.surprises, []);
+    assert_eq!(world.anomalies, []);
 }
 
 #[test]
-fn strangers_with_these_addresses_wait() {
-    let mut world = founders(8, 3);
+fn a_node_whose_address_another_process_has_waits() {
+    let mut world = initial_voters(8, 3);
     (0..3).for_each(|node| world.start(node));
-    world.assert_settles();
+    world.assert_converges();
     // The stranger is configured as node 1 of the same list, but another process has that address.
     let stranger = world.add_node(1);
     world.start(stranger);
@@ -213,11 +218,11 @@ fn strangers_with_these_addresses_wait() {
 }
 
 /// Whatever fails while a cluster is founded, there is one in the end, and only one.
-fn founded_in_a_storm(seed: u64) {
-    let mut world = founders(seed, 2 + (seed % 3) as usize);
-    let faults = Faults { crash: 0.03, wipe: 0.03, write: 0.1, ..ROUGH };
-    world.suffer(faults, Duration::from_millis(1_500));
-    world.assert_settles();
+fn form_with_faults(seed: u64) {
+    let mut world = initial_voters(seed, 2 + (seed % 3) as usize);
+    let faults = Faults { crash: 0.03, wipe: 0.03, write: 0.1, ..DEFAULT_FAULTS };
+    world.run_with_faults(faults, Duration::from_millis(1_500));
+    world.assert_converges();
     let id = world.cluster_id(0);
     assert!(id.is_some() && (0..world.nodes.len()).all(|node| world.cluster_id(node) == id));
 }
@@ -225,6 +230,6 @@ fn founded_in_a_storm(seed: u64) {
 #[test]
 fn whatever_fails_there_is_one_cluster_in_the_end() {
     for seed in seeds(1_000) {
-        founded_in_a_storm(seed);
+        form_with_faults(seed);
     }
 }

@@ -1,18 +1,18 @@
 //! The disk of a simulated replica: a crash leaves what is synced, and any prefix of the rest.
 use std::collections::BTreeMap;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use protocol::Uuid;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
 use crate::kraft::log_view::LogView;
 use crate::kraft::message::Batch;
-use crate::kraft::state_machine::{Election, SnapshotVoters, Start};
+use crate::kraft::state_machine::{ElectionState, RecoveredState, SnapshotVoters};
 use crate::kraft::voters::VoterChange;
 
 /// A batch with content that tells it from all others.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Stored {
+pub struct StoredBatch {
     pub batch: Batch,
     pub content: u64,
 }
@@ -28,17 +28,17 @@ pub struct Snapshot {
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     pub directory_id: Uuid,
-    pub election: Election,
+    pub election: ElectionState,
     pub start: Offset,
-    pub batches: Vec<Stored>,
+    pub batches: Vec<StoredBatch>,
     pub snapshots: BTreeMap<OffsetAndEpoch, Snapshot>,
     pub durable_end: Offset,
 }
 
 impl Disk {
-    pub fn new(chance: &mut Chance) -> Self {
+    pub fn new(rng: &mut SeededRng) -> Self {
         let mut directory_id = Uuid::ZERO;
-        chance.fill(&mut directory_id.0);
+        rng.fill(&mut directory_id.0);
         Self { directory_id, ..Self::default() }
     }
 
@@ -46,12 +46,12 @@ impl Disk {
         self.batches.last().map_or(self.start, |stored| stored.batch.end)
     }
 
-    pub fn append(&mut self, stored: Stored) {
+    pub fn append(&mut self, stored: StoredBatch) {
         assert_eq!(stored.batch.base, self.end(), "the log has a gap");
         self.batches.push(stored);
     }
 
-    pub fn cut(&mut self, to: Offset) {
+    pub fn truncate(&mut self, to: Offset) {
         self.batches.retain(|stored| stored.batch.end <= to);
         assert_eq!(self.end(), to, "a cut inside a batch");
         self.durable_end = self.durable_end.min(to);
@@ -69,7 +69,7 @@ impl Disk {
         );
     }
 
-    pub fn forget_below(&mut self, snapshot: OffsetAndEpoch) {
+    pub fn advance_log_start(&mut self, snapshot: OffsetAndEpoch) {
         assert!(self.snapshots.contains_key(&snapshot));
         self.batches.retain(|stored| stored.batch.end > snapshot.offset);
         self.start = self.start.max(snapshot.offset);
@@ -77,32 +77,32 @@ impl Disk {
     }
 
     /// The process ends, and a part of the unsynced batches is lost, from the end.
-    pub fn crash(&mut self, chance: &mut Chance) {
+    pub fn crash(&mut self, rng: &mut SeededRng) {
         let unsynced = self.batches.iter().filter(|stored| stored.batch.end > self.durable_end).count();
-        let lost = if unsynced > 0 { chance.index(unsynced + 1) } else { 0 };
+        let lost = if unsynced > 0 { rng.index(unsynced + 1) } else { 0 };
         self.batches.truncate(self.batches.len() - lost);
         self.durable_end = self.end();
     }
 
     /// Everything from a random batch on is lost, and the next start notices that.
-    pub fn damage(&mut self, chance: &mut Chance) {
-        let left = chance.index(self.batches.len() + 1);
+    pub fn damage(&mut self, rng: &mut SeededRng) {
+        let left = rng.index(self.batches.len() + 1);
         self.batches.truncate(left);
         self.durable_end = self.end();
         self.election.is_suspect = true;
     }
 
-    pub fn batches_from(&self, from: Offset) -> &[Stored] {
+    pub fn batches_from(&self, from: Offset) -> &[StoredBatch] {
         &self.batches[self.batches.partition_point(|stored| stored.batch.end <= from)..]
     }
 
-    pub fn batch_below(&self, end: Offset) -> Option<&Stored> {
+    pub fn batch_below(&self, end: Offset) -> Option<&StoredBatch> {
         let index = self.batches.partition_point(|stored| stored.batch.end < end);
         self.batches.get(index).filter(|stored| stored.batch.end == end)
     }
 
     /// What an opened log says.
-    pub fn open(&mut self) -> Start {
+    pub fn open(&mut self) -> RecoveredState {
         // A snapshot was fetched, and the process ended before the old log was given up.
         let end = OffsetAndEpoch { epoch: self.last_epoch(), offset: self.end() };
         if let Some(newest) = self.snapshots.keys().next_back().copied().filter(|newest| *newest > end) {
@@ -125,7 +125,7 @@ impl Disk {
         }
         log.durable_end = log.end;
         self.durable_end = log.end;
-        Start { election: self.election.clone(), log, changes }
+        RecoveredState { election: self.election.clone(), log, changes }
     }
 
     fn last_epoch(&self) -> LeaderEpoch {

@@ -5,14 +5,14 @@ use record::BrokerId;
 use super::Bug;
 use super::disk::Disk;
 use super::simulation::World;
-use crate::kraft::state_machine::Surprise;
+use crate::kraft::state_machine::Anomaly;
 
 /// Three voters with a leader, the leader first.
 pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
     let mut world = World::new(seed);
     world.bug = bug;
     let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
-    world.found(&all);
+    world.format(&all);
     all.iter().for_each(|node| world.start(*node));
     world.run_ms(1_000);
     let leader = world.leader().expect("nothing is in the way");
@@ -27,14 +27,14 @@ pub fn a_copy_joins_the_leader(seed: u64, bug: Option<Bug>) -> (World, usize) {
     let copy = world.copy(copied);
     world.start(copy);
     world.run_ms(500);
-    world.parted = vec![(leader, copied), (leader, third)];
+    world.partitions = vec![(leader, copied), (leader, third)];
     for _ in 0..5 {
         let _ = world.propose(leader); // It may have resigned by now.
     }
     world.run_ms(100);
     world.crash(leader);
     world.crash(copy);
-    world.parted.clear();
+    world.partitions.clear();
     world.run_ms(2_000);
     let successor = world.leader().expect("two of three are there");
     assert!(world.propose(successor));
@@ -47,8 +47,8 @@ fn a_copied_directory_does_not_count_as_the_voter() {
     for seed in 0..50 {
         let (world, copied) = a_copy_joins_the_leader(seed, None);
         let (key, at) = (world.nodes[copied].key(), world.nodes[copied].address.clone());
-        let displaced = Surprise::Displaced { by: key, at, has_our_directory: true };
-        assert_eq!(world.surprises, [(key.id, displaced)], "seed {seed}");
+        let displaced = Anomaly::Displaced { by: key, at, has_our_directory: true };
+        assert_eq!(world.anomalies, [(key.id, displaced)], "seed {seed}");
     }
 }
 
@@ -61,12 +61,12 @@ fn the_original_does_not_come_back_beside_its_copy() {
         let copy = world.copy(copied);
         world.start(copy);
         world.run_ms(1_500);
-        assert_eq!(world.surprises, [], "a directory may move to another machine");
+        assert_eq!(world.anomalies, [], "a directory may move to another machine");
         world.start(copied);
         world.run_ms(1_500);
         let (key, at) = (world.nodes[copy].key(), world.nodes[copy].address.clone());
-        let displaced = Surprise::Displaced { by: key, at: at.clone(), has_our_directory: true };
-        assert_eq!(world.surprises, [(key.id, displaced)], "seed {seed}");
+        let displaced = Anomaly::Displaced { by: key, at: at.clone(), has_our_directory: true };
+        assert_eq!(world.anomalies, [(key.id, displaced)], "seed {seed}");
         let voters = world.nodes[leader].machine.as_ref().expect("it runs").voters().clone();
         let known = voters.endpoints(key.id);
         assert_eq!(known.iter().map(|(_, address)| address).collect::<Vec<_>>(), [&at], "the copy is the voter now");
@@ -78,14 +78,14 @@ fn the_original_does_not_come_back_beside_its_copy() {
 fn an_id_that_is_given_twice_is_refused_to_the_second_node() {
     let (mut world, [_, taken, _]) = three(7, None);
     let second = world.copy(taken);
-    world.nodes[second].disk = Disk::new(&mut world.chance);
+    world.nodes[second].disk = Disk::new(&mut world.rng);
     // With a configured cluster id the second node tries to become a voter. Otherwise it would only watch.
-    world.given = Some("x".into());
+    world.configured_cluster_id = Some("x".into());
     world.start(second);
     world.run_ms(2_000);
     let (id, at): (BrokerId, _) = (world.nodes[taken].id, world.nodes[taken].address.clone());
-    let displaced = Surprise::Displaced { by: world.nodes[taken].key(), at, has_our_directory: false };
-    assert_eq!(world.surprises.last(), Some(&(id, displaced)));
+    let displaced = Anomaly::Displaced { by: world.nodes[taken].key(), at, has_our_directory: false };
+    assert_eq!(world.anomalies.last(), Some(&(id, displaced)));
     let machine = world.nodes[taken].machine.as_ref().expect("it runs");
     assert!(machine.is_voter(), "it keeps its place");
 }
@@ -100,16 +100,16 @@ fn a_node_of_another_cluster_at_the_old_address_is_no_obstacle() {
     let id = world.nodes[moved].id;
     // The stranger misses its only companion, so it writes nothing of its own.
     let strangers = [world.add_node(id.0), world.add_node(9)];
-    world.found(&strangers);
+    world.format(&strangers);
     let stranger = strangers[0];
     assert_eq!(world.nodes[stranger].address, old);
     world.nodes[stranger].disk.election.cluster_id = Some("y".into());
-    world.given = Some("y".into());
+    world.configured_cluster_id = Some("y".into());
     world.start(stranger);
-    world.given = None;
+    world.configured_cluster_id = None;
     world.start(moved);
     world.run_ms(2_000);
-    assert!(world.surprises.iter().all(|(_, surprise)| !matches!(surprise, Surprise::Displaced { .. })));
+    assert!(world.anomalies.iter().all(|(_, anomaly)| !matches!(anomaly, Anomaly::Displaced { .. })));
     let voters = world.nodes[leader].machine.as_ref().expect("it runs").voters().clone();
     assert_eq!(voters.endpoints(id).iter().map(|(_, address)| address).collect::<Vec<_>>(), [&new]);
 }

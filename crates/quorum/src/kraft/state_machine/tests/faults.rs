@@ -1,20 +1,20 @@
-//! Faults by chance, for as long as a scenario wants.
+//! Faults by rng, for as long as a scenario wants.
 use std::time::Duration;
 
-use env::sim::Chance;
+use env::sim::SeededRng;
 use record::LeaderEpoch;
 
 use super::disk::Disk;
-use super::simulation::{MS, STORM, World, cluster};
+use super::simulation::{MS, UNRELIABLE, World, cluster};
 use crate::kraft::message::{QuorumRequest, RequestBody};
 use crate::kraft::replica::ReplicaKey;
-use crate::kraft::state_machine::Machine;
+use crate::kraft::state_machine::RaftStateMachine;
 
 /// How likely each fault is in one turn of 5 ms.
 #[derive(Clone, Copy, Debug)]
 pub struct Faults {
     pub crash: f64,
-    pub part: f64,
+    pub partition: f64,
     pub heal: f64,
     pub snapshot: f64,
     pub write: f64,
@@ -26,47 +26,55 @@ pub struct Faults {
     pub remove: f64,
 }
 
-pub const ROUGH: Faults =
-    Faults { crash: 0.02, part: 0.03, heal: 0.03, snapshot: 0.05, write: 0.5, damage: 0.0, wipe: 0.0, remove: 0.0 };
+pub const DEFAULT_FAULTS: Faults = Faults {
+    crash: 0.02,
+    partition: 0.03,
+    heal: 0.03,
+    snapshot: 0.05,
+    write: 0.5,
+    damage: 0.0,
+    wipe: 0.0,
+    remove: 0.0,
+};
 
 impl World {
     /// Runs the cluster for `span` with random faults.
-    pub fn suffer(&mut self, faults: Faults, span: Duration) {
-        self.weather = STORM;
+    pub fn run_with_faults(&mut self, faults: Faults, span: Duration) {
+        self.network_faults = UNRELIABLE;
         let end = self.now + span.as_nanos() as u64;
         while self.now < end {
             self.run_until(self.now + 5 * MS);
-            let node = self.chance.index(self.nodes.len());
-            let other = self.chance.index(self.nodes.len());
-            if self.chance.happens(faults.crash) {
+            let node = self.rng.index(self.nodes.len());
+            let other = self.rng.index(self.nodes.len());
+            if self.rng.happens(faults.crash) {
                 self.crash(node);
             }
-            if self.nodes[node].machine.is_none() && self.chance.happens(0.2) {
+            if self.nodes[node].machine.is_none() && self.rng.happens(0.2) {
                 self.start(node);
             }
-            if self.chance.happens(faults.damage) && self.has_all_disks() {
+            if self.rng.happens(faults.damage) && self.has_all_disks() {
                 self.lose(node, Disk::damage);
             }
-            if self.chance.happens(faults.wipe) && (self.has_all_disks() || self.is_founding(node)) {
-                self.lose(node, |disk, chance| *disk = Disk::new(chance));
+            if self.rng.happens(faults.wipe) && (self.has_all_disks() || self.is_forming(node)) {
+                self.lose(node, |disk, rng| *disk = Disk::new(rng));
             }
             // While a disk is missing, too few voters may be left.
-            if self.chance.happens(faults.remove) && (faults.wipe == 0.0 || self.has_all_disks()) {
+            if self.rng.happens(faults.remove) && (faults.wipe == 0.0 || self.has_all_disks()) {
                 self.remove_voter(node, other);
             }
             if faults.remove > 0.0 && self.nodes[node].disk.election.was_voter {
                 self.add_voter(node, other);
             }
-            if node != other && self.chance.happens(faults.part) {
-                self.parted.push((node, other));
+            if node != other && self.rng.happens(faults.partition) {
+                self.partitions.push((node, other));
             }
-            if self.chance.happens(faults.heal) {
-                self.parted.clear();
+            if self.rng.happens(faults.heal) {
+                self.partitions.clear();
             }
-            if self.chance.happens(faults.snapshot) {
+            if self.rng.happens(faults.snapshot) {
                 self.snapshot(other);
             }
-            if self.chance.happens(faults.write) && self.propose(other) && self.chance.happens(faults.crash) {
+            if self.rng.happens(faults.write) && self.propose(other) && self.rng.happens(faults.crash) {
                 // The new batch is on its way, and no node has synced it.
                 self.run_for(Duration::from_millis(2));
                 self.crash(other);
@@ -88,38 +96,38 @@ impl World {
 
     /// Whether the node may lose its disk although no leader is settled: nothing is committed, and the founders can
     /// begin again. The second of two founders may already need a disk that holds the first batch.
-    fn is_founding(&self, node: usize) -> bool {
+    fn is_forming(&self, node: usize) -> bool {
         let is_expendable = self.nodes.len() > 2 || self.nodes[node].disk.end().0 == 0;
-        !self.founders.is_empty() && self.ledger.end().0 == 0 && is_expendable
+        !self.initial_voters.is_empty() && self.invariants.end().0 == 0 && is_expendable
     }
 
-    fn lose(&mut self, node: usize, how: fn(&mut Disk, &mut Chance)) {
+    fn lose(&mut self, node: usize, how: fn(&mut Disk, &mut SeededRng)) {
         self.has_lost = true;
         self.crash(node);
-        if self.ledger.end().0 == 0 {
-            self.ledger.forget_leader(self.nodes[node].id);
+        if self.invariants.end().0 == 0 {
+            self.invariants.forget_leader(self.nodes[node].id);
         }
-        how(&mut self.nodes[node].disk, &mut self.chance);
+        how(&mut self.nodes[node].disk, &mut self.rng);
         self.nodes[node].epoch = LeaderEpoch(0);
         self.start(node);
     }
 
-    pub fn remove_voter(&mut self, node: usize, asked: usize) {
-        let machine: Option<&Machine> = self.nodes[asked].machine.as_ref();
+    pub fn remove_voter(&mut self, node: usize, kind: usize) {
+        let machine: Option<&RaftStateMachine> = self.nodes[kind].machine.as_ref();
         let Some(voter) = machine.and_then(|machine| machine.voters().get(self.nodes[node].id)).map(|voter| voter.key)
         else {
             return;
         };
-        self.change_voters(asked, RequestBody::RemoveVoter { voter });
+        self.change_voters(kind, RequestBody::RemoveVoter { voter });
     }
 
-    pub fn add_voter(&mut self, node: usize, asked: usize) {
-        self.change_voters(asked, RequestBody::AddVoter { voter: self.voter(node), waits_for_commit: false });
+    pub fn add_voter(&mut self, node: usize, kind: usize) {
+        self.change_voters(kind, RequestBody::AddVoter { voter: self.voter(node), waits_for_commit: false });
     }
 
-    fn change_voters(&mut self, asked: usize, ask: RequestBody) {
+    fn change_voters(&mut self, kind: usize, body: RequestBody) {
         let request =
-            QuorumRequest { from: ReplicaKey::default(), cluster_id: Some(cluster()), epoch: LeaderEpoch(0), ask };
-        self.ask(asked, request);
+            QuorumRequest { from: ReplicaKey::default(), cluster_id: Some(cluster()), epoch: LeaderEpoch(0), body };
+        self.send_request(kind, request);
     }
 }

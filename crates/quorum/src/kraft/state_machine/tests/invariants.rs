@@ -3,27 +3,27 @@ use std::collections::BTreeMap;
 
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::disk::{Disk, Stored};
+use super::disk::{Disk, StoredBatch};
 use crate::kraft::message::Batch;
 use crate::kraft::replica::ReplicaKey;
-use crate::kraft::state_machine::Machine;
+use crate::kraft::state_machine::RaftStateMachine;
 
 #[derive(Default)]
-pub struct Ledger {
+pub struct InvariantChecker {
     /// Every batch that anybody has ever called committed, and the digest of all up to it.
-    committed: Vec<(Stored, u64)>,
+    committed: Vec<(StoredBatch, u64)>,
     leaders: BTreeMap<LeaderEpoch, ReplicaKey>,
     pub leader_changes: usize,
 }
 
-impl Ledger {
+impl InvariantChecker {
     pub fn end(&self) -> Offset {
         self.committed.last().map_or(Offset::ZERO, |(stored, _)| stored.batch.end)
     }
 
     /// Forgets the committed batches of a log that is given up, which has only its first batch.
-    pub fn forget_founding(&mut self) {
-        let is_control = |(stored, _): &(Stored, u64)| stored.batch.is_control;
+    pub fn forget_formation(&mut self) {
+        let is_control = |(stored, _): &(StoredBatch, u64)| stored.batch.is_control;
         assert!(self.committed.iter().all(is_control), "a log with records is given up");
         self.committed.clear();
     }
@@ -31,7 +31,7 @@ impl Ledger {
     /// A recovery continues the log behind this snapshot.
     pub fn skip_to(&mut self, id: OffsetAndEpoch) {
         let batch = Batch { base: self.end(), end: id.offset, epoch: id.epoch, is_control: false, changes: Vec::new() };
-        self.committed.push((Stored { batch, content: 0 }, 0));
+        self.committed.push((StoredBatch { batch, content: 0 }, 0));
     }
 
     /// Forgets that this node led: its disk was lost before anything was committed.
@@ -66,7 +66,7 @@ impl Ledger {
     }
 
     /// An epoch has one leader at most.
-    pub fn note_leader(&mut self, machine: &Machine, key: ReplicaKey) {
+    pub fn note_leader(&mut self, machine: &RaftStateMachine, key: ReplicaKey) {
         if machine.leads_from().is_some() {
             let known = *self.leaders.entry(machine.epoch()).or_insert_with(|| {
                 self.leader_changes += 1;
@@ -77,7 +77,12 @@ impl Ledger {
     }
 
     /// What a leader calls committed is on the disks of a majority.
-    pub fn check_majority<'a>(&self, leader: &Machine, end: Offset, disks: impl Iterator<Item = (BrokerId, &'a Disk)>) {
+    pub fn check_majority<'a>(
+        &self,
+        leader: &RaftStateMachine,
+        end: Offset,
+        disks: impl Iterator<Item = (BrokerId, &'a Disk)>,
+    ) {
         let voters = leader.voters();
         let Some((last, _)) = self.committed.iter().rev().find(|(stored, _)| stored.batch.end == end) else { return };
         let holds = |disk: &Disk| {

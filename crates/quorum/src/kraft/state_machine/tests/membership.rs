@@ -8,7 +8,7 @@ use super::disk::Snapshot;
 use super::duplicate_nodes::three;
 use super::scenarios::seeds;
 use super::simulation::World;
-use crate::kraft::state_machine::{Alone, RECOVERY_EPOCH_GAP, SnapshotVoters, Surprise};
+use crate::kraft::state_machine::{Anomaly, RECOVERY_EPOCH_GAP, SnapshotVoters, Standalone};
 use crate::kraft::voters::VoterSet;
 
 const LISTEN_FOR: Duration = Duration::from_millis(300);
@@ -24,7 +24,7 @@ fn voters_find_each_other_at_new_and_at_swapped_addresses() {
                 _ => World::address(BrokerId((index as i32 + 1) % 3 + 1)),
             };
         }
-        world.assert_settles();
+        world.assert_converges();
         let leader = world.leader().expect("it has settled");
         assert_eq!(*world.machine(leader).voters(), VoterSet::new(all.map(|node| world.voter(node))), "seed {seed}");
     }
@@ -42,12 +42,12 @@ fn a_removed_voter_stays_removed_until_it_is_added() {
         world.run_ms(100);
         for _ in 0..3 {
             // After two snapshots no log has a voter set with the removed node any more.
-            world.assert_settles();
+            world.assert_converges();
             (0..3).for_each(|node| world.snapshot(node));
             assert_eq!(world.machine(removed).voters().len(), 2, "seed {seed}");
             world.crash(removed);
         }
-        world.assert_settles();
+        world.assert_converges();
         world.add_voter(removed, world.leader().expect("it has settled"));
         world.run_ms(300);
         assert!(world.machine(removed).is_voter(), "seed {seed}");
@@ -58,8 +58,8 @@ fn a_removed_voter_stays_removed_until_it_is_added() {
 fn first_node_without_its_disk(seed: u64, has_configured_cluster_id: bool) -> World {
     let (mut world, _) = three(seed, None);
     world.wipe(0);
-    world.nodes[0].alone = Some(Alone { listen_for: LISTEN_FOR, has_configured_cluster_id });
-    world.given = has_configured_cluster_id.then(|| "x".into());
+    world.nodes[0].standalone = Some(Standalone { listen_for: LISTEN_FOR, has_configured_cluster_id });
+    world.configured_cluster_id = has_configured_cluster_id.then(|| "x".into());
     world
 }
 
@@ -68,7 +68,7 @@ fn an_empty_node_that_names_no_others_joins_its_former_peers() {
     for seed in seeds(100) {
         let mut world = first_node_without_its_disk(seed, seed % 2 == 0);
         world.run_ms(seed % 3 * 1_000);
-        world.assert_settles();
+        world.assert_converges();
         assert!(world.machine(0).is_voter() && world.machine(0).voters().len() == 3, "seed {seed}");
     }
 }
@@ -77,20 +77,20 @@ fn an_empty_node_that_names_no_others_joins_its_former_peers() {
 fn a_second_cluster_stops_when_a_former_peer_appears() {
     for seed in seeds(50) {
         let mut world = first_node_without_its_disk(seed, seed % 2 == 0);
-        world.parted = vec![(0, 1), (0, 2)];
+        world.partitions = vec![(0, 1), (0, 2)];
         world.run_ms(1_000);
         // The second cluster has a history of its own, and the first one writes nothing meanwhile.
-        let first = std::mem::take(&mut world.ledger);
+        let first = std::mem::take(&mut world.invariants);
         world.nodes[0].checked = Offset::ZERO;
         world.start(0);
         world.run_for(LISTEN_FOR * 9 / 10);
         assert_eq!(world.machine(0).leads_from(), None, "it listens first");
         world.run_ms(100);
         assert!(world.machine(0).committed() > Offset::ZERO);
-        world.ledger = first;
-        world.ledger.forget_leader(BrokerId(1));
-        world.parted.clear();
-        while !world.surprises.iter().any(|(_, surprise)| matches!(surprise, Surprise::SecondCluster { .. })) {
+        world.invariants = first;
+        world.invariants.forget_leader(BrokerId(1));
+        world.partitions.clear();
+        while !world.anomalies.iter().any(|(_, anomaly)| matches!(anomaly, Anomaly::SecondCluster { .. })) {
             assert!(world.now().0 < 10_000_000_000, "seed {seed}: it does not stop");
             world.run_ms(1);
         }
@@ -109,13 +109,13 @@ fn voters_from_before_a_recovery_stop_and_form_no_second_quorum() {
         disk.snapshots.insert(id, Snapshot { voters, digest: 0 });
         disk.reset(Some(id));
         (disk.election.epoch, disk.election.cluster_id) = (id.epoch, Some("x".into()));
-        world.ledger.skip_to(id);
-        world.nodes[0].alone =
-            (seed % 2 == 0).then_some(Alone { listen_for: LISTEN_FOR, has_configured_cluster_id: false });
+        world.invariants.skip_to(id);
+        world.nodes[0].standalone =
+            (seed % 2 == 0).then_some(Standalone { listen_for: LISTEN_FOR, has_configured_cluster_id: false });
         (0..3).for_each(|node| world.start(node));
         world.run_ms(3_000);
-        world.surprises.sort_by_key(|(id, _)| *id);
-        assert_eq!(world.surprises, [2, 3].map(|id| (BrokerId(id), Surprise::Recovered)), "seed {seed}");
+        world.anomalies.sort_by_key(|(id, _)| *id);
+        assert_eq!(world.anomalies, [2, 3].map(|id| (BrokerId(id), Anomaly::Recovered)), "seed {seed}");
         assert_eq!(world.leader(), Some(0));
         all.iter().for_each(|node| world.crash(*node));
         (1..3).for_each(|node| world.start(node));

@@ -4,38 +4,38 @@ use std::collections::{BTreeMap, VecDeque};
 use client::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::disk::{Disk, Snapshot, Stored};
+use super::disk::{Disk, Snapshot, StoredBatch};
 use crate::kraft::message::Batch;
 use crate::kraft::replica::ReplicaKey;
-use crate::kraft::state_machine::{Alone, Append, ControlRecord, Effect, Machine, Token};
+use crate::kraft::state_machine::{Append, ControlRecord, Effect, RaftStateMachine, Standalone, Token};
 
 pub struct Node {
     pub id: BrokerId,
     pub address: Address,
     /// `None` while it is down.
-    pub machine: Option<Machine>,
+    pub machine: Option<RaftStateMachine>,
     /// Counts the processes of this node: an answer to an earlier one does not reach the present one.
     pub incarnation: u32,
     pub disk: Disk,
-    pub queue: VecDeque<Work>,
+    pub queue: VecDeque<QueuedEffect>,
     /// The first of the queue is on its way to the disk.
     pub is_storing: bool,
     pub is_syncing: bool,
     /// Cuts and resets that are done.
-    pub cuts: u64,
-    pub tokens: BTreeMap<Token, Asker>,
+    pub truncations: u64,
+    pub tokens: BTreeMap<Token, Requester>,
     pub next_token: Token,
     pub checked: Offset,
     /// The highest epoch that others have heard from this node. It must never say a lower one again.
     pub epoch: LeaderEpoch,
     pub next_tick: Option<(u64, u64)>,
     /// Set if this node's configuration names no other node.
-    pub alone: Option<Alone>,
+    pub standalone: Option<Standalone>,
 }
 
 /// Who waits for an answer.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker {
+pub struct Requester {
     pub node: usize,
     pub incarnation: u32,
     pub correlation: u64,
@@ -43,16 +43,16 @@ pub struct Asker {
 
 /// An effect with the bytes that belong to it.
 #[derive(Debug)]
-pub enum Work {
-    Append(Vec<Stored>),
+pub enum QueuedEffect {
+    Append(Vec<StoredBatch>),
     Chunk { snapshot: OffsetAndEpoch, position: i64, size_bytes: i64, content: Option<Snapshot> },
     Effect(Effect),
 }
 
 /// What the event that caused the effects has brought along.
 #[derive(Default)]
-pub struct AtHand {
-    pub batches: Vec<Stored>,
+pub struct EventPayload {
+    pub batches: Vec<StoredBatch>,
     pub snapshot: Option<Snapshot>,
     pub proposed: Option<(usize, u64)>,
 }
@@ -63,16 +63,18 @@ impl Node {
     }
 
     /// Takes what the machine wants done, in order.
-    pub fn take_effects(&mut self, mut at_hand: AtHand) {
+    pub fn take_effects(&mut self, mut payload: EventPayload) {
         let Some(machine) = &mut self.machine else { return };
         for effect in machine.take_effects() {
             let work = match effect {
-                Effect::Append(Append::Fetched { batches }) => Work::Append(at_hand.batches.drain(..batches).collect()),
+                Effect::Append(Append::Fetched { batches }) => {
+                    QueuedEffect::Append(payload.batches.drain(..batches).collect())
+                }
                 Effect::Append(Append::Proposed { base, epoch }) => {
-                    let (records, content) = at_hand.proposed.take().expect("it was proposed");
+                    let (records, content) = payload.proposed.take().expect("it was proposed");
                     let batch =
                         Batch { base, end: base + records as i64, epoch, is_control: false, changes: Vec::new() };
-                    Work::Append(vec![Stored { batch, content }])
+                    QueuedEffect::Append(vec![StoredBatch { batch, content }])
                 }
                 Effect::Append(Append::Control { base, epoch, records }) => {
                     let change = |(index, record): (usize, &ControlRecord)| match record {
@@ -82,12 +84,12 @@ impl Node {
                     let changes = records.iter().enumerate().filter_map(change).collect();
                     let batch = Batch { base, end: base + records.len() as i64, epoch, is_control: true, changes };
                     let content = u64::from(epoch.0 as u32) << 32 | self.id.0 as u64;
-                    Work::Append(vec![Stored { batch, content }])
+                    QueuedEffect::Append(vec![StoredBatch { batch, content }])
                 }
                 Effect::StoreChunk { snapshot, position, size_bytes } => {
-                    Work::Chunk { snapshot, position, size_bytes, content: at_hand.snapshot.take() }
+                    QueuedEffect::Chunk { snapshot, position, size_bytes, content: payload.snapshot.take() }
                 }
-                effect => Work::Effect(effect),
+                effect => QueuedEffect::Effect(effect),
             };
             self.queue.push_back(work);
         }

@@ -4,44 +4,44 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::Bug;
 use super::cluster_formation::two_new_disks_of_three;
 use super::duplicate_nodes::a_copy_joins_the_leader;
-use super::faults::{Faults, ROUGH};
+use super::faults::{DEFAULT_FAULTS, Faults};
 use super::restored_disks::{Restored, the_complete_voter_returns_in_time};
-use super::scenarios::live;
+use super::scenarios::run_scenario;
 use super::simulation::World;
 
-fn assert_found(seeds: u64, life: impl Fn(u64)) {
-    let found = (0..seeds).find(|seed| catch_unwind(AssertUnwindSafe(|| life(*seed))).is_err());
+fn assert_found(seeds: u64, scenario: impl Fn(u64)) {
+    let found = (0..seeds).find(|seed| catch_unwind(AssertUnwindSafe(|| scenario(*seed))).is_err());
     println!("found by seed {found:?}");
     assert!(found.is_some(), "{seeds} lives have not found it");
 }
 
 fn assert_found_in(faults: Faults, bug: Bug) {
-    assert_found(5_000, |seed| drop(live(seed, faults, Some(bug))));
+    assert_found(5_000, |seed| drop(run_scenario(seed, faults, Some(bug))));
 }
 
 #[test]
 fn a_fetch_before_the_sync_is_found() {
-    assert_found_in(ROUGH, Bug::FetchBeforeSync);
+    assert_found_in(DEFAULT_FAULTS, Bug::FetchBeforeSync);
 }
 
 #[test]
 fn a_forgotten_vote_is_found() {
-    assert_found_in(ROUGH, Bug::ForgetVote);
+    assert_found_in(DEFAULT_FAULTS, Bug::ForgetVote);
 }
 
 #[test]
 fn a_leader_that_goes_on_after_its_restart_is_found() {
-    assert_found_in(ROUGH, Bug::LeadOnAfterRestart);
+    assert_found_in(DEFAULT_FAULTS, Bug::LeadOnAfterRestart);
 }
 
 #[test]
 fn a_leader_that_counts_what_it_has_not_synced_is_found() {
-    assert_found_in(ROUGH, Bug::LeaderCountsUnsynced);
+    assert_found_in(DEFAULT_FAULTS, Bug::LeaderCountsUnsynced);
 }
 
 #[test]
 fn a_vote_for_an_old_log_is_found() {
-    assert_found_in(ROUGH, Bug::VoteForAnyLog);
+    assert_found_in(DEFAULT_FAULTS, Bug::VoteForAnyLog);
 }
 
 #[test]
@@ -57,12 +57,12 @@ fn a_vote_without_a_comparison_of_logs_after_a_start_is_found() {
 
 #[test]
 fn the_vote_of_who_has_lost_something_is_found() {
-    assert_found_in(Faults { damage: 0.05, ..ROUGH }, Bug::VoteThoughSuspect);
+    assert_found_in(Faults { damage: 0.05, ..DEFAULT_FAULTS }, Bug::VoteThoughSuspect);
 }
 
 #[test]
 fn the_vote_of_a_new_disk_in_the_old_one_s_name_is_found() {
-    assert_found_in(Faults { wipe: 0.05, ..ROUGH }, Bug::VoteAsAnother);
+    assert_found_in(Faults { wipe: 0.05, ..DEFAULT_FAULTS }, Bug::VoteAsAnother);
 }
 
 /// Figure 8 of the Raft paper: a majority holds records of an old epoch, which does not commit them. Another log whose
@@ -72,13 +72,13 @@ fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
     world.bug = bug;
     world.refusals = 0.0; // Chance decides who leads next.
     let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
-    world.found(&all);
+    world.format(&all);
     all.iter().for_each(|node| world.start(*node));
     world.run_ms(1_000);
     let first = world.leader().expect("nothing is in the way");
     let others: Vec<usize> = all.iter().copied().filter(|node| *node != first).collect();
     // The first leader writes more than one fetch brings, and nobody hears of it.
-    world.parted = others.iter().map(|other| (first, *other)).collect();
+    world.partitions = others.iter().map(|other| (first, *other)).collect();
     (0..12).for_each(|_| assert!(world.propose(first)));
     world.run_ms(50);
     world.crash(first);
@@ -89,23 +89,23 @@ fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
             break leader;
         }
     };
-    world.parted = vec![(others[0], others[1])];
+    world.partitions = vec![(others[0], others[1])];
     world.run_ms(60);
     world.crash(second);
     // The first leads again: its old records reach the third replica before the new epoch does.
-    let committed = world.ledger.end();
-    world.parted.clear();
+    let committed = world.invariants.end();
+    world.partitions.clear();
     world.start(first);
     for _ in 0..3_000 {
         world.run_ms(1);
-        if world.ledger.end() > committed {
+        if world.invariants.end() > committed {
             break;
         }
     }
     world.crash(first);
     world.start(second);
     world.run_ms(2_000);
-    world.assert_settles();
+    world.assert_converges();
 }
 
 #[test]
@@ -116,15 +116,15 @@ fn a_commit_of_an_old_epoch_is_found() {
 
 #[test]
 fn two_changes_of_voters_at_once_are_found() {
-    assert_found_in(Faults { remove: 0.3, ..ROUGH }, Bug::TwoChangesAtOnce);
+    assert_found_in(Faults { remove: 0.3, ..DEFAULT_FAULTS }, Bug::TwoChangesAtOnce);
 }
 
 #[test]
-fn a_cluster_founded_by_a_majority_is_found() {
-    assert_found(1, |_| two_new_disks_of_three(Some(Bug::FoundByMajority)));
+fn a_cluster_formed_by_a_majority_is_found() {
+    assert_found(1, |_| two_new_disks_of_three(Some(Bug::FormByMajority)));
 }
 
 #[test]
 fn a_copy_that_acts_beside_its_original_is_found() {
-    assert_found(10, |seed| drop(a_copy_joins_the_leader(seed, Some(Bug::ActBesideAnother))));
+    assert_found(10, |seed| drop(a_copy_joins_the_leader(seed, Some(Bug::SkipDuplicateCheck))));
 }

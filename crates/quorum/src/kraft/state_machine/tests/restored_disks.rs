@@ -6,8 +6,8 @@ use super::duplicate_nodes::three;
 use super::scenarios::seeds;
 use super::simulation::World;
 use crate::kraft::Timing;
-use crate::kraft::state_machine::Surprise;
-use crate::kraft::state_machine::no_leader_reason::Notice;
+use crate::kraft::state_machine::Anomaly;
+use crate::kraft::state_machine::no_leader_reason::NoLeaderReason;
 
 /// `start_wait` of the world's timing.
 const WAIT_MS: u64 = 1_000;
@@ -25,15 +25,15 @@ fn roll_back(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) ->
     let (mut world, [leader, follower, lagging]) = three(seed, bug);
     let (restored, complete) = if restored == Restored::Leader { (leader, follower) } else { (follower, leader) };
     let copy = world.nodes[restored].disk.clone();
-    world.parted = vec![(lagging, leader), (lagging, follower)];
+    world.partitions = vec![(lagging, leader), (lagging, follower)];
     world.run_ms(10);
-    let before = world.ledger.end();
+    let before = world.invariants.end();
     (0..5).for_each(|_| assert!(world.propose(leader)));
     world.run_ms(150);
-    assert!(world.ledger.end() > before);
+    assert!(world.invariants.end() > before);
     [leader, follower].into_iter().for_each(|node| world.crash(node));
     world.run_ms(400);
-    world.parted.clear();
+    world.partitions.clear();
     if restarts {
         world.crash(lagging);
         world.start(lagging);
@@ -50,8 +50,8 @@ pub fn the_complete_voter_returns_in_time(seed: u64, restored: Restored, restart
     let (mut world, complete, _) = roll_back(seed, restored, restarts, bug);
     world.run_ms(WAIT_MS * 8 / 10);
     world.start(complete);
-    world.assert_settles();
-    assert_eq!(world.surprises, [], "seed {seed}");
+    world.assert_converges();
+    assert_eq!(world.anomalies, [], "seed {seed}");
 }
 
 #[test]
@@ -72,16 +72,16 @@ fn the_wait_names_the_absent_voter_and_ends_in_an_epoch_that_no_lost_leader_had(
         world.run_ms(WAIT_MS / 2);
         let notice = world.machine(restored).notice(world.now());
         let (voters, wait) = (vec![world.nodes[complete].id], world.timing.start_wait());
-        assert_eq!((world.leader(), notice), (None, Some(Notice::AwaitsVoters { voters, wait })));
+        assert_eq!((world.leader(), notice), (None, Some(NoLeaderReason::AwaitsVoters { voters, wait })));
         // The records are lost now, which the ledger would report.
-        world.ledger = Default::default();
+        world.invariants = Default::default();
         world.nodes.iter_mut().for_each(|node| node.checked = node.disk.start);
         world.run_ms(WAIT_MS * 3 / 2);
         let leader = world.leader().expect("the wait is over");
         assert!(world.machine(leader).epoch().0 > world.nodes[complete].disk.election.epoch.0 + 50);
         world.nodes[complete].checked = world.nodes[complete].disk.start;
-        world.assert_settles();
-        assert!(matches!(world.surprises[..], [(_, Surprise::TruncatedAfterAbsence { .. })]), "{:?}", world.surprises);
+        world.assert_converges();
+        assert!(matches!(world.anomalies[..], [(_, Anomaly::TruncatedAfterAbsence { .. })]), "{:?}", world.anomalies);
     }
 }
 
@@ -91,23 +91,23 @@ fn after_the_wait_the_best_log_that_is_there_wins() {
     for seed in seeds(50) {
         let mut world = World::new(seed);
         let all: Vec<usize> = (1..=5).map(|id| world.add_node(id)).collect();
-        world.found(&all);
+        world.format(&all);
         all.iter().for_each(|node| world.start(*node));
         world.run_ms(1_500);
         let leader = world.leader().expect("nothing is in the way");
         let others: Vec<usize> = all.iter().copied().filter(|node| *node != leader).collect();
         let copy = world.nodes[others[2]].disk.clone();
         others[..2].iter().for_each(|node| world.crash(*node));
-        let before = world.ledger.end();
+        let before = world.invariants.end();
         assert!(world.propose(leader));
         world.run_ms(150);
-        assert!(world.ledger.end() > before);
+        assert!(world.invariants.end() > before);
         all.iter().for_each(|node| world.crash(*node));
         (world.nodes[others[2]].disk, world.has_lost) = (copy, true);
         others.iter().for_each(|node| world.start(*node));
         world.run_ms(2 * WAIT_MS);
         assert!(world.leader().is_some());
-        world.assert_settles();
+        world.assert_converges();
     }
 }
 
@@ -146,5 +146,8 @@ fn the_survivor_names_the_voters_that_its_majority_lacks() {
     world.run_ms(3_000);
     let (silent, without_log) = (vec![world.nodes[dead].id], vec![world.nodes[wiped].id]);
     let voters = [1, 2, 3].map(BrokerId).to_vec();
-    assert_eq!(world.machine(survivor).notice(world.now()), Some(Notice::NoMajority { voters, silent, without_log }));
+    assert_eq!(
+        world.machine(survivor).notice(world.now()),
+        Some(NoLeaderReason::NoMajority { voters, silent, without_log })
+    );
 }

@@ -2,10 +2,10 @@
 use std::time::Duration;
 
 use super::Bug;
-use super::faults::{Faults, ROUGH};
+use super::faults::{DEFAULT_FAULTS, Faults};
 use super::simulation::World;
 use crate::kraft::Timing;
-use crate::kraft::state_machine::Surprise;
+use crate::kraft::state_machine::Anomaly;
 
 /// The seeds of a test: as many as `usual`, or as `OTTLA_QUORUM_SEEDS` says.
 pub fn seeds(usual: u64) -> std::ops::Range<u64> {
@@ -16,21 +16,21 @@ pub fn seeds(usual: u64) -> std::ops::Range<u64> {
 fn cluster(seed: u64, bug: Option<Bug>) -> World {
     let mut world = World::new(seed);
     world.bug = bug;
-    let voters = 1 + world.chance.index(5);
+    let voters = 1 + world.rng.index(5);
     let voters: Vec<usize> = (0..voters).map(|id| world.add_node(id as i32 + 1)).collect();
-    world.found(&voters);
+    world.format(&voters);
     for node in 0..world.nodes.len() {
         world.start(node);
     }
     world
 }
 
-pub fn live(seed: u64, faults: Faults, bug: Option<Bug>) -> World {
+pub fn run_scenario(seed: u64, faults: Faults, bug: Option<Bug>) -> World {
     let mut world = cluster(seed, bug);
-    world.suffer(faults, Duration::from_secs(2));
-    world.assert_settles();
-    world.surprises.retain(|(_, surprise)| !matches!(surprise, Surprise::TruncatedAfterAbsence { .. }));
-    assert_eq!(world.surprises, [], "seed {seed}");
+    world.run_with_faults(faults, Duration::from_secs(2));
+    world.assert_converges();
+    world.anomalies.retain(|(_, anomaly)| !matches!(anomaly, Anomaly::TruncatedAfterAbsence { .. }));
+    assert_eq!(world.anomalies, [], "seed {seed}");
     world
 }
 
@@ -38,10 +38,10 @@ pub fn live(seed: u64, faults: Faults, bug: Option<Bug>) -> World {
 fn committed_records_outlive_every_fault() {
     let (mut events, mut leaders, mut committed, mut snapshots) = (0, 0, 0, 0);
     for seed in seeds(2_000) {
-        let world = live(seed, ROUGH, None);
+        let world = run_scenario(seed, DEFAULT_FAULTS, None);
         events += world.steps;
-        leaders += world.ledger.leader_changes;
-        committed += world.ledger.end().0;
+        leaders += world.invariants.leader_changes;
+        committed += world.invariants.end().0;
         snapshots += world.nodes.iter().filter(|node| node.disk.start.0 > 0).count();
     }
     println!("{events} events, {leaders} leaders, {committed} records, {snapshots} logs that begin behind a snapshot");
@@ -51,35 +51,35 @@ fn committed_records_outlive_every_fault() {
 #[test]
 fn a_disk_that_has_lost_something_costs_no_committed_record() {
     for seed in seeds(1_000) {
-        live(seed, Faults { damage: 0.02, ..ROUGH }, None);
+        run_scenario(seed, Faults { damage: 0.02, ..DEFAULT_FAULTS }, None);
     }
 }
 
 #[test]
 fn a_replaced_disk_is_another_voter() {
     for seed in seeds(1_000) {
-        live(seed, Faults { wipe: 0.02, ..ROUGH }, None);
+        run_scenario(seed, Faults { wipe: 0.02, ..DEFAULT_FAULTS }, None);
     }
 }
 
 #[test]
 fn voters_come_and_go_one_at_a_time() {
     for seed in seeds(1_000) {
-        live(seed, Faults { remove: 0.03, ..ROUGH }, None);
+        run_scenario(seed, Faults { remove: 0.03, ..DEFAULT_FAULTS }, None);
     }
 }
 
 #[test]
 fn logs_that_begin_behind_snapshots_are_as_good_as_whole_ones() {
     for seed in seeds(1_000) {
-        live(seed, Faults { snapshot: 0.5, ..ROUGH }, None);
+        run_scenario(seed, Faults { snapshot: 0.5, ..DEFAULT_FAULTS }, None);
     }
 }
 
 #[test]
 fn everything_at_once() {
     for seed in seeds(1_000) {
-        live(seed, Faults { snapshot: 0.2, damage: 0.01, wipe: 0.01, remove: 0.02, ..ROUGH }, None);
+        run_scenario(seed, Faults { snapshot: 0.2, damage: 0.01, wipe: 0.01, remove: 0.02, ..DEFAULT_FAULTS }, None);
     }
 }
 
@@ -90,7 +90,7 @@ fn a_leader_whose_address_refuses_has_a_successor_at_once() {
         let mut world = World::new(seed);
         (world.timing, world.refusals) = (Timing::default(), 1.0);
         let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
-        world.found(&all);
+        world.format(&all);
         all.iter().for_each(|node| world.start(*node));
         world.run_ms(10_000);
         world.crash(world.leader().expect("nothing is in the way"));
