@@ -1,59 +1,16 @@
 //! Faults that only a cluster meets: machines that stand still, ways through the network that are cut in one direction,
 //! slow, or broken for one side only, and disks that are not those of yesterday.
 use std::io::{ErrorKind, IoSlice};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::sim::{Disk, Host, Settings, World, simulate};
-use env::{Connection, Env, Instant, ListenOptions, Next, OpenOptions, Worker};
+use env::sim::{Disk, Settings, World, simulate};
+use env::{Env, Instant, Next, OpenOptions, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const PORT: u16 = 9092;
-
-fn ms(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
-fn address(host: &Host) -> SocketAddr {
-    SocketAddr::new(host.ip(), PORT)
-}
-
-/// Keeps what each connection brings, and answers each byte with its successor.
-fn serve(env: Env) -> Arc<Mutex<Vec<u8>>> {
-    let heard = Arc::<Mutex<Vec<u8>>>::default();
-    let ours = heard.clone();
-    let any = SocketAddr::new("0.0.0.0".parse().unwrap(), PORT);
-    let mut listener = env.net.listen(any, ListenOptions::with_backlog(16)).unwrap();
-    let spawn = env.spawn.clone();
-    env.spawn.task(
-        "server",
-        Box::pin(async move {
-            loop {
-                let (mut connection, heard) = (listener.accept().await.unwrap(), ours.clone());
-                spawn.task(
-                    "connection",
-                    Box::pin(async move {
-                        while let Ok(byte) = connection.receiver.read_u8().await {
-                            heard.lock().unwrap().push(byte);
-                            if connection.sender.write_all(&[byte.wrapping_add(1)]).await.is_err() {
-                                break;
-                            }
-                        }
-                    }),
-                );
-            }
-        }),
-    );
-    heard
-}
-
-async fn ask(connection: &mut Connection, byte: u8) -> std::io::Result<u8> {
-    connection.sender.write_all(&[byte]).await?;
-    connection.receiver.read_u8().await
-}
+use crate::harness::{address, ms, round_trip, serve};
 
 /// The value of `future`, or `None` if it takes longer than `span`.
 async fn within<T>(world: &World, span: Duration, future: impl Future<Output = T>) -> Option<T> {
@@ -79,10 +36,10 @@ fn a_paused_host_does_nothing_and_then_goes_on_where_it_was() {
             }),
         );
         let mut connection = world.env().net.connect(address(&server)).await.unwrap();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         server.pause();
         assert!(server.is_paused() && server.is_up());
-        assert!(within(&world, ms(5_000), ask(&mut connection, 7)).await.is_none(), "a paused machine answers");
+        assert!(within(&world, ms(5_000), round_trip(&mut connection, 7)).await.is_none(), "a paused machine answers");
         let another = world.env().net.connect(address(&server)).await;
         assert!(another.is_ok(), "its kernel takes connections");
         assert_eq!((&heard.lock().unwrap()[..], timed.load(Ordering::Relaxed)), (&[1][..], 0));
@@ -91,7 +48,7 @@ fn a_paused_host_does_nothing_and_then_goes_on_where_it_was() {
         assert_eq!(connection.receiver.read_u8().await.unwrap(), 8);
         world.sleep(ms(10)).await;
         assert!((resumed_at..resumed_at + 10).contains(&timed.load(Ordering::Relaxed)), "the timer is late, not lost");
-        assert_eq!(ask(&mut connection, 9).await.unwrap(), 10);
+        assert_eq!(round_trip(&mut connection, 9).await.unwrap(), 10);
     });
 }
 
@@ -109,7 +66,7 @@ fn a_host_that_dies_in_a_pause_is_not_paused_when_it_boots() {
         serve(server.boot());
         drop(connecting);
         let mut connection = world.env().net.connect(address(&server)).await.unwrap();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
     });
 }
 
@@ -120,7 +77,10 @@ fn a_one_way_partition_lets_the_other_direction_through() {
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.partition_one_way(&server, &client);
-        assert!(within(&world, ms(1_000), ask(&mut connection, 7)).await.is_none(), "an answer came through the cut");
+        assert!(
+            within(&world, ms(1_000), round_trip(&mut connection, 7)).await.is_none(),
+            "an answer came through the cut"
+        );
         assert_eq!(heard.lock().unwrap()[..], [7]);
         assert!(within(&world, ms(1_000), client.env().net.connect(address(&server))).await.is_none());
         world.heal_between(&client, &server);
@@ -155,7 +115,7 @@ fn refusing_new_connections_keeps_existing_ones() {
         world.refuse(&client, &server);
         let refused = client.env().net.connect(address(&server)).await.err().unwrap();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         assert!(world.env().net.connect(address(&server)).await.is_ok(), "another way there is open");
         world.heal();
         assert!(client.env().net.connect(address(&server)).await.is_ok());
@@ -170,11 +130,11 @@ fn a_slow_route_adds_latency_until_it_is_healed() {
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.slow_down(&client, &server, ms(200)..ms(300));
         let began = world.now();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         assert!((ms(400)..ms(700)).contains(&(world.now() - began)), "{:?}", world.now() - began);
         world.heal();
         let began = world.now();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         assert!(world.now() - began < ms(50));
     });
 }
@@ -192,7 +152,7 @@ fn what_a_lost_connection_had_under_way_arrives_behind_what_came_later() {
         let error = connection.receiver.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
         let mut another = client.env().net.connect(address(&server)).await.unwrap();
-        assert_eq!(ask(&mut another, 2).await.unwrap(), 3);
+        assert_eq!(round_trip(&mut another, 2).await.unwrap(), 3);
         world.sleep(ms(1_000)).await;
         assert_eq!(heard.lock().unwrap()[..], [2, 1]);
     });
@@ -256,7 +216,7 @@ fn a_stalled_disk_blocks_only_the_workers_that_sync() {
         host.stall_disk(ms(5_000));
         let stalled_at = host.env().clock.now();
         let mut connection = world.env().net.connect(address(&host)).await.unwrap();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         world.sleep(ms(6_000)).await;
         let synced = synced.lock().unwrap();
         let during = synced.iter().filter(|at| (stalled_at..stalled_at + ms(5_000)).contains(at)).count();

@@ -2,57 +2,17 @@
 //! back, and every freedom that a kernel has is taken by some seed.
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, IoSlice};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use env::sim::{Host, Report, Settings, World, simulate};
+use env::sim::{Report, Settings, simulate};
 use env::{Env, ListenOptions, Next, OpenOptions, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const PORT: u16 = 9092;
+use crate::harness::{address, ms, round_trip, serve};
 
-fn ms(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
-/// Answers each byte with its successor.
-fn serve(env: Env) {
-    let mut listener =
-        env.net.listen(SocketAddr::new("0.0.0.0".parse().unwrap(), PORT), ListenOptions::with_backlog(16)).unwrap();
-    let spawn = env.spawn.clone();
-    env.spawn.task(
-        "server",
-        Box::pin(async move {
-            loop {
-                let mut connection = listener.accept().await.unwrap();
-                spawn.task(
-                    "connection",
-                    Box::pin(async move {
-                        while let Ok(byte) = connection.receiver.read_u8().await {
-                            if connection.sender.write_all(&[byte.wrapping_add(1)]).await.is_err() {
-                                break;
-                            }
-                        }
-                    }),
-                );
-            }
-        }),
-    );
-}
-
-async fn ask(connection: &mut env::Connection, byte: u8) -> std::io::Result<u8> {
-    connection.sender.write_all(&[byte]).await?;
-    connection.receiver.read_u8().await
-}
-
-fn address(host: &Host) -> SocketAddr {
-    SocketAddr::new(host.ip(), PORT)
-}
-
-/// Some clients that ask, a server that is killed, a trace of all of it.
+/// Some clients that round_trip, a server that is killed, a trace of all of it.
 fn history(seed: u64) -> (Vec<String>, Report) {
     let lines = Arc::<Mutex<Vec<String>>>::default();
     let trace = lines.clone();
@@ -73,7 +33,7 @@ fn history(seed: u64) -> (Vec<String>, Report) {
                     let mut answered = 0;
                     while answered < 50 {
                         let Ok(mut connection) = env.net.connect(to).await else { continue };
-                        while answered < 50 && ask(&mut connection, number).await.is_ok() {
+                        while answered < 50 && round_trip(&mut connection, number).await.is_ok() {
                             answered += 1;
                         }
                         world.note(&format!("client {number}: {answered} at {}", env.clock.wall_ms()));
@@ -214,7 +174,7 @@ fn power_fails_inside_a_call_and_nothing_of_that_step_is_seen() {
         let env = host.env();
         let mut listener =
             world.env().net.listen("0.0.0.0:7".parse().unwrap(), ListenOptions::with_backlog(1)).unwrap();
-        let mut connection = env.net.connect(listener.local_address_of(&world)).await.unwrap();
+        let mut connection = env.net.connect("10.0.0.1:7".parse().unwrap()).await.unwrap();
         let mut accepted = listener.accept().await.unwrap();
         host.power_loss_in(2);
         env.spawn.clone().task(
@@ -241,16 +201,6 @@ fn power_fails_inside_a_call_and_nothing_of_that_step_is_seen() {
     });
 }
 
-trait LocalAddress {
-    fn local_address_of(&self, world: &World) -> SocketAddr;
-}
-
-impl LocalAddress for Box<dyn env::Listener> {
-    fn local_address_of(&self, _world: &World) -> SocketAddr {
-        SocketAddr::new("10.0.0.1".parse().unwrap(), self.local_address().port())
-    }
-}
-
 #[test]
 fn the_peers_of_a_killed_process_see_its_connections_close() {
     for seed in 0..20 {
@@ -258,14 +208,14 @@ fn the_peers_of_a_killed_process_see_its_connections_close() {
             let server = world.host("server");
             serve(server.env());
             let mut connection = world.env().net.connect(address(&server)).await.unwrap();
-            assert_eq!(ask(&mut connection, 7).await.unwrap(), 8);
+            assert_eq!(round_trip(&mut connection, 7).await.unwrap(), 8);
             server.kill();
-            assert!(ask(&mut connection, 7).await.is_err());
+            assert!(round_trip(&mut connection, 7).await.is_err());
             let refused = world.env().net.connect(address(&server)).await;
             assert!(matches!(refused.err().unwrap().kind(), ErrorKind::TimedOut | ErrorKind::ConnectionRefused));
             serve(server.boot());
             let mut connection = world.env().net.connect(address(&server)).await.unwrap();
-            assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+            assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         });
     }
 }
@@ -286,10 +236,10 @@ fn bytes_held_by_a_network_partition_arrive_once_it_heals() {
                 healer.heal();
             }),
         );
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         assert!(world.now() >= began + ms(3000));
         world.reset_connections(&client);
-        while ask(&mut connection, 1).await.is_ok() {}
+        while round_trip(&mut connection, 1).await.is_ok() {}
     });
 }
 

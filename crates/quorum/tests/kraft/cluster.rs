@@ -4,7 +4,7 @@ use std::time::Duration;
 use env::sim::{Settings, simulate};
 use record::OffsetAndEpoch;
 
-use super::nodes::{Node, initial_voters, nodes, record, until};
+use super::nodes::{Node, initial_voters, nodes, record, three, until};
 
 fn leader(nodes: &[Node]) -> Option<usize> {
     nodes.iter().position(Node::leads)
@@ -22,12 +22,8 @@ fn agree(nodes: &[Node]) -> bool {
 fn three_nodes_form_a_cluster_and_lose_any_one_of_them() {
     for seed in 0..5 {
         simulate(Settings::seed(seed), |world| async move {
-            let mut nodes = nodes(&world, 3);
+            let mut nodes = three(&world).await;
             let members = initial_voters(&nodes);
-            for node in &mut nodes {
-                node.start(members.clone()).await;
-            }
-            until(&world, "somebody leads", || leader(&nodes).is_some()).await;
             let id = nodes[0].quorum().cluster_id();
             let mut written = Vec::new();
             for round in 0..6 {
@@ -88,12 +84,8 @@ fn a_node_alone_leads_without_waiting_for_any_timeout() {
 #[test]
 fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
     simulate(Settings::seed(3), |world| async move {
-        let mut nodes = nodes(&world, 3);
+        let mut nodes = three(&world).await;
         let members = initial_voters(&nodes);
-        for node in &mut nodes {
-            node.start(members.clone()).await;
-        }
-        until(&world, "somebody leads", || leader(&nodes).is_some()).await;
         let first = leader(&nodes).unwrap();
         let late = (first + 1) % 3;
         assert!(nodes[first].write("0").await);

@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use env::sim::{Settings, simulate};
 
-use super::nodes::{Node, initial_voters, nodes, until};
+use super::nodes::{Node, initial_voters, three, until};
 
 #[test]
 fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {
     simulate(Settings::seed(4), |world| async move {
-        let mut nodes = nodes(&world, 3);
+        let nodes = three(&world).await;
         let members = initial_voters(&nodes);
-        for node in &mut nodes {
-            node.start(members.clone()).await;
-        }
-        until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
         for original in 0..3 {
             let host = world.host_with_disk(&format!("copy {original}"), nodes[original].host.disk().fork());
             let mut copy = Node { id: nodes[original].id, host, quorum: None, seen: Arc::default() };
@@ -33,12 +29,8 @@ fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {
 #[test]
 fn a_voter_that_starts_again_finds_only_itself_and_loses_no_time() {
     simulate(Settings::seed(5), |world| async move {
-        let mut nodes = nodes(&world, 3);
+        let mut nodes = three(&world).await;
         let members = initial_voters(&nodes);
-        for node in &mut nodes {
-            node.start(members.clone()).await;
-        }
-        until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
         for again in 0..3 {
             until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
             nodes[again].host.kill();

@@ -3,17 +3,7 @@ use env::sim::{SeededRng, Settings, World, simulate};
 use quorum::kraft::{InitialSnapshot, OpenError, Quorum};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::nodes::{Node, initial_voters, nodes, record, until};
-
-async fn three(world: &World) -> Vec<Node> {
-    let mut nodes = nodes(world, 3);
-    let members = initial_voters(&nodes);
-    for node in &mut nodes {
-        node.start(members.clone()).await;
-    }
-    until(world, "somebody leads", || nodes.iter().any(Node::leads)).await;
-    nodes
-}
+use super::nodes::{Node, initial_voters, nodes, record, three, until};
 
 fn leader(nodes: &[Node]) -> &Node {
     nodes.iter().find(|node| node.leads()).expect("somebody leads")

@@ -48,6 +48,17 @@ pub fn initial_voters(nodes: &[Node]) -> Members {
     Members::InitialVoters(nodes.iter().map(initial).collect())
 }
 
+/// Starts three nodes, and waits until they have formed a cluster and elected a leader.
+pub async fn three(world: &World) -> Vec<Node> {
+    let mut nodes = nodes(world, 3);
+    let members = initial_voters(&nodes);
+    for node in &mut nodes {
+        node.start(members.clone()).await;
+    }
+    until(world, "somebody leads", || nodes.iter().any(Node::leads)).await;
+    nodes
+}
+
 impl Node {
     pub fn settings(&self, members: Members) -> Settings {
         Settings {

@@ -3,17 +3,13 @@ use std::time::Duration;
 
 use env::sim::{SeededRng, Settings, World, simulate};
 
-use super::nodes::{Node, initial_voters, nodes, record, until};
+use super::nodes::{Node, initial_voters, record, three, until};
 
 async fn run_scenario(world: World, seed: u64) {
     let mut rng = SeededRng::new(seed);
-    let mut nodes = nodes(&world, 3);
+    let mut nodes = three(&world).await;
     let members = initial_voters(&nodes);
     let mut acknowledged = Vec::new();
-    for node in &mut nodes {
-        node.start(members.clone()).await;
-    }
-    until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
     for turn in 0..150 {
         let node = rng.index(3);
         match rng.in_range(0..40) {

@@ -44,7 +44,6 @@ pub struct DiskState {
     nameless: Vec<InodeId>,
     pub total_bytes: u64,
     pub used_bytes: u64,
-    pub file_system_id: u64,
     /// Counts power losses: what was cached in an earlier boot is cached no more.
     pub boot: u64,
 }
@@ -151,7 +150,6 @@ impl DiskState {
             nameless: Vec::new(),
             total_bytes: 1 << 40,
             used_bytes: 0,
-            file_system_id: 1,
             boot: 0,
         }
     }

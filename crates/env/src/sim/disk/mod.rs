@@ -187,29 +187,15 @@ impl Disk {
 
     /// The content of this file if power fails now and no pending change survives. `None` if its name is lost then.
     pub fn durable(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
-        self.with_durable(path.as_ref(), |content| content.to_vec())
-    }
-
-    /// Like [`Disk::durable`], for a part of the file, which may end early.
-    pub fn durable_range(&self, path: impl AsRef<Path>, range: Range<u64>) -> Option<Vec<u8>> {
-        self.with_durable(path.as_ref(), |content| {
-            let len = range.end.min(content.len).saturating_sub(range.start);
-            let mut bytes = vec![0; len as usize];
-            content.read(&mut bytes, range.start);
-            bytes
-        })
-    }
-
-    fn with_durable<T>(&self, path: &Path, read: impl FnOnce(&pages::Content) -> T) -> Option<T> {
         let state = self.state();
         let mut inode = file_system::ROOT;
-        for name in file_system::components(path).ok()? {
+        for name in file_system::components(path.as_ref()).ok()? {
             let Inode::Dir(dir) = &*state.inodes[&inode] else { return None };
             inode = *dir.durable.get(name)?;
         }
         match &*state.inodes[&inode] {
             Inode::Dir(_) => None,
-            Inode::File(file) => Some(read(&file.durable)),
+            Inode::File(file) => Some(file.durable.to_vec()),
         }
     }
 
@@ -285,11 +271,6 @@ impl Disk {
 
     pub fn set_free_bytes(&self, free: u64) {
         self.state().set_free_bytes(free);
-    }
-
-    /// Disks have the id 1 unless told otherwise.
-    pub fn set_file_system_id(&self, id: u64) {
-        self.state().file_system_id = id;
     }
 
     // For the executor.
@@ -370,8 +351,7 @@ impl crate::disk::Disk for Disk {
         let state = self.state();
         state.check_power()?;
         state.find(path)?;
-        let file_system_id = state.file_system_id;
-        Ok(Space { free_bytes: state.free_bytes(), total_bytes: state.total_bytes, file_system_id })
+        Ok(Space { free_bytes: state.free_bytes(), total_bytes: state.total_bytes, file_system_id: 1 })
     }
 
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>> {

@@ -175,14 +175,7 @@ impl SnapshotStream {
     /// The values of the next records. `None` at the end of the snapshot.
     pub async fn next(&mut self) -> Option<std::io::Result<Vec<Bytes>>> {
         while let Some(mut reader) = self.reader.take() {
-            let (response, read) = tokio::sync::oneshot::channel();
-            let mut work = Some((response, reader_job(move || (reader.read_batch(), reader))));
-            self.driver.store.io_thread.submit(move || {
-                if let Some((response, job)) = work.take() {
-                    let _ = response.send(job()); // Whoever asked may be gone.
-                }
-                true
-            });
+            let read = self.driver.store.io_thread.call(move || (reader.read_batch(), reader));
             let (content, reader) = read.await.ok()?;
             match content {
                 Ok(None) => return None,
@@ -198,14 +191,8 @@ impl SnapshotStream {
     }
 }
 
-type ReaderJob = Box<dyn FnOnce() -> (std::io::Result<Option<Content>>, SnapshotReader) + Send>;
-
-fn reader_job(job: impl FnOnce() -> (std::io::Result<Option<Content>>, SnapshotReader) + Send + 'static) -> ReaderJob {
-    Box::new(job)
-}
-
 impl std::fmt::Debug for SnapshotStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SnapshotPieces")
+        f.write_str("SnapshotStream")
     }
 }

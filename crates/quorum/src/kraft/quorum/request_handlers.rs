@@ -20,8 +20,6 @@ use protocol::update_raft_voter_request::UpdateRaftVoterRequest;
 use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_request::VoteRequest;
 use protocol::vote_response::VoteResponse;
-use record::OffsetAndEpoch;
-use tokio::sync::oneshot;
 
 use super::Quorum;
 use super::queued_effect::EventPayload;
@@ -58,31 +56,26 @@ impl Quorum {
     /// May take as long as the request allows, if there is nothing new.
     pub async fn fetch(&self, request: &FetchRequest, context: RequestContext<'_>) -> FetchResponse {
         let response = self.handle_request(inbound::fetch(request, context.version)).await;
+        let without_records = |response| inbound::fetch_response(response, Bytes::new(), context);
         let QuorumResponse::Partition {
             error: ErrorCode::None, epoch, body: ResponseBody::Fetched { found, .. }, ..
         } = &response
         else {
-            return inbound::fetch_response(response, Bytes::new(), context);
+            return without_records(response);
         };
-        let FetchOutcome::Records { from } = *found else {
-            return inbound::fetch_response(response, Bytes::new(), context);
-        };
+        let FetchOutcome::Records { from } = *found else { return without_records(response) };
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(BATCH_BYTES_MAX);
         let up_to = self.driver.state.lock().machine.log().end;
         let read = self.driver.store.read(from, bytes_max, up_to).await;
         // During the read this node may have lost its leadership, and its log may have been cut.
         if !self.driver.leads_in(*epoch) {
-            return inbound::fetch_response(
-                QuorumResponse::Error(ErrorCode::BrokerNotAvailable),
-                Bytes::new(),
-                context,
-            );
+            return without_records(QuorumResponse::Error(ErrorCode::BrokerNotAvailable));
         }
         match read {
             Ok(batches) => inbound::fetch_response(response, joined(batches), context),
             Err(error) => {
                 self.driver.warn(&format!("the metadata log cannot be read for a follower at offset {from}: {error}"));
-                inbound::fetch_response(QuorumResponse::Error(ErrorCode::UnknownServerError), Bytes::new(), context)
+                without_records(QuorumResponse::Error(ErrorCode::UnknownServerError))
             }
         }
     }
@@ -99,8 +92,10 @@ impl Quorum {
             && *error == ErrorCode::None
         {
             let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(BATCH_BYTES_MAX);
-            match self.read_snapshot(*id, *position as u64, bytes_max).await {
-                Ok(Some((read, size))) if (*position as u64) < size => (bytes, *size_bytes) = (read, size as i64),
+            let (files, snapshot, at) = (self.driver.store.snapshots.clone(), *id, *position as u64);
+            let read = self.driver.store.io_thread.call(move || files.read(snapshot, at, bytes_max));
+            match read.await.unwrap_or_else(|_| Err(std::io::ErrorKind::Interrupted.into())) {
+                Ok(Some((read, size))) if at < size => (bytes, *size_bytes) = (read, size as i64),
                 Ok(Some(_)) => *error = ErrorCode::PositionOutOfRange,
                 Ok(None) => *error = ErrorCode::SnapshotNotFound,
                 Err(problem) => {
@@ -118,24 +113,6 @@ impl Quorum {
             }
         }
         inbound::fetch_snapshot_response(response, bytes, context)
-    }
-
-    async fn read_snapshot(
-        &self,
-        id: OffsetAndEpoch,
-        position: u64,
-        bytes_max: usize,
-    ) -> std::io::Result<Option<(Bytes, u64)>> {
-        let (response, read) = oneshot::channel();
-        let files = self.driver.store.snapshots.clone();
-        let mut response = Some(response);
-        self.driver.store.io_thread.submit(move || {
-            if let Some(response) = response.take() {
-                let _ = response.send(files.read(id, position, bytes_max)); // Whoever asked may be gone.
-            }
-            true
-        });
-        read.await.unwrap_or_else(|_| Err(std::io::ErrorKind::Interrupted.into()))
     }
 
     pub async fn add_raft_voter(&self, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {

@@ -36,15 +36,11 @@ impl RaftStateMachine {
 
     pub(super) fn fetch(&mut self, token: Token, from: ReplicaKey, epoch: LeaderEpoch, fetch: Fetch, now: Instant) {
         if fetch.wait_ms_max < 0 || fetch.offset.is_none() || fetch.last_epoch.is_none() || fetch.last_epoch > epoch {
-            let response = self.response_for(from, ErrorCode::InvalidRequest, ResponseBody::Nothing);
-            self.respond(token, response);
-            return;
+            return self.respond(token, self.response_for(from, ErrorCode::InvalidRequest, ResponseBody::Nothing));
         }
         let error = self.check_leads(epoch);
         if error != ErrorCode::None {
-            let response = self.response_for(from, error, ResponseBody::Nothing);
-            self.respond(token, response);
-            return;
+            return self.respond(token, self.response_for(from, error, ResponseBody::Nothing));
         }
         let response = self.serve(from, fetch, now);
         let EpochState::Leader(leading) = &mut self.state else { unreachable!("a fetch does not end a leadership") };

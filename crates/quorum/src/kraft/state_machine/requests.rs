@@ -21,9 +21,7 @@ impl RaftStateMachine {
         }
         let QuorumRequest { from, cluster_id, epoch, body } = request;
         if matches!(body, RequestBody::Identify) {
-            let identity = self.identity();
-            self.respond(token, QuorumResponse::Identity(identity));
-            return;
+            return self.respond(token, QuorumResponse::Identity(self.identity()));
         }
         let is_of_replicas = !matches!(
             body,
@@ -53,8 +51,7 @@ impl RaftStateMachine {
             if by != self.config.own.key {
                 self.report_anomaly(Anomaly::IdTaken { by });
             }
-            self.respond_with_error(token, ErrorCode::InvalidRequest);
-            return;
+            return self.respond_with_error(token, ErrorCode::InvalidRequest);
         }
         match body {
             RequestBody::Vote { voter, last, is_pre_vote } => {

@@ -72,9 +72,7 @@ impl RaftStateMachine {
     ) {
         let error = self.check_leads(epoch);
         if error != ErrorCode::None {
-            let response = self.response_for(from, error, ResponseBody::Nothing);
-            self.respond(token, response);
-            return;
+            return self.respond(token, self.response_for(from, error, ResponseBody::Nothing));
         }
         if let EpochState::Leader(leading) = &mut self.state {
             leading.heard_from(from, now);
@@ -85,8 +83,7 @@ impl RaftStateMachine {
             () if position < 0 => ErrorCode::PositionOutOfRange,
             () => ErrorCode::None,
         };
-        let response = self.response_for(from, error, ResponseBody::Snapshot { id, position, size_bytes: 0 });
-        self.respond(token, response);
+        self.respond(token, self.response_for(from, error, ResponseBody::Snapshot { id, position, size_bytes: 0 }));
     }
 
     /// Begins to fetch a snapshot, since the leader's log begins later than this one ends.

@@ -233,8 +233,7 @@ impl RaftStateMachine {
         {
             leading.heard_from(voter.key, now);
         }
-        let response = self.response_for(voter.key, error, ResponseBody::Nothing);
-        self.respond(token, response);
+        self.respond(token, self.response_for(voter.key, error, ResponseBody::Nothing));
     }
 
     fn try_update_voter(&mut self, voter: &Voter, now: Instant) -> ErrorCode {

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use env::{Env, Next, Worker, WorkerHandle};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 /// Makes about one call of the disk. Returns whether the job is done.
 pub type Job = Box<dyn FnMut() -> bool + Send>;
@@ -40,6 +41,14 @@ impl IoThread {
         self.wake();
     }
 
+    /// Queues a job that needs only one step. The receiver gets its result.
+    pub fn call<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+        let (sender, receiver) = oneshot::channel();
+        let mut job = Some(move || drop(sender.send(job())));
+        self.submit(move || job.take().map(|job| job()).is_some());
+        receiver
+    }
+
     /// Ends the thread once no job is left.
     pub async fn stop(&self) {
         self.shared.state.lock().is_stopping = true;
@@ -62,7 +71,7 @@ struct IoWorker {
 
 impl Worker for IoWorker {
     fn step(&mut self) -> Next {
-        let job = {
+        let mut job = {
             let mut state = self.shared.state.lock();
             match state.jobs.pop_front() {
                 Some(job) => job,
@@ -70,7 +79,6 @@ impl Worker for IoWorker {
                 None => return Next::Idle,
             }
         };
-        let mut job = job;
         if !job() {
             self.shared.state.lock().jobs.push_back(job);
         }

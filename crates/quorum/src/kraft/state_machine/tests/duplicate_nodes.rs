@@ -11,9 +11,7 @@ use crate::kraft::state_machine::Anomaly;
 pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
     let mut world = World::new(seed);
     world.bug = bug;
-    let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
-    world.format(&all);
-    all.iter().for_each(|node| world.start(*node));
+    let all = world.start_cluster(3);
     world.run_ms(1_000);
     let leader = world.leader().expect("nothing is in the way");
     let others: Vec<usize> = all.into_iter().filter(|node| *node != leader).collect();

@@ -71,9 +71,7 @@ fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
     let mut world = World::new(seed);
     world.bug = bug;
     world.refusals = 0.0; // Chance decides who leads next.
-    let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
-    world.format(&all);
-    all.iter().for_each(|node| world.start(*node));
+    let all = world.start_cluster(3);
     world.run_ms(1_000);
     let first = world.leader().expect("nothing is in the way");
     let others: Vec<usize> = all.iter().copied().filter(|node| *node != first).collect();

@@ -90,9 +90,7 @@ fn the_wait_names_the_absent_voter_and_ends_in_an_epoch_that_no_lost_leader_had(
 fn after_the_wait_the_best_log_that_is_there_wins() {
     for seed in seeds(50) {
         let mut world = World::new(seed);
-        let all: Vec<usize> = (1..=5).map(|id| world.add_node(id)).collect();
-        world.format(&all);
-        all.iter().for_each(|node| world.start(*node));
+        let all = world.start_cluster(5);
         world.run_ms(1_500);
         let leader = world.leader().expect("nothing is in the way");
         let others: Vec<usize> = all.iter().copied().filter(|node| *node != leader).collect();

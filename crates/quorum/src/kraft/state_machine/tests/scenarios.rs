@@ -17,11 +17,7 @@ fn cluster(seed: u64, bug: Option<Bug>) -> World {
     let mut world = World::new(seed);
     world.bug = bug;
     let voters = 1 + world.rng.index(5);
-    let voters: Vec<usize> = (0..voters).map(|id| world.add_node(id as i32 + 1)).collect();
-    world.format(&voters);
-    for node in 0..world.nodes.len() {
-        world.start(node);
-    }
+    world.start_cluster(voters as i32);
     world
 }
 
@@ -89,9 +85,7 @@ fn a_leader_whose_address_refuses_has_a_successor_at_once() {
     for seed in seeds(200) {
         let mut world = World::new(seed);
         (world.timing, world.refusals) = (Timing::default(), 1.0);
-        let all: Vec<usize> = (1..=3).map(|id| world.add_node(id)).collect();
-        world.format(&all);
-        all.iter().for_each(|node| world.start(*node));
+        world.start_cluster(3);
         world.run_ms(10_000);
         world.crash(world.leader().expect("nothing is in the way"));
         let took = (1..).find(|_| {

@@ -97,7 +97,7 @@ enum Event {
         incarnation: u32,
     },
     Request {
-        requester: Requester,
+        from: Requester,
         to: usize,
         request: QuorumRequest,
     },
@@ -210,6 +210,14 @@ impl World {
         }
     }
 
+    /// Starts an existing cluster with `count` voters, and returns their node indexes.
+    pub fn start_cluster(&mut self, count: i32) -> Vec<usize> {
+        let all: Vec<usize> = (1..=count).map(|id| self.add_node(id)).collect();
+        self.format(&all);
+        all.iter().for_each(|node| self.start(*node));
+        all
+    }
+
     pub fn start(&mut self, node: usize) {
         let own = self.voter(node);
         let initial_voters =
@@ -317,22 +325,19 @@ impl World {
                     self.run_effects(node, EventPayload::default());
                 }
             }
-            Event::Request { requester, to, request } => {
+            Event::Request { from, to, request } => {
                 let it = &mut self.nodes[to];
                 let Some(machine) = &mut it.machine else {
                     let after = self.latency();
                     let is_seen = self.refusals > 0.0 && self.rng.happens(self.refusals);
                     let response =
                         Err(if is_seen { RequestFailure::ConnectionRefused } else { RequestFailure::Failed });
-                    self.schedule(
-                        after,
-                        Event::Response { to: requester, response, batches: Vec::new(), snapshot: None },
-                    );
+                    self.schedule(after, Event::Response { to: from, response, batches: Vec::new(), snapshot: None });
                     return;
                 };
                 let token = it.next_token;
                 it.next_token += 1;
-                it.tokens.insert(token, requester);
+                it.tokens.insert(token, from);
                 machine.request(token, request, now);
                 self.run_effects(to, EventPayload::default());
             }
@@ -480,17 +485,17 @@ impl World {
         self.nodes[node].epoch = self.nodes[node].epoch.max(notified);
         match effect {
             Effect::Send { address, correlation, request } => {
-                let requester = Requester { node, incarnation: self.nodes[node].incarnation, correlation };
+                let from = Requester { node, incarnation: self.nodes[node].incarnation, correlation };
                 let Some(to) = self.nodes.iter().position(|node| node.address == address) else { return };
                 if self.are_partitioned(node, to) || self.rng.happens(self.network_faults.lost) {
                     return;
                 }
                 if self.rng.happens(self.network_faults.doubled) {
                     let after = self.latency();
-                    self.schedule(after, Event::Request { requester, to, request: request.clone() });
+                    self.schedule(after, Event::Request { from, to, request: request.clone() });
                 }
                 let after = self.latency();
-                self.schedule(after, Event::Request { requester, to, request });
+                self.schedule(after, Event::Request { from, to, request });
             }
             Effect::Respond { token, response } => self.send_response(node, token, response),
             Effect::AdvanceLogStart { snapshot } => self.nodes[node].disk.advance_log_start(snapshot),
@@ -517,14 +522,14 @@ impl World {
     fn send_response(&mut self, node: usize, token: Token, mut response: QuorumResponse) {
         let batches_max = 1 + self.rng.in_range(0..BATCHES_MAX) as usize;
         let it = &mut self.nodes[node];
-        let Some(requester) = it.tokens.remove(&token) else { panic!("answered twice") };
+        let Some(from) = it.tokens.remove(&token) else { panic!("answered twice") };
         let (mut batches, mut snapshot) = (Vec::new(), None);
         if let QuorumResponse::Partition { error: ErrorCode::None, epoch, body, .. } = &mut response {
             match body {
                 ResponseBody::Fetched { found: FetchOutcome::Records { from }, .. } => {
                     let is_of_epoch = |stored: &&StoredBatch| stored.batch.epoch <= *epoch;
-                    let from = it.disk.batches_from(*from).iter();
-                    batches = from.take(batches_max).take_while(is_of_epoch).cloned().collect();
+                    let stored = it.disk.batches_from(*from).iter();
+                    batches = stored.take(batches_max).take_while(is_of_epoch).cloned().collect();
                 }
                 ResponseBody::Snapshot { id, position, size_bytes } => {
                     *size_bytes = CHUNKS;
@@ -534,16 +539,16 @@ impl World {
                 _ => {}
             }
         }
-        if self.are_partitioned(node, requester.node) || self.rng.happens(self.network_faults.lost) {
+        if self.are_partitioned(node, from.node) || self.rng.happens(self.network_faults.lost) {
             return;
         }
         if self.rng.happens(self.network_faults.doubled) {
             let (response, batches, snapshot) = (Ok(response.clone()), batches.clone(), snapshot.clone());
             let after = self.latency();
-            self.schedule(after, Event::Response { to: requester, response, batches, snapshot });
+            self.schedule(after, Event::Response { to: from, response, batches, snapshot });
         }
         let after = self.latency();
-        self.schedule(after, Event::Response { to: requester, response: Ok(response), batches, snapshot });
+        self.schedule(after, Event::Response { to: from, response: Ok(response), batches, snapshot });
     }
 
     /// Checks one replica's invariants, after every event.
@@ -591,8 +596,8 @@ impl World {
 
     /// Sends a request as an operator does. The answer goes nowhere.
     pub fn send_request(&mut self, node: usize, request: QuorumRequest) {
-        let requester = Requester { node, incarnation: 0, correlation: 0 };
-        self.schedule(0, Event::Request { requester, to: node, request });
+        let from = Requester { node, incarnation: 0, correlation: 0 };
+        self.schedule(0, Event::Request { from, to: node, request });
     }
 
     pub fn leader(&self) -> Option<usize> {
