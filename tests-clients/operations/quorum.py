@@ -117,7 +117,7 @@ def the_first_node_of_a_grown_cluster_founds_no_second_one(cluster):
     cluster[1].start({"controller.quorum.fetch.timeout.ms": 1000}).wait_until_ready()
     cluster.start(2, 3)
     expect(cluster[1].wait_for_exit() != 0, "the second cluster goes on")
-    expect("has founded a cluster of its own" in cluster[1].log(), "node 1 does not say why it has stopped")
+    expect("has formed a cluster of its own" in cluster[1].log(), "node 1 does not say why it has stopped")
 
 
 def all_nodes_move_to_new_addresses_and_then_swap_them(cluster):

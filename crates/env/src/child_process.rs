@@ -36,7 +36,7 @@ pub fn start(arguments: &[String], output: &Path) -> io::Result<Child> {
         .process_group(0)
         .spawn()?;
     let id = process.id().and_then(|id| Pid::from_raw(id as i32));
-    let handle = Handle(id.ok_or_else(|| io::Error::other("the process has ended at once"))?);
+    let handle = Handle(id.ok_or_else(|| io::Error::other("the child process exited immediately"))?);
     Ok(Child { process, handle })
 }
 

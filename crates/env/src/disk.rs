@@ -134,7 +134,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Vec
     let file = disk.open(path, OpenOptions::READ)?;
     let len = file.len()?;
     if len > bytes_max {
-        let message = format!("{} has {len} bytes, more than the {bytes_max} it may have", path.display());
+        let message = format!("{} has {len} bytes, more than the limit of {bytes_max}", path.display());
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     let mut bytes = vec![0; len as usize];

@@ -105,7 +105,7 @@ fn a_writer_waits_for_a_reader_who_does_not_read() {
         while read < full {
             read += right.receiver.read(&mut vec![0; 1 << 20]).await.unwrap();
         }
-        left.sender.write_all(b"there is room again").await.unwrap();
+        left.sender.write_all(b"there is space again").await.unwrap();
     });
 }
 

@@ -194,7 +194,7 @@ fn an_unsynced_truncation_may_vanish_and_a_synced_one_is_final() {
     file.set_len(2 * BLOCK as u64).unwrap();
     assert_eq!(lens(&disk), BTreeSet::from([10, 2 * BLOCK]));
     for content in after_every_loss(&disk, "/a", Tearing::Never).into_iter().flatten() {
-        assert!(content[10..].iter().all(|byte| *byte == 0), "what was cut came back");
+        assert!(content[10..].iter().all(|byte| *byte == 0), "truncated bytes came back");
     }
 }
 
@@ -347,7 +347,7 @@ fn a_page_that_lands_elsewhere_is_seen_once_the_cache_has_forgotten_it() {
     assert_eq!(both(&disk), shown);
     assert_eq!(["/a", "/b"].map(|name| disk.visible(name).unwrap()), meant, "the truth is kept");
     write(&*disk.open(path("/a"), OpenOptions::WRITE).unwrap(), &[3; BLOCK], BLOCK as u64);
-    assert_eq!(both(&disk), [meant[0].clone(), shown[1].clone()], "what is written anew is sound");
+    assert_eq!(both(&disk), [meant[0].clone(), shown[1].clone()], "a rewritten page is intact");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn a_paused_host_does_nothing_and_then_goes_on_where_it_was() {
         assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         server.pause();
         assert!(server.is_paused() && server.is_up());
-        assert!(within(&world, ms(5_000), round_trip(&mut connection, 7)).await.is_none(), "a paused machine answers");
+        assert!(within(&world, ms(5_000), round_trip(&mut connection, 7)).await.is_none(), "a paused host responded");
         let another = world.env().net.connect(address(&server)).await;
         assert!(another.is_ok(), "its kernel takes connections");
         assert_eq!((&heard.lock().unwrap()[..], timed.load(Ordering::Relaxed)), (&[1][..], 0));
@@ -79,7 +79,7 @@ fn a_one_way_partition_lets_the_other_direction_through() {
         world.partition_one_way(&server, &client);
         assert!(
             within(&world, ms(1_000), round_trip(&mut connection, 7)).await.is_none(),
-            "an answer came through the cut"
+            "a response crossed the partition"
         );
         assert_eq!(heard.lock().unwrap()[..], [7]);
         assert!(within(&world, ms(1_000), client.env().net.connect(address(&server))).await.is_none());
@@ -116,7 +116,7 @@ fn refusing_new_connections_keeps_existing_ones() {
         let refused = client.env().net.connect(address(&server)).await.err().unwrap();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
         assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
-        assert!(world.env().net.connect(address(&server)).await.is_ok(), "another way there is open");
+        assert!(world.env().net.connect(address(&server)).await.is_ok(), "another host can still connect");
         world.heal();
         assert!(client.env().net.connect(address(&server)).await.is_ok());
     });
@@ -220,7 +220,7 @@ fn a_stalled_disk_blocks_only_the_workers_that_sync() {
         world.sleep(ms(6_000)).await;
         let synced = synced.lock().unwrap();
         let during = synced.iter().filter(|at| (stalled_at..stalled_at + ms(5_000)).contains(at)).count();
-        assert!(during <= 1, "{during} syncs came back from a disk that stands still");
+        assert!(during <= 1, "{during} syncs completed on a stalled disk");
         assert!(synced.iter().any(|at| *at < stalled_at) && synced.iter().any(|at| *at > stalled_at + ms(5_000)));
     });
 }

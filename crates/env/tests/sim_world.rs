@@ -194,7 +194,7 @@ fn power_fails_inside_a_call_and_nothing_of_that_step_is_seen() {
             read = accepted.receiver.read(&mut byte) => Some(read),
             () = world.sleep(ms(1000)) => None,
         };
-        assert!(read.is_none(), "a machine without power was heard: {read:?}");
+        assert!(read.is_none(), "a host without power sent data: {read:?}");
         host.boot();
         let error = accepted.receiver.read(&mut byte).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);

@@ -273,7 +273,7 @@ fn mechanism(code: i8) -> Result<ScramMechanism, ReplayError> {
 impl fmt::Display for ReplayError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ReplayError::Broker { id, epoch } => write!(f, "there is no registration {epoch} of broker {id}"),
+            ReplayError::Broker { id, epoch } => write!(f, "broker {id} has no registration with epoch {epoch}"),
             ReplayError::Contradiction(what) => f.write_str(what),
             ReplayError::Partition { topic, index } => write!(f, "there is no partition {index} of topic {topic}"),
             ReplayError::Topic(topic) => write!(f, "there is no topic {topic}"),

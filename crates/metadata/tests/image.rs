@@ -218,7 +218,7 @@ proptest! {
             prop_assert!(!is_new || delta.partitions.contains(place), "{:?} is new or changed", place);
         }
         for place in &delta.partitions {
-            prop_assert!(partitions.contains_key(place), "{:?} is told of and is not there", place);
+            prop_assert!(partitions.contains_key(place), "{:?} is in the delta but not in the image", place);
         }
         for place in old_partitions.keys().filter(|place| !partitions.contains_key(place)) {
             prop_assert!(recreated.contains(&place.0), "{:?} is gone", place);

@@ -153,7 +153,7 @@ fn explain_sync_error(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::InvalidInput => io::Error::new(
             io::ErrorKind::Unsupported,
-            "this file system, for example a shared folder of VirtualBox, cannot make the names of files durable; choose a \
+            "this file system, for example a shared folder of VirtualBox, does not support fsync on directories; choose a \
              directory on another file system",
         ),
         _ => error,

@@ -10,7 +10,7 @@ impl crate::Rng for Rng {
             match getrandom(&mut *bytes, GetRandomFlags::empty()) {
                 Ok(filled) => bytes = &mut bytes[filled..],
                 Err(rustix::io::Errno::INTR) => {}
-                Err(error) => panic!("getrandom, which has no reason to fail: {error}"),
+                Err(error) => panic!("getrandom failed: {error}"),
             }
         }
     }

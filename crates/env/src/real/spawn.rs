@@ -53,9 +53,7 @@ impl crate::Spawn for Spawn {
     fn connection(&self, future: BoxFuture<()>) {
         self.tokio.spawn(async move {
             if panics(future).await {
-                report(format_args!(
-                    "the task of a connection panicked; that connection is closed, and the others go on"
-                ));
+                report(format_args!("the task of a connection panicked; only that connection is closed"));
             }
         });
     }
@@ -72,7 +70,7 @@ impl crate::Spawn for Spawn {
             stopped();
         };
         let started = thread::Builder::new().name(name.to_owned()).spawn(run);
-        started.unwrap_or_else(|error| panic!("the system gives no thread for the worker `{name}`: {error}"));
+        started.unwrap_or_else(|error| panic!("cannot start a thread for the worker `{name}`: {error}"));
         handle
     }
 
@@ -136,7 +134,7 @@ fn report(text: std::fmt::Arguments<'_>) {
 }
 
 fn abort(kind: &str, name: &str) -> ! {
-    report(format_args!("the {kind} `{name}` panicked; the process ends, since it cannot keep its promises"));
+    report(format_args!("the {kind} `{name}` panicked; aborting the process"));
     std::process::abort()
 }
 

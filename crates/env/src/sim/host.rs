@@ -91,7 +91,7 @@ impl HostCore {
     }
 
     pub fn ip(&self) -> IpAddr {
-        let number = u16::try_from(self.id + 1).expect("fewer than 65,535 machines");
+        let number = u16::try_from(self.id + 1).expect("fewer than 65,535 hosts");
         let [high, low] = number.to_be_bytes();
         Ipv4Addr::new(10, 0, high, low).into()
     }

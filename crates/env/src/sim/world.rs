@@ -56,7 +56,7 @@ where
 
 fn run<T>(core: &Arc<SimCore>, output: &Mutex<Option<T>>) -> T {
     loop {
-        let Some(event) = core.next() else { panic!("nothing is left to happen; {}", waiting_threads(core)) };
+        let Some(event) = core.next() else { panic!("deadlock, no events are left; {}", waiting_threads(core)) };
         match event {
             Event::Run(thread) => {
                 thread.run();
@@ -75,7 +75,7 @@ fn run<T>(core: &Arc<SimCore>, output: &Mutex<Option<T>>) -> T {
 fn waiting_threads(core: &Arc<SimCore>) -> String {
     let hosts = lock(&core.hosts).clone();
     let threads = hosts.into_iter().flat_map(|core| Host { core }.threads());
-    format!("these wait: {}", threads.collect::<Vec<_>>().join(", "))
+    format!("waiting threads: {}", threads.collect::<Vec<_>>().join(", "))
 }
 
 fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>) -> Host {

@@ -87,7 +87,7 @@ impl LogView {
     }
 
     pub fn truncate(&mut self, end: Offset) {
-        assert!(self.start <= end && end <= self.end, "a cut leaves the beginning of the log");
+        assert!(self.start <= end && end <= self.end, "a truncation stays within the log");
         self.end = end;
         self.durable_end = self.durable_end.min(end);
         self.epochs.truncate_from_end(end);

@@ -149,7 +149,7 @@ pub struct BadBatch {
 pub fn content(batch: &BatchView<'_>, bytes: &Bytes) -> Result<Content, BadBatch> {
     let bad = |reason: String| BadBatch { base: batch.base_offset(), reason };
     if !batch.crc_is_valid() {
-        return Err(bad("its checksum does not fit".to_owned()));
+        return Err(bad("its checksum does not match".to_owned()));
     }
     if batch.compression().ok() != Some(record::Compression::None) {
         return Err(bad("it is compressed".to_owned()));

@@ -16,7 +16,7 @@ fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {
             let mut copy = Node { id: nodes[original].id, host, quorum: None, seen: Arc::default() };
             copy.start(members.clone()).await;
             until(&world, "it gives up", || copy.seen.lock().unwrap().failed.is_some()).await;
-            let reason = copy.seen.lock().unwrap().failed.take().expect("just seen");
+            let reason = copy.seen.lock().unwrap().failed.take().expect("checked above");
             assert!(reason.contains("a copy of this metadata directory"), "{reason}");
             let writer = nodes.iter().find(|node| node.leads()).expect("nobody has disturbed the leader");
             assert!(writer.write("on").await);
@@ -39,7 +39,7 @@ fn a_voter_that_starts_again_finds_only_itself_and_loses_no_time() {
             let begun = world.now();
             until(&world, "it follows", || nodes[again].quorum().role().state == "follower").await;
             let end = nodes[again].quorum().role().log_end;
-            assert!(nodes.iter().find(|node| node.leads()).expect("just seen").write("on").await);
+            assert!(nodes.iter().find(|node| node.leads()).expect("checked above").write("on").await);
             until(&world, "it has what is new", || nodes[again].quorum().role().log_end > end).await;
             assert!(world.now() - begun < Duration::from_millis(500), "{:?}", world.now() - begun);
         }

@@ -61,8 +61,8 @@ fn full_disks_do_not_end_it() {
         all_have(&world, &nodes, "2999").await;
         nodes.iter().for_each(|node| node.host.disk().set_free_bytes(1 << 40));
         world.sleep(std::time::Duration::from_secs(5)).await;
-        assert!(leader(&nodes).write("there is room again").await);
-        all_have(&world, &nodes, "there is room again").await;
+        assert!(leader(&nodes).write("there is space again").await);
+        all_have(&world, &nodes, "there is space again").await;
     });
 }
 
@@ -164,7 +164,7 @@ fn a_damaged_snapshot_costs_nothing_as_long_as_the_log_has_the_same() {
             until(&world, "it leads", || nodes[0].leads()).await;
             let (seen, kept) = (nodes[0].seen.lock().unwrap().values.clone(), nodes[0].host.disk().files());
             assert_eq!(seen, ["0", "1"].map(record));
-            assert!(kept.iter().any(|(path, _)| path.ends_with(".checkpoint.damaged")), "people may look at it");
+            assert!(kept.iter().any(|(path, _)| path.ends_with(".checkpoint.damaged")), "it is kept for inspection");
             nodes[0].host.power_loss();
         }
     });

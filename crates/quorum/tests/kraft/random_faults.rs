@@ -55,7 +55,7 @@ async fn run_scenario(world: World, seed: u64) {
         node.start(members.clone()).await;
     }
     until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
-    let writer = nodes.iter().position(Node::leads).expect("just seen");
+    let writer = nodes.iter().position(Node::leads).expect("checked above");
     assert!(nodes[writer].write("last").await);
     let last = record("last");
     until(&world, "all have the last record", || {

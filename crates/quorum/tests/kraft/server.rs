@@ -117,7 +117,7 @@ async fn response(quorum: &Quorum, frame: &RequestFrame<'_>) -> Option<Vec<u8>> 
 
 fn write<M: Message>(frame: &RequestFrame<'_>, version: i16, response: &M) -> Vec<u8> {
     encode_response(response, frame.api_key, version, frame.correlation_id)
-        .unwrap_or_else(|error| panic!("{} v{version} cannot be answered: {error:?}", frame.api_key))
+        .unwrap_or_else(|error| panic!("{} v{version} has no valid response: {error:?}", frame.api_key))
 }
 
 fn versions(error: ErrorCode) -> ApiVersionsResponse {

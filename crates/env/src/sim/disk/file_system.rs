@@ -286,7 +286,7 @@ impl DiskState {
 
     fn set_names(&mut self, path: &str, names: Vec<(InodeId, String, Option<InodeId>)>) {
         for (dir, name, inode) in &names {
-            let Inode::Dir(dir) = self.inode_mut(*dir) else { unreachable!("names stand in directories") };
+            let Inode::Dir(dir) = self.inode_mut(*dir) else { unreachable!("the parent of an entry is a directory") };
             let before = set_name(&mut dir.visible, name, *inode);
             self.relink(before, *inode);
             self.relink(None, *inode); // The pending change leads to it too.
@@ -310,7 +310,7 @@ impl DiskState {
             *self.links.entry(now).or_default() += 1;
         }
         if let Some(before) = before {
-            let links = self.links.get_mut(&before).expect("a name led to it");
+            let links = self.links.get_mut(&before).expect("the inode had a link");
             *links -= 1;
             if *links == 0 {
                 self.links.remove(&before);

@@ -172,7 +172,7 @@ pub fn overwritten(before: Option<&Arc<Page>>, within: Range<usize>, bytes: &[u8
         return shared(whole);
     }
     let mut page = copied(before.unwrap_or(zero()));
-    Arc::get_mut(&mut page).expect("nobody else has it yet")[within].copy_from_slice(bytes);
+    Arc::get_mut(&mut page).expect("the copy is not shared yet")[within].copy_from_slice(bytes);
     page
 }
 

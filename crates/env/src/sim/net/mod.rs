@@ -276,7 +276,7 @@ impl crate::Net for Net {
                 hosts.iter().find(|known| known.name == host).map(|known| known.ip())
             }
         };
-        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no machine is called {host}"));
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no simulated host is named {host}"));
         let answer = ip.map(|ip| vec![SocketAddr::new(ip, port)]).ok_or_else(unknown);
         Box::pin(std::future::ready(answer))
     }

@@ -116,7 +116,7 @@ impl Driver {
     }
 
     fn me(&self) -> Arc<Driver> {
-        self.me.upgrade().expect("it is being called")
+        self.me.upgrade().expect("the driver is alive during its own method")
     }
 
     /// Passes an event to the machine, and carries out the effects.
@@ -160,7 +160,7 @@ impl Driver {
     pub fn fail(&self, reason: String) {
         let mut state = self.state.lock();
         if state.phase == Phase::Running {
-            tracing::error!(%reason, "the metadata quorum goes on without this node");
+            tracing::error!(%reason, "this node has left the metadata quorum after a fatal error");
             state.phase = Phase::Failed(reason);
         }
         state.stop();
@@ -245,7 +245,10 @@ impl Driver {
                 state.is_storing = true;
                 let cut = async move {
                     let outcome = driver.store.truncate(to).await;
-                    driver.stored(true, outcome.map_err(|error| format!("the metadata log cannot be cut: {error}")));
+                    driver.stored(
+                        true,
+                        outcome.map_err(|error| format!("the metadata log cannot be truncated: {error}")),
+                    );
                 };
                 self.env.spawn.task("quorum-cut", Box::pin(cut));
             }
@@ -254,8 +257,7 @@ impl Driver {
                 let reset = async move {
                     let outcome = driver.store.reset(to, driver.listener()).await;
                     driver.store.remove_snapshots(move |id| to.is_none_or(|to| id < to));
-                    driver
-                        .stored(true, outcome.map_err(|error| format!("the metadata log cannot begin anew: {error}")));
+                    driver.stored(true, outcome.map_err(|error| format!("the metadata log cannot be reset: {error}")));
                 };
                 self.env.spawn.task("quorum-reset", Box::pin(reset));
             }
@@ -297,7 +299,7 @@ impl Driver {
             Effect::Anomaly(Anomaly::TruncatedAfterAbsence { from, .. })
                 if from < self.store.log().high_watermark_learned() => {}
             Effect::Anomaly(anomaly) => state.problems.log_anomaly(&anomaly, self.env.clock.now()),
-            Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("they were given their bytes"),
+            Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("these effects are queued with their bytes"),
         }
     }
 
@@ -319,7 +321,7 @@ impl Driver {
         }
         {
             let mut state = self.state.lock();
-            assert!(state.is_storing, "one effect after the other goes to the disk");
+            assert!(state.is_storing, "only one effect is written at a time");
             state.is_storing = false;
             state.truncations += u64::from(is_truncation);
         }
@@ -347,7 +349,7 @@ impl Driver {
         let response = if damage.is_some() && batches.is_empty() { Err(RequestFailure::Failed) } else { response };
         if let Some(damage) = damage {
             self.warn(&format!(
-                "the leader of the metadata log has sent a damaged batch, which is not taken: {damage}"
+                "the leader of the metadata log has sent a damaged batch, which is discarded: {damage}"
             ));
         }
         let payload = EventPayload { bytes, ends, proposed: Bytes::new() };
@@ -372,7 +374,7 @@ impl Driver {
                 let mut part = part.lock();
                 let is_next = part.id() == id && part.size_bytes() == position && !bytes.is_empty();
                 if !is_next {
-                    return Err("a piece of it is missing".to_owned());
+                    return Err("one of its chunks is missing".to_owned());
                 }
                 part.write(&bytes).map_err(|error| error.to_string())?;
                 if part.size_bytes() < size_bytes {
@@ -393,7 +395,7 @@ impl Driver {
                         .event(EventPayload::default(), |machine, now| machine.snapshot_stored(id, Some(voters), now));
                 }
                 Err(reason) => {
-                    driver.warn(&format!("the leader's snapshot at offset {} is not taken: {reason}", id.offset));
+                    driver.warn(&format!("the leader's snapshot at offset {} is discarded: {reason}", id.offset));
                     driver.event(EventPayload::default(), |machine, now| machine.snapshot_stored(id, None, now));
                 }
             }

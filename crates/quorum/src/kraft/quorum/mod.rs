@@ -146,10 +146,8 @@ impl Quorum {
         let opening =
             OpenWorker { env: env.clone(), directory: directory.clone(), node_id, others, response: Some(response) };
         env.spawn.worker("quorum-open", Box::new(opening));
-        let gone = |_| OpenError::Io {
-            directory: directory.display().to_string(),
-            error: "the start was given up".to_owned(),
-        };
+        let gone =
+            |_| OpenError::Io { directory: directory.display().to_string(), error: "the start was aborted".to_owned() };
         let OpenedStore { store, start, directory_id } = opened.await.map_err(gone)??;
         let config = settings.config(directory_id, env.rng.next_u64());
         let own = config.own.key;
@@ -435,13 +433,13 @@ impl Worker for OpenWorker {
 impl std::fmt::Display for ProposeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            ProposeError::BadRecord { index, reason } => write!(f, "record {index} is no metadata record: {reason}"),
+            ProposeError::BadRecord { index, reason } => write!(f, "record {index} is not a metadata record: {reason}"),
             ProposeError::Empty => f.write_str("a batch needs at least one record"),
             ProposeError::Moved { next } => write!(f, "the metadata log ends at {next} now"),
             ProposeError::NotLeader { epoch } => write!(f, "this node does not lead epoch {epoch}"),
             ProposeError::Offline => f.write_str("the metadata log is offline"),
             ProposeError::TooLarge { size_bytes } => {
-                write!(f, "a batch of {size_bytes} bytes is too large: Kafka's nodes take {BATCH_BYTES_MAX}")
+                write!(f, "a batch of {size_bytes} bytes is too large: Kafka's limit is {BATCH_BYTES_MAX}")
             }
         }
     }

@@ -284,7 +284,7 @@ impl ConnectionPool {
                 };
                 outbound::identity(cluster, quorum)
             }
-            RequestBody::Unreadable => unreachable!("nobody asks that"),
+            RequestBody::Unreadable => unreachable!("an invalid request is never sent"),
         };
         Ok(ReceivedResponse { response, bytes: Bytes::new() })
     }

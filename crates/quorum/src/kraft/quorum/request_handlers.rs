@@ -99,8 +99,7 @@ impl Quorum {
                 Ok(Some(_)) => *error = ErrorCode::PositionOutOfRange,
                 Ok(None) => *error = ErrorCode::SnapshotNotFound,
                 Err(problem) => {
-                    self.driver
-                        .warn(&format!("no follower gets the metadata's snapshot at offset {}: {problem}", id.offset));
+                    self.driver.warn(&format!("cannot serve the metadata snapshot at offset {}: {problem}", id.offset));
                     let damaged = Some(*id).filter(|_| is_damage(&problem));
                     let can_do_without = damaged.is_some_and(|id| {
                         self.driver.event(EventPayload::default(), |machine, _| machine.snapshot_damaged(id))

@@ -148,7 +148,7 @@ fn a_peer_that_cannot_serve_this_node_is_logged_once() {
         let refuses = |_: &QuorumRequest| Ok(received(QuorumResponse::Error(ErrorCode::UnknownServerError)));
         let (_quorum, _events, requests) = open(&world.host("n1"), known(), refuses).await;
         world.sleep(Duration::from_secs(30)).await;
-        assert!(requests.lock().unwrap().len() > 10, "it goes on asking");
+        assert!(requests.lock().unwrap().len() > 10, "the fetch is retried");
     });
     let [line] = &logged[..] else { panic!("{logged:?}") };
     assert!(line.starts_with("the active controller at n2:9093 refuses this node's fetches"), "{line}");
@@ -179,7 +179,7 @@ fn a_damaged_batch_is_logged_once_and_fetched_again_with_backoff() {
         world.sleep(Duration::from_secs(30)).await;
         let tries = requests.lock().unwrap().len();
         assert!((10..500).contains(&tries), "{tries} tries in half a minute");
-        assert_eq!(quorum.role().log_end, Offset::ZERO, "nothing of it is taken");
+        assert_eq!(quorum.role().log_end, Offset::ZERO, "nothing is appended");
     });
     let [line] = &logged[..] else { panic!("{logged:?}") };
     assert!(line.starts_with("the leader of the metadata log has sent a damaged batch"), "{line}");
@@ -292,7 +292,7 @@ fn nobody_gets_a_damaged_snapshot_and_the_log_serves_instead() {
         }
     });
     let [line] = &logged[..] else { panic!("{logged:?}") };
-    assert!(line.starts_with("no follower gets the metadata's snapshot at offset 3: "), "{line}");
+    assert!(line.starts_with("cannot serve the metadata snapshot at offset 3: "), "{line}");
 }
 
 /// The file has lost its last batch, and all that is left of it is sound.
@@ -314,7 +314,7 @@ fn nobody_gets_a_snapshot_without_its_end() {
         }
         panic!("a follower would take it for whole");
     });
-    assert_eq!(logged, ["no follower gets the metadata's snapshot at offset 3: the snapshot ends early"]);
+    assert_eq!(logged, ["cannot serve the metadata snapshot at offset 3: the snapshot ends early"]);
 }
 
 /// The log begins behind the damaged snapshot, so there is nothing else to serve.

@@ -253,7 +253,12 @@ impl RaftStateMachine {
             if key == self.config.own.key {
                 return self.config.own.clone();
             }
-            let listed = self.config.initial_voters.iter().find(|it| it.id == key.id).expect("it was seen there");
+            let listed = self
+                .config
+                .initial_voters
+                .iter()
+                .find(|it| it.id == key.id)
+                .expect("only configured voters are discovered");
             // The other voter names its further endpoints once there is a leader.
             let endpoints = Endpoints::new([(self.config.listener.to_string(), listed.address.clone())]);
             Voter { key, endpoints, kraft_versions: self.config.own.kraft_versions.clone() }

@@ -189,7 +189,7 @@ impl fmt::Display for Anomaly {
             ),
             Anomaly::BadSnapshotChunk { snapshot, position } => write!(
                 f,
-                "the leader of the metadata log has sent a wrong part of the snapshot at offset {}, for position \
+                "the leader of the metadata log has sent an invalid chunk of the snapshot at offset {}, for position \
                  {position}",
                 snapshot.offset
             ),
@@ -236,7 +236,7 @@ impl fmt::Display for Anomaly {
                 write!(
                     f,
                     "this node was started with a list of the voters {}, but the metadata log names the voters {}, and \
-                     the log counts. Correct controller.quorum.voters, or change the voters with {}",
+                     the log takes precedence. Correct controller.quorum.voters, or change the voters with {}",
                     names(&ids),
                     names(voters),
                     commands.collect::<Vec<_>>().join(" and ")
@@ -253,7 +253,7 @@ impl fmt::Display for Anomaly {
             ),
             Anomaly::SecondCluster { own, peer, cluster_id } => write!(
                 f,
-                "this node has founded a cluster of its own on an empty disk, but node {peer} of cluster {cluster_id} \
+                "this node has formed a cluster of its own on an empty disk, but node {peer} of cluster {cluster_id} \
                  knows it as voter {own} at this address. To join that cluster, list its controllers in \
                  controller.quorum.bootstrap.servers and start this node with a new, empty directory; keep the present \
                  one, which has whatever clients wrote here. If this node is meant to be a cluster of its own, run \
@@ -282,7 +282,7 @@ impl fmt::Display for Anomaly {
                 )
             }
             Anomaly::UnexpectedResponse { at } => {
-                write!(f, "the controller at {at} has sent an answer that does not fit the request")
+                write!(f, "the controller at {at} has sent a response that does not match the request")
             }
         }
     }

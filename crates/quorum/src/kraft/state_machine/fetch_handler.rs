@@ -138,7 +138,7 @@ impl RaftStateMachine {
 
     /// Everything below `end` is committed: tells whoever reads committed records.
     pub(super) fn learn_committed(&mut self, end: Offset) {
-        assert!(end <= self.log.end, "this log has what it calls committed");
+        assert!(end <= self.log.end, "the high watermark is within the log");
         if end > self.committed {
             self.committed = end;
             self.effects.push(Effect::Committed { end });

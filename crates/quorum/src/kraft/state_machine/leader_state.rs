@@ -108,7 +108,7 @@ impl LeaderState {
         self.heard_from(from, now);
         let is_voter = self.voters.get(&from.id).is_some_and(|voter| voter.key.matches(from));
         let progress = if is_voter {
-            self.voters.get_mut(&from.id).expect("just seen")
+            self.voters.get_mut(&from.id).expect("checked above")
         } else {
             if self.observers.len() >= OBSERVERS_MAX && !self.observers.contains_key(&from) {
                 return false;

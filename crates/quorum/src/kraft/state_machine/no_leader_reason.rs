@@ -97,7 +97,7 @@ impl fmt::Display for NoLeaderReason {
             NoLeaderReason::ListensForFormerPeers { wait } => write!(
                 f,
                 "this controller has an empty disk, and listens for {wait:?} for nodes of an existing cluster before \
-                 it founds a new one"
+                 it forms a new one"
             ),
             NoLeaderReason::NoMajority { voters, silent, without_log } => {
                 write!(f, "no controller can be elected without a majority of the voters {}", names(voters))?;

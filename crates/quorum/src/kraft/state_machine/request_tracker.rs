@@ -91,7 +91,7 @@ impl RequestTracker {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
         let before = self.states.entry(peer).or_default().in_flight.replace(InFlight { correlation, kind, until });
-        assert!(before.is_none(), "a peer is asked one thing after the other");
+        assert!(before.is_none(), "a peer has at most one request in flight");
         correlation
     }
 
@@ -126,7 +126,7 @@ impl RequestTracker {
         let late = |state: &PeerState| state.in_flight.is_some_and(|in_flight| in_flight.until <= now);
         let expired: Vec<Peer> = self.states.iter().filter(|(_, state)| late(state)).map(|(peer, _)| *peer).collect();
         for peer in &expired {
-            self.states.get_mut(peer).expect("just seen").in_flight = None;
+            self.states.get_mut(peer).expect("checked above").in_flight = None;
             self.failed(*peer, now);
         }
         !expired.is_empty()

@@ -75,7 +75,7 @@ impl RaftStateMachine {
                 self.respond(token, QuorumResponse::KRaftVersions(Some(self.config.own.kraft_versions.clone())))
             }
             RequestBody::Unreadable => self.respond_with_error(token, ErrorCode::InvalidRequest),
-            RequestBody::Identify => unreachable!("answered above"),
+            RequestBody::Identify => unreachable!("handled above"),
         }
         self.poll(now);
     }

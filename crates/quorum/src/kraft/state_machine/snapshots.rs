@@ -137,7 +137,7 @@ impl RaftStateMachine {
             self.drop_download();
             return NextRequest::AfterBackoff;
         }
-        self.download().expect("just seen").is_storing = true;
+        self.download().expect("checked above").is_storing = true;
         self.effects.push(Effect::StoreChunk { snapshot: id, position, size_bytes });
         self.reset_fetch_timeout(now);
         NextRequest::Now

@@ -147,7 +147,10 @@ impl RaftStateMachine {
     }
 
     pub(super) fn become_follower(&mut self, epoch: LeaderEpoch, leader: Leader, now: Instant) {
-        assert!(!self.is_own(leader.id) && !leader.endpoints.is_empty(), "a follower has a way to another replica");
+        assert!(
+            !self.is_own(leader.id) && !leader.endpoints.is_empty(),
+            "a follower knows an endpoint of another replica"
+        );
         let follower = self.new_follower_state(now);
         self.enter(EpochState::Follower(follower), epoch, Some(leader));
     }
@@ -203,7 +206,7 @@ impl RaftStateMachine {
 
     fn become_leader(&mut self, granting: Vec<BrokerId>, now: Instant) {
         let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
-        assert!(is_trusted, "nobody leads who may have lost committed records");
+        assert!(is_trusted, "a replica that may have lost committed records must not lead");
         self.start_check = None;
         let own = self.config.own.clone();
         let start = self.log.end;

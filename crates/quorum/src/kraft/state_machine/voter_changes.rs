@@ -171,7 +171,7 @@ impl RaftStateMachine {
             }
             return then;
         }
-        let kraft_versions = versions.ok().flatten().expect("just seen");
+        let kraft_versions = versions.ok().flatten().expect("checked above");
         let voters = self.voters.latest().with(Voter { kraft_versions, ..voter }).expect("no voter changed meanwhile");
         let token = match (token, waits_for_commit) {
             (Some(token), false) => {
@@ -209,7 +209,7 @@ impl RaftStateMachine {
         if !self.is_majority_alive(&left, now) {
             // The new set counts from its append on: without a majority nothing would be committed again. Kafka does
             // not check this.
-            return self.reject_change(token, timed_out("Of the voters that would be left too few are there"));
+            return self.reject_change(token, timed_out("Fewer than a majority of the remaining voters are alive"));
         }
         let until = now + self.config.timing.request_timeout;
         self.append_voters(left, Some(token), until, now);
@@ -288,7 +288,7 @@ impl RaftStateMachine {
         if let Some(change) = leading.change.take_if(|change| change.until <= now)
             && let Some(token) = change.token
         {
-            self.reject_change(token, timed_out("The change took too long, and may still come about"));
+            self.reject_change(token, timed_out("The voter change timed out, but may still be committed"));
         }
     }
 

@@ -98,7 +98,7 @@ impl Store {
         let cut = self.log().truncate_to(to).await.map_err(|_| Offline.to_string())?;
         match cut.map_err(|error| error.to_string())? {
             end if end == to => Ok(()),
-            end => Err(format!("the log could only be cut at {end}, not at {to}")),
+            end => Err(format!("the log was truncated to offset {end} instead of {to}")),
         }
     }
 

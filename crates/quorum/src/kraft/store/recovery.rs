@@ -84,7 +84,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
             (VoteFiles::create(&*env.disk, directory).map_err(io)?, ElectionState::default())
         }
         None => {
-            losses.note("both files with the votes are missing or damaged");
+            losses.note("both vote files are missing or damaged");
             (found.votes, ElectionState::default())
         }
     };
@@ -112,7 +112,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
             // Nothing was changed so far, so that somebody can still mend the directory.
             return Err(OpenError::Damaged { directory: directory.display().to_string(), reason });
         }
-        tracing::error!(directory = %directory.display(), %reason, "the metadata log may have lost records: it begins anew");
+        tracing::error!(directory = %directory.display(), %reason, "the metadata log may have lost records, and is fetched again");
         election.is_suspect = true;
         votes.save_now(&election).map_err(io)?;
     }
@@ -218,7 +218,8 @@ fn read_log(log: &Arc<Log>, newest: Option<OffsetAndEpoch>, changes: &mut Change
     };
     let mut at = newest.map_or(Offset::ZERO, |id| id.offset);
     if at < ends.log_start {
-        losses.note(format!("the log begins at {}, and no snapshot reaches so far", ends.log_start));
+        losses
+            .note(format!("the log starts at offset {}, and no snapshot covers the records before it", ends.log_start));
         return view;
     }
     if log.faulty_ranges().iter().any(|range| range.end > at) {

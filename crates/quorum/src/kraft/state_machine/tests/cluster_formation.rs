@@ -66,7 +66,7 @@ fn initial_voters_find_each_other_in_any_order() {
         }
         // Time alone changes nothing.
         world.run_ms(5_000);
-        assert_eq!(world.invariants.end(), Offset::ZERO, "two of three found nothing");
+        assert_eq!(world.invariants.end(), Offset::ZERO, "two of three form no cluster");
         let waiting = world.nodes[(late + 1) % 3].machine.as_ref().unwrap().waiting();
         assert_eq!(
             waiting.iter().filter(|waiting| waiting.reason == BlockerReason::NoResponse).count(),

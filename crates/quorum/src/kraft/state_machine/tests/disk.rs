@@ -53,7 +53,7 @@ impl Disk {
 
     pub fn truncate(&mut self, to: Offset) {
         self.batches.retain(|stored| stored.batch.end <= to);
-        assert_eq!(self.end(), to, "a cut inside a batch");
+        assert_eq!(self.end(), to, "a truncation inside a batch");
         self.durable_end = self.durable_end.min(to);
     }
 

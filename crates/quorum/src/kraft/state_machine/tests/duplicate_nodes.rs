@@ -13,7 +13,7 @@ pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
     world.bug = bug;
     let all = world.start_cluster(3);
     world.run_ms(1_000);
-    let leader = world.leader().expect("nothing is in the way");
+    let leader = world.leader().expect("a leader is elected without faults");
     let others: Vec<usize> = all.into_iter().filter(|node| *node != leader).collect();
     (world, [leader, others[0], others[1]])
 }
@@ -59,7 +59,7 @@ fn the_original_does_not_come_back_beside_its_copy() {
         let copy = world.copy(copied);
         world.start(copy);
         world.run_ms(1_500);
-        assert_eq!(world.anomalies, [], "a directory may move to another machine");
+        assert_eq!(world.anomalies, [], "a directory may move to another host");
         world.start(copied);
         world.run_ms(1_500);
         let (key, at) = (world.nodes[copy].key(), world.nodes[copy].address.clone());

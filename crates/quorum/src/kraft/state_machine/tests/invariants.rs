@@ -62,7 +62,7 @@ impl InvariantChecker {
                 }
             }
         }
-        assert!(end <= self.end(), "node {id}: {end} is called committed, and nobody knows what it is");
+        assert!(end <= self.end(), "node {id}: {end} is reported as committed, but no batch ends there");
     }
 
     /// An epoch has one leader at most.

@@ -12,7 +12,7 @@ use super::simulation::World;
 fn assert_found(seeds: u64, scenario: impl Fn(u64)) {
     let found = (0..seeds).find(|seed| catch_unwind(AssertUnwindSafe(|| scenario(*seed))).is_err());
     println!("found by seed {found:?}");
-    assert!(found.is_some(), "{seeds} lives have not found it");
+    assert!(found.is_some(), "{seeds} seeds have not found the bug");
 }
 
 fn assert_found_in(faults: Faults, bug: Bug) {
@@ -73,7 +73,7 @@ fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
     world.refusals = 0.0; // Chance decides who leads next.
     let all = world.start_cluster(3);
     world.run_ms(1_000);
-    let first = world.leader().expect("nothing is in the way");
+    let first = world.leader().expect("a leader is elected without faults");
     let others: Vec<usize> = all.iter().copied().filter(|node| *node != first).collect();
     // The first leader writes more than one fetch brings, and nobody hears of it.
     world.partitions = others.iter().map(|other| (first, *other)).collect();

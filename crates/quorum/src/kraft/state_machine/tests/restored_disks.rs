@@ -92,7 +92,7 @@ fn after_the_wait_the_best_log_that_is_there_wins() {
         let mut world = World::new(seed);
         let all = world.start_cluster(5);
         world.run_ms(1_500);
-        let leader = world.leader().expect("nothing is in the way");
+        let leader = world.leader().expect("a leader is elected without faults");
         let others: Vec<usize> = all.iter().copied().filter(|node| *node != leader).collect();
         let copy = world.nodes[others[2]].disk.clone();
         others[..2].iter().for_each(|node| world.crash(*node));

@@ -87,7 +87,7 @@ fn a_leader_whose_address_refuses_has_a_successor_at_once() {
         (world.timing, world.refusals) = (Timing::default(), 1.0);
         world.start_cluster(3);
         world.run_ms(10_000);
-        world.crash(world.leader().expect("nothing is in the way"));
+        world.crash(world.leader().expect("a leader is elected without faults"));
         let took = (1..).find(|_| {
             world.run_ms(1);
             world.leader().is_some()
@@ -95,5 +95,5 @@ fn a_leader_whose_address_refuses_has_a_successor_at_once() {
         slowest = slowest.max(took.unwrap_or(i32::MAX));
     }
     println!("{slowest} ms at most");
-    assert!(slowest < 300, "{slowest} ms: somebody has waited until the leader was silent for long enough");
+    assert!(slowest < 300, "{slowest} ms: a voter has waited for the fetch timeout");
 }

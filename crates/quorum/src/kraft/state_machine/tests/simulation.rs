@@ -432,7 +432,7 @@ impl World {
         let now = self.now();
         let it = &mut self.nodes[node];
         it.is_storing = false;
-        let machine = it.machine.as_mut().expect("just seen");
+        let machine = it.machine.as_mut().expect("checked above");
         match it.queue.pop_front() {
             Some(QueuedEffect::Effect(Effect::Save(election))) => {
                 assert!(election.epoch >= it.disk.election.epoch, "the epoch falls on the disk");
@@ -469,7 +469,7 @@ impl World {
         match work {
             QueuedEffect::Append(stored) => stored.into_iter().for_each(|stored| self.nodes[node].disk.append(stored)),
             QueuedEffect::Effect(effect) => self.execute_effect(node, effect),
-            QueuedEffect::Chunk { .. } => unreachable!("it is slow"),
+            QueuedEffect::Chunk { .. } => unreachable!("it waits for the disk"),
         }
     }
 
@@ -503,8 +503,8 @@ impl World {
             Effect::Committed { end } => self.committed(node, end),
             Effect::RoleChanged => {}
             Effect::Anomaly(anomaly) => self.anomalies.push((self.nodes[node].id, anomaly)),
-            Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("they were given their bytes"),
-            Effect::Save(_) | Effect::Truncate { .. } | Effect::Reset { .. } => unreachable!("they are slow"),
+            Effect::Append(_) | Effect::StoreChunk { .. } => unreachable!("these effects are queued with their bytes"),
+            Effect::Save(_) | Effect::Truncate { .. } | Effect::Reset { .. } => unreachable!("they wait for the disk"),
         }
     }
 
@@ -512,7 +512,7 @@ impl World {
         let it = &mut self.nodes[node];
         let from = std::mem::replace(&mut it.checked, end).max(it.disk.start);
         self.invariants.note_committed(it.id, &it.disk, from, end);
-        let machine = self.nodes[node].machine.as_ref().expect("it says so");
+        let machine = self.nodes[node].machine.as_ref().expect("the node is running");
         if machine.leads_from().is_some() && !self.has_lost && machine.committed() == end {
             let disks = self.nodes.iter().map(|node| (node.id, &node.disk));
             self.invariants.check_majority(machine, end, disks);
@@ -522,7 +522,7 @@ impl World {
     fn send_response(&mut self, node: usize, token: Token, mut response: QuorumResponse) {
         let batches_max = 1 + self.rng.in_range(0..BATCHES_MAX) as usize;
         let it = &mut self.nodes[node];
-        let Some(from) = it.tokens.remove(&token) else { panic!("answered twice") };
+        let Some(from) = it.tokens.remove(&token) else { panic!("a request got two responses") };
         let (mut batches, mut snapshot) = (Vec::new(), None);
         if let QuorumResponse::Partition { error: ErrorCode::None, epoch, body, .. } = &mut response {
             match body {
@@ -555,7 +555,7 @@ impl World {
     fn check(&mut self, node: usize) {
         let it = &mut self.nodes[node];
         let Some(machine) = &it.machine else { return };
-        assert!(machine.epoch() >= it.epoch, "{} goes back behind an epoch that others have heard of", it.id);
+        assert!(machine.epoch() >= it.epoch, "{} has returned to an epoch below one that it has sent", it.id);
         assert!(machine.log().start <= machine.log().durable_end && machine.log().durable_end <= machine.log().end);
         assert!(machine.log().start == Offset::ZERO || !machine.log().snapshots.is_empty(), "no snapshot at the start");
         assert!(machine.committed() <= machine.log().end, "more is committed than there is");
