@@ -1,7 +1,7 @@
-//! Memory that O_DIRECT accepts: its address and its length are multiples of 4 KiB. Safe code only: the vector is one
-//! block larger than asked and the aligned part of it is used.
+//! A buffer for O_DIRECT, whose address and length are multiples of 4 KiB. It needs no unsafe code: it allocates one
+//! extra block and uses the aligned part.
 
-/// O_DIRECT and every group of the journal are aligned to this size.
+/// The alignment of O_DIRECT I/O, and of every commit batch in the journal.
 pub const BLOCK: usize = 4096;
 
 /// A zeroed buffer whose address and capacity are multiples of [`BLOCK`].
@@ -12,7 +12,7 @@ pub struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// `capacity` is rounded up to whole blocks.
+    /// Allocates a buffer. `capacity` is rounded up to whole blocks.
     pub fn new(capacity: usize) -> Self {
         let capacity = capacity.next_multiple_of(BLOCK);
         let memory = vec![0; capacity + BLOCK];

@@ -1,4 +1,4 @@
-//! Starts and ends further processes of this program. Like `process`, it has no simulated counterpart.
+//! Starts and stops child processes of this program. Like `process`, this module has no simulated counterpart.
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -7,25 +7,24 @@ use std::process::{ExitStatus, Stdio};
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 use tokio::process::{self, Command};
 
-/// A process in a group of its own, so that Ctrl-C does not reach it.
+/// A child process. It has its own process group, so that Ctrl-C does not reach it.
 pub struct Child {
     process: process::Child,
     handle: Handle,
 }
 
-/// Ends a child while another task waits for it.
+/// Sends signals to a child process while another task waits for its exit.
 #[derive(Clone, Copy, Debug)]
 pub struct Handle(Pid);
 
-/// How a child has ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ChildExit {
     Code(i32),
-    /// Ended by a signal.
+    /// The process was terminated by a signal.
     Killed,
 }
 
-/// Starts this program once more, with these arguments, and appends its output to a file. Must be called in a task.
+/// Runs this executable with `arguments`, and appends its output to a file. Must be called in a tokio task.
 pub fn start(arguments: &[String], output: &Path) -> io::Result<Child> {
     let output = std::fs::OpenOptions::new().create(true).append(true).open(output)?;
     let process = Command::new(std::env::current_exe()?)
@@ -50,7 +49,6 @@ impl Child {
         self.handle
     }
 
-    /// Completes when the child has ended.
     pub async fn ended(mut self) -> io::Result<ChildExit> {
         Ok(of_status(self.process.wait().await?))
     }
@@ -61,7 +59,7 @@ impl Handle {
         self.0.as_raw_nonzero().get()
     }
 
-    /// Asks the child to stop in order. Does nothing if it has ended already.
+    /// Sends SIGTERM to the child process. Does nothing if it has already exited.
     pub fn terminate(self) {
         let _ = kill_process(self.0, Signal::TERM);
     }

@@ -1,5 +1,5 @@
-//! Time: a monotonic clock for intervals, a wall clock for what Kafka writes into records, and sleeping.
-//! The wall clock may jump; nothing that decides safety may depend on it.
+//! The clock interface: monotonic time for intervals, wall-clock time for timestamps, and timers. The wall clock may
+//! jump, so no safety decision may depend on it.
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use crate::BoxFuture;
 
 pub trait Clock: Send + Sync {
     fn now(&self) -> Instant;
-    /// Milliseconds since the Unix epoch, for timestamps. On a node of a cluster this is the cluster time; if that is in
-    /// doubt, it is the latest time that may be right. Whatever deletes by age uses [`Clock::expiry_ms`] instead.
+    /// Milliseconds since the Unix epoch, for timestamps. In a cluster this is the time that the nodes' clocks agree
+    /// on, or the latest plausible time if they disagree. Deletion by age uses [`Clock::expiry_ms`] instead.
     fn wall_ms(&self) -> i64;
-    /// Ready once `now() >= at`. Dropping it costs nothing.
+    /// Returns a future that completes once `now() >= at`. It is cheap to drop.
     fn sleep_until(&self, at: Instant) -> BoxFuture<()>;
 
-    /// What the machine's own wall clock shows, even if the cluster has found it wrong.
+    /// The host's own wall-clock time, even if it disagrees with the clocks of the other nodes.
     fn host_wall_ms(&self) -> i64 {
         self.wall_ms()
     }
@@ -22,7 +22,7 @@ pub trait Clock: Send + Sync {
         ClusterTime::Unchecked
     }
 
-    /// The earliest time that may be right, by which things may be deleted for their age. `None` if nothing may be.
+    /// The earliest plausible wall-clock time, for retention and expiration. `None` suspends all deletion by age.
     fn expiry_ms(&self) -> Option<i64> {
         match self.cluster_time() {
             ClusterTime::Confirmed { now_ms } => Some(now_ms),
@@ -41,7 +41,7 @@ pub enum ClusterTime {
     /// The clocks disagree, and nothing shows which of them is right. `confirmed_ms` is the time that this node has carried
     /// forward since a majority last agreed.
     Disputed { earliest_ms: i64, latest_ms: i64, confirmed_ms: Option<i64> },
-    /// No other node can report its clock, so the machine's clock is trusted.
+    /// No other node can report its clock, so the host's clock is trusted.
     Unchecked,
     /// There may be other nodes, but none of them responds.
     Unknown { since: Instant },
@@ -52,7 +52,7 @@ pub enum ClusterTime {
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// Later than anything that happens.
+    /// A deadline that is never reached.
     pub const NEVER: Instant = Instant(u64::MAX);
 
     pub fn since(self, earlier: Instant) -> Duration {

@@ -1,9 +1,9 @@
-//! Files and directories. Calls are plain and synchronous; a thread's `step` makes at most one write or sync, so that in
-//! the simulator any other event, and a power loss, may fall between two of them.
+//! The file system interface. Calls are synchronous. A worker makes at most one write or sync per `step`, so that the
+//! simulator can put any other event, including a power loss, between two of them.
 //!
-//! What a caller may rely on after a power loss is what POSIX and ext4 promise, and no more: a byte is there if
-//! `sync_data` of its file returned after it was written; a name is there if `sync_dir` of its directory returned after
-//! it was made; anything else is there, or not, or torn at 512 bytes.
+//! After a power loss, callers may rely only on the guarantees of POSIX and ext4: data is durable after `sync_data` of
+//! its file, and a directory entry after `sync_dir` of its directory. Anything else may survive, be lost, or be torn at
+//! a 512-byte boundary.
 use std::io;
 use std::ops::Range;
 use std::os::fd::RawFd;
@@ -14,24 +14,24 @@ pub trait Disk: Send + Sync {
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Arc<dyn File>>;
     /// Makes one directory. Its parent must exist. The error is AlreadyExists if the directory exists.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Sorted by name.
+    /// Lists a directory, sorted by file name.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
-    /// The absolute path of something that exists, without symbolic links and `..`.
+    /// The absolute path of an existing file or directory, with symbolic links and `..` resolved.
     fn real_path(&self, path: &Path) -> io::Result<PathBuf>;
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// The directory must be empty.
+    /// Removes an empty directory.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in this directory durable.
+    /// Makes the entries of this directory durable (fsync).
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// How many bytes disks have read for this thread so far. Reads from the page cache do not count, nor do those of file
-    /// systems that keep no count, such as ones in user space.
+    /// How many bytes this thread has read from disk so far. Page cache hits do not count, nor do reads from file
+    /// systems without I/O accounting, such as FUSE.
     fn bytes_read(&self) -> u64;
     /// Takes the exclusive lock of a directory, held until the returned value is dropped or the process ends. `WouldBlock`
     /// if another process has it. Creates the file `name` in the directory.
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>>;
-    /// Takes the lock of a directory without creating its file. `None` if the file is missing, as nobody can hold the lock.
+    /// Like `lock`, but does not create the lock file. Returns `None` if the file is missing.
     fn lock_existing(&self, path: &Path, name: &str) -> io::Result<Option<Box<dyn Lock>>>;
 }
 
@@ -41,17 +41,17 @@ pub trait File: Send + Sync {
     fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize>;
     /// As `read_at`, but returns `None` if any of the bytes is not in the page cache.
     fn read_cached_at(&self, bytes: &mut [u8], at: u64) -> io::Result<Option<usize>>;
-    /// Writes all parts, one after the other, from `at` on. An error leaves any prefix of it written. A `direct` file
-    /// wants the place, the addresses and the lengths in multiples of [`crate::buffer::BLOCK`].
+    /// Writes all `parts` consecutively at position `at`. After an error, any prefix may have been written. With
+    /// O_DIRECT, the position, addresses and lengths must be multiples of [`crate::buffer::BLOCK`].
     fn write_all_at(&self, parts: &[io::IoSlice<'_>], at: u64) -> io::Result<()>;
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Makes the data durable (fdatasync), with the metadata that is needed to read it again, such as the length.
     fn sync_data(&self) -> io::Result<()>;
-    /// Asks the kernel to begin writing these dirty pages. Promises nothing.
+    /// Asks the kernel to start writing these dirty pages. This gives no durability guarantee.
     fn start_writeback(&self, range: Range<u64>) -> io::Result<()>;
     /// Drops clean pages of this range from the page cache: a hint, for bytes that are read only once.
     fn evict_cached(&self, range: Range<u64>) -> io::Result<()>;
-    /// Milliseconds since the Unix epoch.
+    /// The file's modification time, in milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
     /// The descriptor for `sendfile`. A simulated file has none.
     fn raw_fd(&self) -> Option<RawFd>;
@@ -61,7 +61,7 @@ pub trait File: Send + Sync {
     }
 }
 
-/// Released when dropped.
+/// An exclusive lock on a directory, which is released when dropped.
 pub trait Lock: Send + Sync {}
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,7 +69,7 @@ pub struct OpenOptions {
     pub write: bool,
     /// Create the file, and fail with AlreadyExists if it exists (O_EXCL).
     pub create_new: bool,
-    /// With `create_new`: nobody but the owner may read the file.
+    /// With `create_new`, makes the file readable only by its owner.
     pub is_secret: bool,
     /// Bypass the page cache (O_DIRECT). Falls back to ordinary writes where the file system refuses it.
     pub direct: bool,
@@ -92,27 +92,27 @@ pub struct DirEntry {
     pub is_dir: bool,
 }
 
-/// Whether the process, or the whole system, has as many files and sockets open as it may.
+/// Whether the error means that the process or the system has run out of file descriptors.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
-/// Whether something is used up that may be free again later: room on the disk, or descriptors.
+/// Whether the error means that disk space or file descriptors have run out, which may be temporary.
 pub fn is_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_out_of_descriptors(error)
 }
 
-/// The space of the file system that holds a path.
+/// The free and total disk space of a file system.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Space {
     pub free_bytes: u64,
     pub total_bytes: u64,
-    /// Tells two directories on one file system from two on different ones.
+    /// Identifies the file system, so that callers can detect directories that share one.
     pub file_system_id: u64,
 }
 
-/// Replaces a small file whole: write beside it, sync, rename, sync the directory. After a power loss the old or the new
-/// content is there, never a mixture.
+/// Atomically replaces a small file: writes a temporary file, syncs it, renames it and syncs the directory. A power
+/// loss leaves either the old or the new content.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let directory = path.parent().expect("a file path has a parent");
     let mut beside = path.as_os_str().to_owned();
@@ -129,7 +129,7 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
     disk.sync_dir(directory)
 }
 
-/// Reads a small file whole. `bytes_max` limits how much memory a planted file can cost.
+/// Reads a small file into memory. Fails if the file is larger than `bytes_max`.
 pub fn read_file(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let file = disk.open(path, OpenOptions::READ)?;
     let len = file.len()?;
@@ -143,7 +143,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path, bytes_max: u64) -> io::Result<Vec
     Ok(bytes)
 }
 
-/// Makes a directory and its missing parents, each name durable.
+/// Creates a directory and its missing parents, and makes each of them durable.
 pub fn create_dir_all(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.read_dir(path) {
         Ok(_) => return Ok(()),
@@ -163,10 +163,9 @@ pub fn create_dir_all(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.sync_dir(parent)
 }
 
-/// Removes a directory and all that is in it. Symbolic links go too, but nothing that they name. The removal is not made
-/// durable.
+/// Removes a directory recursively, without following symbolic links. The removal is not synced.
 pub fn remove_dir_all(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    // `read_dir` says of a link to a directory that it is one. This call removes a link, and refuses a directory.
+    // `read_dir` would follow a symbolic link to a directory. `remove_file` removes a link, and fails on a directory.
     if disk.remove_file(path).is_ok() {
         return Ok(());
     }

@@ -1,7 +1,6 @@
-//! Everything a broker needs of the world: time, chance, disk, network, encryption, tasks and threads.
-//! Each is a trait with a real implementation (`real`) and a simulated one (`sim`, a feature), so that a whole cluster
-//! runs inside one deterministic process. Nobody above this crate names the clock, the file system, a socket, a thread
-//! or a random number generator; `cargo xtask tidy` checks that.
+//! A node's access to the operating system: clock, random numbers, disk, network, TLS, tasks and threads. Each is a
+//! trait with a real implementation (`real`) and a simulated one (`sim`, a feature), so that a whole cluster can run in
+//! one deterministic process. Other crates must not use these resources directly; `cargo xtask tidy` checks that.
 #[cfg(not(target_os = "linux"))]
 compile_error!("Ottla runs on Linux only for now: it relies on O_DIRECT, fdatasync, preadv2 and sendfile.");
 
@@ -28,10 +27,9 @@ pub use rng::Rng;
 pub use spawn::{Next, Spawn, Worker, WorkerHandle};
 pub use tls::{Tls, TlsClient, TlsServer};
 
-/// A boxed future, as the traits of this crate return it.
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The world of one node. Cheap to clone; every clone is the same world.
+/// The clock, disk, network and other system resources of one node. Clones are cheap and share them.
 #[derive(Clone)]
 pub struct Env {
     pub clock: Arc<dyn Clock>,
@@ -39,6 +37,6 @@ pub struct Env {
     pub net: Arc<dyn Net>,
     pub rng: Arc<dyn Rng>,
     pub spawn: Arc<dyn Spawn>,
-    /// `None` unless the binary has brought an implementation.
+    /// The TLS implementation, if the binary provides one.
     pub tls: Option<Arc<dyn Tls>>,
 }

@@ -1,4 +1,4 @@
-//! Sockets. Reading and writing are tokio's traits, which know no runtime; a writer can also send a range of a file.
+//! The TCP socket interface. It uses tokio's I/O traits, which need no runtime, and adds `sendfile`.
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -17,10 +17,10 @@ pub trait Net: std::marker::Send + Sync {
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
 }
 
-/// How a socket listens.
+/// Options for a listening socket.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListenOptions {
-    /// Most connections that wait to be accepted; at least one.
+    /// The maximum number of connections that wait to be accepted. At least one is allowed.
     pub backlog: u32,
     /// The receive buffer of each accepted connection. `None` lets the system adjust it.
     pub receive_buffer_bytes: Option<usize>,
@@ -39,7 +39,7 @@ impl ListenOptions {
 pub trait Listener: std::marker::Send + Unpin {
     /// Begins to listen, if that was deferred. This fails if another socket has begun to listen on the port meanwhile.
     fn open(&mut self) -> io::Result<()>;
-    /// Must not be called before the socket listens.
+    /// Accepts the next connection. Must not be called before the socket listens.
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Connection>>;
     fn local_address(&self) -> SocketAddr;
 }
@@ -50,23 +50,23 @@ impl dyn Listener + '_ {
     }
 }
 
-/// A connected socket, in halves that can be used at the same time.
+/// A connected socket, split into a read half and a write half that can be used concurrently.
 pub struct Connection {
     pub receiver: Box<dyn Receive>,
     pub sender: Box<dyn Send>,
     pub peer: SocketAddr,
     pub local: SocketAddr,
-    /// When another connection must take the place of this one, since the peer stops to serve it soon. `None`: never.
+    /// When this connection must be replaced, because the peer will soon stop serving it. `None` means never.
     pub renew_at: Option<Instant>,
 }
 
-/// The half that reads. The connection closes when both halves are dropped.
+/// The read half of a connection. The connection closes when both halves are dropped.
 pub trait Receive: AsyncRead + std::marker::Send + Unpin {}
 impl<T: AsyncRead + std::marker::Send + Unpin> Receive for T {}
 
-/// The half that writes. Dropping it ends the stream for the peer.
+/// The write half of a connection. Dropping it sends end-of-stream to the peer.
 pub trait Send: AsyncWrite + std::marker::Send + Unpin {
-    /// Sends up to `len` bytes of `file` from `at` on, without a copy where the system can. 0 means that the file ended.
+    /// Sends up to `len` bytes of `file` from position `at`, zero-copy where possible. Returns 0 at end of file.
     fn poll_send_file(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

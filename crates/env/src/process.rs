@@ -1,5 +1,5 @@
-//! What a process has besides a disk and a network: arguments, variables, memory, limits, signals. A simulated node gets
-//! them from its scenario instead.
+//! The process's arguments, environment variables, memory, resource limits and signals. A simulated node gets these
+//! from its test scenario instead.
 use std::ffi::OsString;
 use std::fs;
 use std::future::poll_fn;
@@ -29,8 +29,7 @@ pub fn id() -> u32 {
     std::process::id()
 }
 
-/// The name by which others know this machine: the whole name if /etc/hosts has one, as in a pod of Kubernetes, else its
-/// own.
+/// The fully qualified host name if /etc/hosts has one, as in a Kubernetes pod, and otherwise the plain host name.
 pub fn host_name() -> String {
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
@@ -70,7 +69,7 @@ pub fn stderr_is_terminal() -> bool {
     io::stderr().is_terminal()
 }
 
-/// Whether the reader of stdout is gone, such as a `head` that has its lines. Finds out without printing.
+/// Whether the reader of stdout, such as `head`, has closed the pipe. The check prints nothing.
 pub fn stdout_is_closed() -> bool {
     let stdout = io::stdout();
     let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
@@ -78,7 +77,7 @@ pub fn stdout_is_closed() -> bool {
     poll(&mut watched, Some(&now)).is_ok() && watched[0].revents().contains(PollFlags::ERR)
 }
 
-/// The memory that this process can have: the machine's, or less if a control group says so.
+/// The memory available to this process: the host's physical memory, or a lower cgroup limit.
 pub fn memory_bytes() -> u64 {
     let system = rustix::system::sysinfo();
     let physical = (system.totalram as u64).saturating_mul(u64::from(system.mem_unit));
@@ -89,25 +88,26 @@ pub fn memory_bytes() -> u64 {
 
 /// Switches transparent huge pages off. With them, a few bytes could take up a page of 2 MiB.
 pub fn disable_huge_pages() {
-    let _ = rustix::thread::disable_transparent_huge_pages(true); // A kernel without huge pages refuses, which does not matter.
+    // The call fails on a kernel without huge pages, which does not matter.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// The least limit of our group and of all above it. `groups` is /proc/self/cgroup; `read` opens a path below
-/// /sys/fs/cgroup. In a container the path may be one of the host's that we do not see; the topmost group is ours then.
+/// The lowest memory limit of this process's cgroup and its ancestors. `groups` is the content of /proc/self/cgroup,
+/// and `read` reads a file below /sys/fs/cgroup. In a container the path may be invisible; then the root applies.
 fn cgroup_memory_limit(groups: &str, read: impl Fn(&str) -> Option<String>) -> Option<u64> {
     let mut least = None;
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
         let (root, file) = match controllers {
-            "" => ("", "memory.max"), // Version 2.
-            v1 if v1.split(',').any(|name| name == "memory") => ("memory/", "memory.limit_in_bytes"), // Version 1.
+            "" => ("", "memory.max"), // cgroup v2
+            v1 if v1.split(',').any(|name| name == "memory") => ("memory/", "memory.limit_in_bytes"), // cgroup v1
             _ => continue,
         };
         let mut group = path.trim_matches('/');
         loop {
             let place = if group.is_empty() { format!("{root}{file}") } else { format!("{root}{group}/{file}") };
-            // Without a limit version 2 says `max`, and version 1 a number near 2^63, more than any machine has.
+            // Without a limit, cgroup v2 reports `max` and v1 a number near 2^63, which exceeds any physical memory.
             if let Some(limit) = read(&place).and_then(|text| text.trim().parse::<u64>().ok()) {
                 least = Some(least.map_or(limit, |least: u64| least.min(limit)));
             }
@@ -120,7 +120,7 @@ fn cgroup_memory_limit(groups: &str, read: impl Fn(&str) -> Option<String>) -> O
     least
 }
 
-/// Raises the number of files that may be open to what the system allows us, and returns it. `None` is no limit.
+/// Raises the soft limit on open files to the hard limit, and returns it. `None` means unlimited.
 pub fn raise_open_files_limit() -> io::Result<Option<u64>> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum {
@@ -129,7 +129,7 @@ pub fn raise_open_files_limit() -> io::Result<Option<u64>> {
     Ok(maximum)
 }
 
-/// What this process has used so far.
+/// The resource usage of this process.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Usage {
     pub cpu: Duration,
@@ -138,9 +138,9 @@ pub struct Usage {
     pub threads: u64,
     pub open_files: u64,
     pub open_files_max: u64,
-    /// Bytes that disks have read for this process. Not every kernel tells.
+    /// Bytes that this process has read from disk. `None` if the kernel does not report them.
     pub disk_read_bytes: Option<u64>,
-    /// Bytes that this process has written to disks. Not every kernel tells.
+    /// Bytes that this process has written to disk. `None` if the kernel does not report them.
     pub disk_written_bytes: Option<u64>,
 }
 
@@ -165,7 +165,7 @@ pub fn usage() -> io::Result<Usage> {
     })
 }
 
-/// The number behind `name`, on the line that begins with it.
+/// Finds the line that starts with `name`, and parses the number that follows.
 fn number_after(lines: &str, name: &str) -> Option<u64> {
     let line = lines.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()

@@ -1,4 +1,4 @@
-//! Chance: the operating system's in production, a seeded generator in the simulator.
+//! The random number interface: the kernel's generator in production, a seeded one in the simulator.
 
 pub trait Rng: Send + Sync {
     fn fill(&self, bytes: &mut [u8]);

@@ -15,15 +15,15 @@ pub trait Spawn: Send + Sync {
     fn connection(&self, future: BoxFuture<()>) {
         self.task("connection", future);
     }
-    /// Runs a worker until it answers [`Next::Stop`] or the node ends. Its first step comes at once.
+    /// Runs a worker until it returns [`Next::Stop`] or the node stops. Its first step runs immediately.
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle;
-    /// How busy the threads of tasks have been. `None` in the simulator, which has no threads.
+    /// The utilization of the threads that run tasks. `None` in the simulator, which has no real threads.
     fn busy(&self) -> Option<ThreadUsage> {
         None
     }
 }
 
-/// The threads that run tasks, and for how long they have worked, all together, since the start.
+/// The number of threads that run tasks, and their total busy time since the start.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ThreadUsage {
     pub threads: usize,
@@ -34,20 +34,20 @@ pub trait Worker: Send {
     fn step(&mut self) -> Next;
 }
 
-/// When a worker wants its next step. A wake that came since the step began counts: none is lost.
+/// When a worker's next step should run. A wake-up that arrives during a step is never lost.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Next {
-    /// At once.
+    /// Run the next step immediately.
     Again,
-    /// At this time, or when woken.
+    /// Run the next step at this time, or earlier if the worker is woken.
     At(Instant),
-    /// When woken.
+    /// Run the next step when the worker is woken.
     Idle,
-    /// Never: the worker is dropped.
+    /// Stop and drop the worker.
     Stop,
 }
 
-/// Wakes a worker, and tells when it has stopped. Dropping it stops nothing.
+/// A handle to wake a worker, or to wait until it has stopped. Dropping the handle does not stop the worker.
 #[derive(Clone)]
 pub struct WorkerHandle {
     waker: Waker,
@@ -55,7 +55,7 @@ pub struct WorkerHandle {
 }
 
 impl WorkerHandle {
-    /// The stopper must call the returned closure once, when the worker has been dropped.
+    /// Returns a handle, and a closure that the `Spawn` implementation must call after it has dropped the worker.
     pub fn new(waker: Waker) -> (Self, impl FnOnce() + Send) {
         let stopped = std::sync::Arc::new(tokio::sync::Semaphore::new(0));
         let signal = stopped.clone();
@@ -66,7 +66,7 @@ impl WorkerHandle {
         self.waker.wake_by_ref();
     }
 
-    /// Ready once the worker has answered [`Next::Stop`] and has been dropped.
+    /// Completes once the worker has returned [`Next::Stop`] and has been dropped.
     pub async fn stopped(&self) {
         let closed = self.stopped.acquire().await;
         assert!(closed.is_err(), "nobody adds permits to this semaphore");

@@ -1,6 +1,5 @@
-//! Encrypted connections as a part of the world. A node says in Kafka's terms which certificate it shows and whom it trusts,
-//! and gets connections like all others. Knows no format of keys and no cryptography: the binary brings an implementation,
-//! and a simulated world has none.
+//! The TLS interface. It is configured with Kafka's keystores and truststores, and wraps a plain `Connection` in an
+//! encrypted one. The crate `tls` implements it; the simulator has no TLS.
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -9,15 +8,15 @@ use std::sync::Arc;
 use crate::{BoxFuture, Connection};
 
 pub trait Tls: Send + Sync {
-    /// Prepares the side that accepts. All files are read now. An error is a sentence that names the file.
+    /// Creates a TLS server, and reads its keystore and truststore. The error message names the faulty file.
     fn server(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String>;
-    /// Prepares the side that connects.
+    /// Creates a TLS client.
     fn client(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String>;
-    /// Makes a new authority, and certificates that it signs.
+    /// Generates a new CA with the name `ca`, and the requested certificates signed by it.
     fn issue(&self, ca: &str, wanted: &[CertificateRequest]) -> Result<IssuedCertificates, String>;
-    /// Whether this key has made the signature of the message, by an algorithm of RFC 7518 such as `RS256`.
+    /// Verifies the signature of a message, with an algorithm of RFC 7518 such as `RS256`.
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool;
-    /// Signs by `RS256` or `ES256`. The key is PEM text. An error says what is wrong with the key: `has ...`.
+    /// Signs a message with `RS256` or `ES256`. The key is PEM text. An error reads "has ...", with the key as subject.
     fn sign(
         &self,
         algorithm: &str,
@@ -28,69 +27,69 @@ pub trait Tls: Send + Sync {
 }
 
 pub trait TlsServer: TlsStores {
-    /// Shakes hands. The caller must limit the time.
+    /// Performs the server side of the TLS handshake. The caller must apply a timeout.
     fn accept(&self, connection: Connection) -> BoxFuture<io::Result<Accepted>>;
 }
 
 pub trait TlsClient: TlsStores {
-    /// Shakes hands with a host that was reached by this name.
+    /// Performs the client side of the TLS handshake. `host` is the name that the server's certificate must match.
     fn connect(&self, connection: Connection, host: &str) -> BoxFuture<io::Result<Connection>>;
 }
 
 /// The keystore and the truststore with which a server or a client makes new connections.
 pub trait TlsStores: Send + Sync {
-    /// Reads the stores again, and checks that they may replace those in force. Nothing changes until the result is called.
+    /// Reads and validates the keystore and truststore again. They take effect when the returned closure is called.
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String>;
-    /// The certificates in force, one for each store and subject. The CAs of the operating system are not among them.
+    /// The validity of the certificates in use, one per store and subject, excluding the operating system's CAs.
     fn lifetimes(&self) -> Vec<CertificateLifetime>;
 }
 
-/// Puts stores in force that were read and checked.
+/// A closure that activates a reloaded and validated keystore and truststore.
 pub type Reload<'s> = Box<dyn FnOnce() + 's>;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ReloadTrigger {
     /// An operator has altered the broker's configs, and gets the result of the checks.
     AlterConfigs,
-    /// A file has changed. Nobody may be watching, so the checks are stricter.
+    /// A keystore or truststore file has changed. No operator sees the result, so the checks are stricter.
     FileChange,
 }
 
-/// When a certificate is valid, in milliseconds since 1970.
+/// The validity period of a certificate, in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct CertificateLifetime {
-    /// `keystore` or `truststore`
+    /// The store that holds the certificate: `keystore` or `truststore`.
     pub store: &'static str,
-    /// The subject as Java writes it (RFC 2253).
+    /// The certificate's subject, formatted as in Java (RFC 2253).
     pub subject: String,
     pub begins_ms: i64,
     pub expires_ms: i64,
 }
 
-/// A connection after its handshake.
+/// An accepted connection whose TLS handshake is complete.
 pub struct Accepted {
     pub connection: Connection,
-    /// The subject of the client's certificate as Java writes it (RFC 2253); `None` if it has shown none.
+    /// The subject of the client's certificate, formatted as in Java (RFC 2253). `None` without a client certificate.
     pub subject: Option<String>,
 }
 
-/// What one side of a connection shows, and whom it trusts: Kafka's `ssl.*`.
+/// The TLS settings of a server or a client: Kafka's `ssl.*` configs.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TlsSettings {
-    /// The own key and certificates. A client may have none.
+    /// This side's private key and certificate chain. A client does not need them.
     pub keystore: Option<Store>,
-    /// `None`: the authorities that the system trusts.
+    /// The trusted CAs. `None` means the operating system's CAs.
     pub truststore: Option<Store>,
-    /// `TLSv1.2`, `TLSv1.3`
+    /// The enabled protocol versions: `TLSv1.2`, `TLSv1.3` or both.
     pub protocols: Vec<String>,
-    /// Java's names of the cipher suites. Empty means the usual ones.
+    /// The enabled cipher suites, by their Java names. An empty list selects the defaults.
     pub cipher_suites: Vec<String>,
-    /// Only for the side that accepts.
+    /// Whether a server asks for client certificates (`ssl.client.auth`).
     pub client_auth: ClientAuth,
-    /// Only for the side that connects: the certificate must name the host.
+    /// Whether a client verifies that the server's certificate matches the host name.
     pub checks_host: bool,
-    /// Only for the side that accepts: nodes of one cluster connect with the same stores, so the truststore must trust the
-    /// own certificate.
+    /// Whether this server is an inter-broker or controller listener. Other nodes then connect with the same stores, so
+    /// the truststore must trust this node's own certificate.
     pub is_between_nodes: bool,
     pub allowed_changes: AllowedChanges,
 }
@@ -129,20 +128,20 @@ pub enum StoreSource {
     },
 }
 
-/// A certificate that is to be made. It is good for both sides of a connection.
+/// A certificate to generate. It is valid for both server and client authentication.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct CertificateRequest {
     pub common_name: String,
-    /// Names and addresses by which others reach the owner of the certificate.
+    /// The DNS names and IP addresses for the certificate's subject alternative names.
     pub hosts: Vec<String>,
 }
 
-/// A new authority with its certificates, all as PEM.
+/// A generated CA and the certificates that it has signed, all in PEM format.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct IssuedCertificates {
     pub ca: String,
     pub ca_key: Secret,
-    /// The certificates, each with its key, in the order in which they were wanted.
+    /// The certificates, each with its private key, in the order in which they were requested.
     pub certificates: Vec<Secret>,
 }
 
@@ -153,14 +152,14 @@ pub struct AllowedChanges {
     pub alternative_names: bool,
 }
 
-/// A key that checks signatures, as a JSON web key has it: all numbers big-endian.
+/// A public key for verifying signatures, with big-endian numbers as in a JSON Web Key.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum PublicKey {
     Rsa {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// A curve such as `P-256`, and a point on it.
+    /// An elliptic-curve key: the name of the curve, such as `P-256`, and the public point.
     Ec {
         curve: String,
         x: Vec<u8>,
@@ -170,7 +169,7 @@ pub enum PublicKey {
     Ed25519(Vec<u8>),
 }
 
-/// Text that is never shown.
+/// A password or private key, which `Debug` output masks.
 #[derive(Clone, Eq, PartialEq)]
 pub struct Secret(String);
 
@@ -179,7 +178,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The text itself, for code that must use it.
+    /// Returns the secret in plain text.
     pub fn reveal(&self) -> &str {
         &self.0
     }

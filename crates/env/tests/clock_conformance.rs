@@ -1,4 +1,4 @@
-//! What every implementation of `Clock` does, asked of the machine and of the simulator alike.
+//! Conformance tests for `Clock`, run against both the real and the simulated implementation.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -10,7 +10,7 @@ use env::Instant;
 use crate::harness::on_both;
 
 const SHORT: Duration = Duration::from_millis(3);
-/// No busy machine delays a test by this much.
+/// A duration that no test reaches, even on an overloaded host.
 const LONG: Duration = Duration::from_secs(600);
 
 #[test]
@@ -58,7 +58,7 @@ fn the_earlier_of_two_sleeps_ends_first_whichever_began_first() {
 fn a_sleep_wakes_whoever_polled_it_last() {
     on_both(|env| async move {
         let mut sleep = env.clock.sleep_until(env.clock.now() + SHORT);
-        // Polled here once, then finished in a task.
+        // The timer is polled once here, and then awaited in another task.
         poll_fn(|context| {
             assert!(pin!(&mut sleep).poll(context).is_pending());
             Poll::Ready(())

@@ -1,4 +1,4 @@
-//! What every implementation of `Disk` does, asked of the kernel and of the simulator alike.
+//! Conformance tests for `Disk`, run against both the real and the simulated implementation.
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use env::buffer::BLOCK;
 use env::disk::{create_dir_all, read_file, replace_file};
 use env::{AlignedBuffer, Disk, OpenOptions};
 
-/// Runs one promise on both disks, each in a directory of its own.
+/// Runs a check on the real disk and on the simulated disk, each time in a new directory.
 fn on_both(name: &str, check: impl Fn(&dyn Disk, &Path)) {
     let real = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("disk-{}-{name}", std::process::id()));
     let _ = std::fs::remove_dir_all(&real);
@@ -175,10 +175,10 @@ fn a_direct_file_wants_whole_blocks() {
         assert_eq!(file.read_at(&mut read, 0).unwrap(), 3 * BLOCK);
         assert!(read[..BLOCK].iter().all(|byte| *byte == 0));
         assert!(read[BLOCK..3 * BLOCK].iter().all(|byte| *byte == 5));
-        // An end that is no multiple of a block.
+        // A direct read also works when the file's length is not a multiple of the block size.
         file.set_len(2 * BLOCK as u64 + 7).unwrap();
         assert_eq!(file.read_at(&mut read, 0).unwrap(), 2 * BLOCK + 7);
-        // Both ways to the same file see the same bytes.
+        // A buffered handle sees the data that was written with O_DIRECT.
         let ordinary = disk.open(&dir.join("a"), OpenOptions::READ).unwrap();
         let mut bytes = [0; 2];
         assert_eq!(ordinary.read_at(&mut bytes, BLOCK as u64 - 1).unwrap(), 2);
@@ -186,8 +186,8 @@ fn a_direct_file_wants_whole_blocks() {
     });
 }
 
-/// Reads from the cache after a write, beyond the end, after the hint to drop the pages, and after a plain read. Returns
-/// whether each read found its bytes cached. A read that did must have the right bytes.
+/// Tries a cache-only read in four situations: after a write, beyond the end of the file, after an eviction, and after
+/// a normal read. Returns which of them were cache hits, and checks the data of each hit.
 fn cached_reads(disk: &dyn Disk, dir: &Path) -> [bool; 4] {
     let file = disk.open(&dir.join("a"), OpenOptions::CREATE_NEW).unwrap();
     file.write_all_at(&[IoSlice::new(&[3; 2 * BLOCK])], 0).unwrap();
@@ -207,7 +207,7 @@ fn cached_reads(disk: &dyn Disk, dir: &Path) -> [bool; 4] {
     [written, beyond_the_end, dropped, is_cached(0)]
 }
 
-/// The kernel drops and keeps pages as it likes, and some file systems cannot tell what is cached.
+/// Hits are not asserted here: the kernel evicts pages at will, and some file systems have no cache-only reads.
 #[test]
 fn a_cached_read_returns_the_right_bytes_or_none() {
     on_both("cached", |disk, dir| {
@@ -264,7 +264,7 @@ fn modification_time_is_the_wall_clocks() {
     on_both("modified", |disk, dir| {
         write(disk, &dir.join("a"), b"x");
         let modified = disk.open(&dir.join("a"), OpenOptions::READ).unwrap().modified_ms().unwrap();
-        // The simulated wall clock stands at 0 until an executor sets it.
+        // The simulated disk's wall clock is 0 unless it runs in a simulation.
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64;
         assert!(modified == 0 || (now - modified).abs() < 60_000, "modified at {modified}, now is {now}");
     });

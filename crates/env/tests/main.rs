@@ -1,9 +1,7 @@
-//! The integration tests of `env`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `env`, in one binary so that shared code is compiled and linked only once.
 
-// Helpers.
 mod harness;
 
-// Tests.
 mod clock_conformance;
 mod disk_conformance;
 mod net_conformance;

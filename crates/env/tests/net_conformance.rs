@@ -1,4 +1,4 @@
-//! What every implementation of `Net` does, asked of the kernel and of the simulator alike.
+//! Conformance tests for `Net`, run against both the real and the simulated implementation.
 
 use std::io::{ErrorKind, IoSlice};
 use std::net::SocketAddr;
@@ -132,7 +132,7 @@ fn what_is_closed_with_bytes_unread_gives_no_more_of_them() {
         right.receiver.read_exact(&mut [0; 3]).await.unwrap();
         env.clock.sleep_until(env.clock.now() + std::time::Duration::from_millis(50)).await;
         drop(right);
-        // Linux ends the stream and then breaks it; which of the two is seen first is a race.
+        // Linux sends a FIN and then a RST, and the reader may see either of them first.
         match left.receiver.read(&mut [0; 10]).await {
             Ok(read) => assert_eq!(read, 0),
             Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),

@@ -1,4 +1,4 @@
-//! What the simulated disk promises of power losses and errors: all that a kernel may do, and nothing that it may not.
+//! Tests that the simulated disk, on power losses and I/O errors, produces exactly the outcomes that Linux allows.
 use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::Path;
@@ -14,7 +14,7 @@ fn path(text: &str) -> &Path {
     Path::new(text)
 }
 
-/// A disk with an empty file whose name is durable.
+/// Creates a disk with one empty file whose directory entry is durable.
 fn with_file(name: &str) -> (Disk, std::sync::Arc<dyn File>) {
     let disk = Disk::new(1);
     let file = disk.open(path(name), OpenOptions::CREATE_NEW).unwrap();
@@ -26,12 +26,12 @@ fn write(file: &dyn File, bytes: &[u8], at: u64) {
     file.write_all_at(&[IoSlice::new(bytes)], at).unwrap();
 }
 
-/// What a file holds after each of many power losses.
+/// The contents that a file has after 200 random power losses.
 fn after_losses(disk: &Disk, name: &str) -> BTreeSet<Option<Vec<u8>>> {
     (0..200).map(|seed| disk.fork().power_loss(&mut SeededRng::new(seed)).visible(name)).collect()
 }
 
-/// What a file holds after each distinct power loss.
+/// The contents that a file can have after a power loss, over all distinct outcomes.
 fn after_every_loss(disk: &Disk, name: &str, tearing: Tearing) -> BTreeSet<Option<Vec<u8>>> {
     let fates = disk.crash_fates(tearing, 10_000, &mut SeededRng::new(0));
     assert!(fates.len() < 10_000, "not all are looked at");
@@ -89,7 +89,7 @@ fn of_several_versions_of_a_page_any_one_survives() {
         .map(|content| content.map(|content| (content[0], content[512])).unwrap())
         .collect();
     assert_eq!(starts, BTreeSet::from([(0, 0), (1, 0), (1, 2), (3, 2)]));
-    // Torn, the second sector may reach the medium without the first.
+    // With torn writes, the second sector may survive without the first.
     let torn: BTreeSet<(u8, u8)> = after_every_loss(&disk, "/a", Tearing::At512)
         .into_iter()
         .map(|content| content.map(|content| (content[0], content[512])).unwrap())
@@ -159,7 +159,7 @@ fn changes_of_one_name_survive_in_order_and_of_different_names_in_any() {
         .map(|entries| entries.iter().map(|entry| entry.name.as_str()).collect())
         .collect();
     assert_eq!(outcomes, ["a", "ax", "b", "bx", "c", "cx"].map(str::to_owned).into());
-    // A file never falls out of the world, whatever the fates say.
+    // If the second rename survives, so does the first, on which it depends. The file is never lost.
     let none_but_last = [false, true, false];
     assert_eq!(disk.durable_image_with(&none_but_last).visible("/c"), Some(vec![]));
 }
@@ -209,14 +209,14 @@ fn a_failed_sync_never_becomes_durable_by_a_later_one() {
     file.sync_data().unwrap();
     assert_eq!(disk.visible("/a"), Some(vec![2; BLOCK]));
     assert_eq!(disk.durable("/a"), Some(vec![1; BLOCK]));
-    // The page may have reached the medium although its sync has failed.
+    // The page may have reached the disk although its sync failed.
     let outcomes = after_every_loss(&disk, "/a", Tearing::Never);
     assert_eq!(outcomes, BTreeSet::from([Some(vec![1; BLOCK]), Some(vec![2; BLOCK])]));
-    // Once the page has left the cache, the medium's page is read, also after a mere kill of the process.
+    // Once the page is evicted from the cache, reads return the old data, even without a power loss.
     let next = disk.kill();
     next.evict("/a");
     assert_eq!(read_file(&next, path("/a"), 10_000).unwrap(), vec![1; BLOCK]);
-    // A page that is written anew is dirty again, and a sync makes it durable.
+    // A rewritten page is dirty again, and a sync makes it durable.
     let file = next.open(path("/a"), OpenOptions::WRITE).unwrap();
     write(&*file, &[3; BLOCK], 0);
     file.sync_data().unwrap();
@@ -233,7 +233,7 @@ fn a_process_kill_keeps_what_was_written_and_ends_every_handle() {
     assert_eq!(read_file(&next, path("/a"), 10).unwrap(), b"x");
     assert_eq!(next.durable("/a"), Some(vec![]));
     drop(next.lock(path("/"), ".lock").unwrap());
-    // The unsynced write is still at risk.
+    // The write survived the kill, but it is still unsynced, so a power loss can undo it.
     assert_eq!(next.durable_image().visible("/a"), Some(vec![]));
 }
 
@@ -265,7 +265,7 @@ fn power_fails_inside_the_chosen_operation() {
 
 #[test]
 fn a_replacement_without_its_sync_is_caught() {
-    // The mutant of the test above: no sync before the rename.
+    // This replaces the file as `replace_file` does, but deliberately omits the sync before the rename.
     let disk = Disk::new(1);
     replace_file(&disk, path("/m"), b"one").unwrap();
     let file = disk.open(path("/m.tmp"), OpenOptions::CREATE_NEW).unwrap();
@@ -284,7 +284,7 @@ fn a_full_disk_keeps_a_prefix_and_recovers() {
     assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
     assert_eq!(disk.visible("/a"), Some(vec![1; 2 * BLOCK]));
     assert_eq!(disk.space(path("/")).unwrap().free_bytes, 0);
-    write(&*file, &[2; BLOCK], 0); // Existing pages can still be written.
+    write(&*file, &[2; BLOCK], 0); // Overwriting an existing page works on a full disk.
     let other = disk.open(path("/b"), OpenOptions::CREATE_NEW).unwrap();
     assert!(other.write_all_at(&[IoSlice::new(b"x")], 0).is_err());
     disk.remove_file(path("/a")).unwrap();

@@ -1,5 +1,5 @@
-//! Faults that only a cluster meets: machines that stand still, ways through the network that are cut in one direction,
-//! slow, or broken for one side only, and disks that are not those of yesterday.
+//! Tests of the simulator's cluster faults: paused hosts, one-way partitions, slow or half-closed connections, and
+//! disks that are stalled, wiped, restored or cloned.
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -191,7 +191,7 @@ fn a_disk_is_wiped_restored_and_cloned() {
     });
 }
 
-/// Syncs a file again and again, and notes when.
+/// A worker that syncs a file in a loop, and records the time of each sync.
 struct Syncer(Env, Arc<Mutex<Vec<Instant>>>);
 
 impl Worker for Syncer {

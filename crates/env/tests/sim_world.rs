@@ -1,5 +1,5 @@
-//! What the simulated world promises besides what the real one does: one seed is one history, machines die and come
-//! back, and every freedom that a kernel has is taken by some seed.
+//! Tests of the simulator itself: a seed determines the whole run, hosts crash and reboot, and different seeds cover
+//! the behaviours that a kernel may show.
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::harness::{address, ms, round_trip, serve};
 
-/// Some clients that round_trip, a server that is killed, a trace of all of it.
+/// Simulates four clients and a server that is killed twice. Returns the trace and the report of the run.
 fn history(seed: u64) -> (Vec<String>, Report) {
     let lines = Arc::<Mutex<Vec<String>>>::default();
     let trace = lines.clone();

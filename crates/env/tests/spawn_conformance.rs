@@ -1,4 +1,4 @@
-//! What every implementation of `Spawn` does, asked of tokio and threads and of the simulator alike.
+//! Conformance tests for `Spawn`, run against both the real and the simulated implementation.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -31,7 +31,7 @@ fn tasks_run_side_by_side_and_talk() {
     });
 }
 
-/// Adds up the queued numbers. After every third step it asks for another step at once.
+/// A worker that sums the queued numbers. After every third step it requests another step immediately.
 struct Adder {
     queue: Arc<Mutex<Vec<u64>>>,
     sum: Arc<AtomicU64>,
@@ -89,7 +89,7 @@ fn no_wake_of_a_worker_is_lost() {
     });
 }
 
-/// Notes when its steps come: at once, at the asked time, and then only when woken.
+/// A worker that reports the time of each step. It first waits for a short timer, and then for wake-ups.
 struct Timed {
     env: Env,
     times: mpsc::UnboundedSender<env::Instant>,
@@ -144,7 +144,7 @@ impl Worker for Panics {
     }
 }
 
-/// Stderr is /dev/full here, like a log file on a full disk.
+/// The child process's stderr is /dev/full, which behaves like a log file on a full disk.
 #[test]
 fn a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told() {
     const IS_CHILD: &str = "OTTLA_TEST_PANICS";
@@ -152,7 +152,7 @@ fn a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told() {
         let runtime = env::real::Runtime::new(1).unwrap();
         let _worker = runtime.env().spawn.worker("panics", Box::new(Panics));
         std::thread::sleep(Duration::from_secs(30));
-        return; // Alive without its worker.
+        return; // Reached only if the panic has not aborted the process.
     }
     let name = "spawn_conformance::a_worker_that_panics_ends_the_process_also_if_nobody_can_be_told";
     let mut child = std::process::Command::new(std::env::current_exe().unwrap());

@@ -1,9 +1,9 @@
-//! Selects access control entries that a client wants to see or to delete (Kafka's `AclBindingFilter`).
+//! The filter that selects ACLs in DescribeAcls and DeleteAcls requests (Kafka's `AclBindingFilter`).
 use protocol::access_control_entry_record::AccessControlEntryRecord;
 
 use crate::acl_types::{ANY_NAME, Operation, PatternType, Permission, ResourceType};
 
-/// The codes are those of the wire. A text that is `None` matches any.
+/// An ACL filter with the numeric codes of Kafka's protocol. A `None` string matches any value.
 #[derive(Clone, Copy, Debug)]
 pub struct AclFilter<'f> {
     pub resource_type: i8,
@@ -18,11 +18,11 @@ pub struct AclFilter<'f> {
 impl AclFilter<'_> {
     /// The code that matches any resource type, pattern type, operation or permission.
     pub const ANY: i8 = 1;
-    /// The pattern type of a filter for all entries that cover its name.
+    /// The filter pattern type that selects all ACLs that apply to the name: literal, wildcard and prefixed ones.
     pub const MATCH: i8 = 2;
 
-    /// Whether the codes of the resource and its pattern exist, and whether those of the operation and the permission
-    /// do. Kafka has an error for each of the two.
+    /// Returns whether the resource and pattern types are valid, and whether the operation and permission are. Kafka
+    /// has a separate error for each of the two.
     pub fn are_known(&self) -> (bool, bool) {
         let is_any = |code: i8| code == Self::ANY;
         let resource = is_any(self.resource_type) || ResourceType::of(self.resource_type).is_some();

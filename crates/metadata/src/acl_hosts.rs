@@ -1,9 +1,9 @@
-//! Hosts of access control entries: one address in Java's form, a range of addresses (KAFKA-20088), or all.
+//! Matching of the host in an ACL: an IP address in Java's format, a CIDR range (KAFKA-20088), or the wildcard.
 use std::net::IpAddr;
 
 use crate::acl_types::ANY_NAME;
 
-/// A range of addresses, `10.1.0.0/16` or `2001:db8::/32`.
+/// A CIDR range, such as `10.1.0.0/16` or `2001:db8::/32`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Range {
     network: IpAddr,
@@ -11,7 +11,7 @@ struct Range {
 }
 
 impl Range {
-    /// The error texts are those of the library by which Kafka parses ranges.
+    /// Parses a CIDR range. The error messages are those of the library that Kafka uses for this.
     fn parse(text: &str) -> Result<Range, String> {
         let nonsense = || format!("Could not parse [{text}]");
         let (address, prefix) = text.split_once('/').ok_or_else(nonsense)?;
@@ -40,18 +40,18 @@ impl Range {
     }
 }
 
-/// Whether a host is a range of addresses, which needs a newer metadata version.
+/// Whether an ACL's host is a CIDR range, which needs a newer metadata version.
 pub fn is_range(host: &str) -> bool {
     host.contains('/')
 }
 
-/// Returns what is wrong with a host that is meant as a range. No other host needs a check: every text is allowed, and
-/// the name of a machine matches no address.
+/// Validates an ACL host that is a CIDR range. Other hosts need no validation: any string is allowed, although a host
+/// name never matches a client's address.
 pub fn check_range(host: &str) -> Result<(), String> {
     Range::parse(host).map(drop)
 }
 
-/// The address of a client, in the forms that entries are compared with.
+/// A client's IP address, with a cached string form for matching against ACLs.
 #[derive(Debug)]
 pub struct Host {
     address: IpAddr,
@@ -75,7 +75,7 @@ impl Host {
         })
     }
 
-    /// Whether an entry for `pattern` is about this host.
+    /// Whether this address matches the host `pattern` of an ACL.
     pub fn matches(&self, pattern: &str) -> bool {
         pattern == ANY_NAME
             || match is_range(pattern) {

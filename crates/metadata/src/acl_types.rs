@@ -1,4 +1,4 @@
-//! The nouns of access control: what somebody may do, and on what. Codes and names are Kafka's.
+//! The operations, resource types, pattern types and permission types of ACLs, with Kafka's codes and names.
 
 /// Kafka's `AclOperation`.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -65,7 +65,7 @@ impl Operation {
         }
     }
 
-    /// Whether whoever may do `self` may also do `other` (`StandardAuthorizerData.findResult`). A denial implies nothing.
+    /// Whether an ACL that allows `self` also allows `other` (`StandardAuthorizerData.findResult`). Not for denials.
     pub fn implies(self, other: Operation) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         self == other
@@ -77,7 +77,7 @@ impl Operation {
     }
 }
 
-/// The types of things that an access control entry can be about (Kafka's `ResourceType`).
+/// The types of resources that an ACL can apply to (Kafka's `ResourceType`).
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ResourceType {
     Topic = 2,
@@ -106,7 +106,7 @@ impl ResourceType {
         Self::EACH.into_iter().find(|one| one.code() == code)
     }
 
-    /// The operations that entries about this type can name (`AclEntry.supportedOperations`), in the order of their codes.
+    /// The operations that ACLs on this resource type support (`AclEntry.supportedOperations`), ordered by code.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::{
             Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
@@ -125,12 +125,12 @@ impl ResourceType {
     }
 }
 
-/// How an entry names its resources (Kafka's `PatternType`, without the types that only filters have).
+/// How an ACL matches resource names (Kafka's `PatternType`, without the values that only filters use).
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum PatternType {
-    /// The entry is about the resource of this name, or about all if the name is [`ANY_NAME`].
+    /// The ACL applies to the resource with exactly this name, or to all resources if the name is [`ANY_NAME`].
     Literal = 3,
-    /// The entry is about all resources whose names begin with this text.
+    /// The ACL applies to all resources whose names start with this prefix.
     Prefixed = 4,
 }
 
@@ -161,11 +161,11 @@ impl Permission {
     }
 }
 
-/// The name that stands for all resources of a type, and the host that stands for all hosts.
+/// The ACL wildcard, which matches any resource name or any host.
 pub const ANY_NAME: &str = "*";
-/// The only name of the resource Cluster.
+/// The fixed name of the cluster resource in ACLs.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// The principal that stands for everybody, also for principals of another type than `User`.
+/// The wildcard principal in ACLs. It also matches principals whose type is not `User`.
 pub const ANY_PRINCIPAL: &str = "User:*";
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Access control entries and delegation tokens, as the metadata log has them. Entries are found by id and by the
-//! resource that they are about. `server` decides who may do what.
+//! The ACLs and delegation tokens of a metadata image. ACLs are indexed by id and by resource. The authorizer evaluates
+//! them.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -15,21 +15,20 @@ use crate::persistent_map::PersistentMap;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls {
     by_id: PersistentMap<Uuid, Arc<AccessControlEntryRecord>>,
-    /// The same entries by resource type, pattern type and name.
+    /// An index of the ACLs by resource type, pattern type and resource name.
     by_resource: Arc<BTreeMap<(i8, i8), ByName>>,
 }
 
 type ByName = PersistentMap<Arc<str>, Entries>;
 
-/// The entries about one name, in the order of [`compare_entries`], then by id.
+/// The ACLs of one resource pattern, sorted by [`compare_entries`] and then by id.
 type Entries = Arc<Vec<Arc<AccessControlEntryRecord>>>;
 
-/// All delegation tokens by their ids.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DelegationTokens(PersistentMap<String, Arc<DelegationTokenRecord>>);
 
 impl Acls {
-    /// All entries in the order of their ids.
+    /// All ACLs, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<AccessControlEntryRecord>> + use<'_> {
         self.by_id.iter().map(|(_, entry)| entry)
     }
@@ -46,15 +45,15 @@ impl Acls {
         self.by_id.get(id).is_some()
     }
 
-    /// Whether some entry says the same as this one, whatever its id.
+    /// Whether an ACL exists that equals `entry` in everything but its id.
     pub fn contains_equivalent(&self, entry: &AccessControlEntryRecord) -> bool {
         let of_type = self.by_resource.get(&(entry.resource_type, entry.pattern_type));
         let entries = of_type.and_then(|resources| resources.get(&*entry.resource_name));
         entries.is_some_and(|entries| entries.binary_search_by(|one| compare_entries(one, entry)).is_ok())
     }
 
-    /// The entries that cover this resource, in one slice for each of these names: the resource's own, [`ANY_NAME`],
-    /// and each prefix of its own.
+    /// The ACLs that apply to a resource: one slice each for its exact name, for [`ANY_NAME`], and for every matching
+    /// prefix.
     pub fn covering<'a>(
         &'a self,
         resource: ResourceType,
@@ -69,7 +68,7 @@ impl Acls {
         own.into_iter().chain(all).chain(prefix_matches).map(|entries| &***entries)
     }
 
-    /// All entries about resources of one type, by pattern.
+    /// All ACLs for one resource type, grouped by resource pattern.
     pub fn of_type(
         &self,
         resource: ResourceType,
@@ -102,14 +101,14 @@ impl Acls {
         }
     }
 
-    /// Removes an entry, and returns whether it was there.
+    /// Removes an ACL, and returns whether it existed.
     pub(crate) fn remove(&mut self, id: Uuid) -> bool {
         let removed = self.by_id.remove(&id);
         removed.iter().for_each(|entry| self.unindex(entry));
         removed.is_some()
     }
 
-    /// Removes an entry from `by_resource`.
+    /// Removes an ACL from the `by_resource` index.
     fn unindex(&mut self, entry: &AccessControlEntryRecord) {
         let by_resource = Arc::make_mut(&mut self.by_resource);
         let Some(resources) = by_resource.get_mut(&(entry.resource_type, entry.pattern_type)) else { return };
@@ -121,7 +120,7 @@ impl Acls {
     }
 }
 
-/// Compares two entries about one resource. They are equal if they say the same.
+/// Orders two ACLs of the same resource by principal, host, operation and permission type.
 fn compare_entries(one: &AccessControlEntryRecord, other: &AccessControlEntryRecord) -> Ordering {
     let rest = |entry: &AccessControlEntryRecord| (entry.operation, entry.permission_type);
     one.principal
@@ -130,7 +129,7 @@ fn compare_entries(one: &AccessControlEntryRecord, other: &AccessControlEntryRec
         .then_with(|| rest(one).cmp(&rest(other)))
 }
 
-/// The entries of this principal among the entries about one name.
+/// Selects one principal's ACLs from the sorted ACLs of a resource pattern.
 pub fn of_principal<'a>(
     entries: &'a [Arc<AccessControlEntryRecord>],
     (kind, name): (&str, &str),
@@ -142,7 +141,7 @@ pub fn of_principal<'a>(
     &rest[..rest.partition_point(|entry| compare(entry).is_eq())]
 }
 
-/// The entries of every pattern that is a prefix of `name`. Other patterns are skipped, however many there are.
+/// The ACLs of every prefixed pattern that matches `name`. Other patterns are skipped without being scanned.
 fn prefix_matches<'a>(
     patterns: &'a PersistentMap<Arc<str>, Entries>,
     name: &'a str,
@@ -169,7 +168,6 @@ fn prefix_matches<'a>(
 }
 
 impl DelegationTokens {
-    /// All tokens in the order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<DelegationTokenRecord>> + use<'_> {
         self.0.iter().map(|(_, token)| token)
     }

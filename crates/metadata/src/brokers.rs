@@ -1,4 +1,4 @@
-//! The brokers that have registered.
+//! The broker registrations in a metadata image.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,8 +16,8 @@ use crate::{JournalPositions, MetadataVersion, replica_log};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Broker {
     pub id: BrokerId,
-    /// The epoch of the registration grows with each one, so that a report of an earlier run is known as such. It is an
-    /// offset of the metadata log, and the record of the registration is there or later.
+    /// The broker epoch, which increases with each registration and so identifies stale requests. It is a metadata log
+    /// offset at or before the registration's record.
     pub epoch: i64,
     /// A random id, new at each start of the broker.
     pub incarnation: Uuid,
@@ -25,18 +25,18 @@ pub struct Broker {
     /// The levels that the broker supports of each feature, by the feature's name.
     pub features: BTreeMap<String, RangeInclusive<i16>>,
     pub rack: Option<String>,
-    /// The log directories that serve.
+    /// The ids of the broker's online log directories.
     pub directories: Vec<Uuid>,
-    /// The log directories that take no new replicas (KIP-1066); `None` before the broker has named them.
+    /// The cordoned log directories, which take no new replicas (KIP-1066). `None` until the broker reports them.
     pub cordoned: Option<Vec<Uuid>>,
-    /// A fenced broker leads nothing and joins no in-sync set.
+    /// A fenced broker cannot lead partitions or join an ISR.
     pub fenced: bool,
-    /// The broker is about to stop, and gives away the partitions that it leads.
+    /// Whether the broker is in controlled shutdown, during which its leaderships move to other brokers.
     pub in_controlled_shutdown: bool,
-    /// How far the journals of its log directories have certainly come. Kafka's controllers do not keep this.
+    /// The last reported write-ahead journal position of each log directory. Kafka's controllers do not keep this.
     pub journal_positions: JournalPositions,
-    /// The broker may have come back without records that it had. Set only in a cluster without the ELR feature, where
-    /// nothing else remembers that.
+    /// Whether the broker may have lost records in its restart. This is set only in clusters without the ELR feature,
+    /// where nothing else records that.
     pub has_lost_records: bool,
 }
 
@@ -45,12 +45,12 @@ impl Broker {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
     }
 
-    /// Whether the broker may lead and join in-sync sets (`ClusterControlManager.isActive`).
+    /// Whether the broker may lead partitions and join ISRs (`ClusterControlManager.isActive`).
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether the broker describes its logs of partitions that have no leader. Kafka and older releases do not.
+    /// Whether the broker reports the state of its logs for leaderless partitions. Kafka and older releases do not.
     pub fn reports_logs(&self) -> bool {
         self.features.contains_key(replica_log::FEATURE)
     }
@@ -100,7 +100,7 @@ impl Broker {
         }
     }
 
-    /// The registration as a record of this level.
+    /// The registration as a `RegisterBrokerRecord`, without the fields that this metadata version lacks.
     pub fn to_record(&self, version: MetadataVersion) -> RegisterBrokerRecord {
         let mut unknown_tagged_fields = Vec::new();
         self.journal_positions.add_to(&mut unknown_tagged_fields);
@@ -143,7 +143,7 @@ impl Broker {
     }
 }
 
-/// Ids that stand for no directory: Kafka's `DirectoryId`.
+/// The reserved log directory ids of Kafka's `DirectoryId`.
 pub mod directory_id {
     use protocol::Uuid;
 
@@ -151,14 +151,14 @@ pub mod directory_id {
         Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, number])
     }
 
-    /// The cluster did not keep directories yet when the replica was placed.
+    /// The replica was created before the cluster tracked log directories (KIP-858).
     pub const MIGRATING: Uuid = reserved(0);
     /// The replica's broker has not yet reported a directory.
     pub const UNASSIGNED: Uuid = reserved(1);
     /// The replica is in an offline directory whose id was never reported.
     pub const LOST: Uuid = reserved(2);
 
-    /// The first hundred ids never belong to a directory.
+    /// Whether this is one of the first 100 ids, which are reserved and never identify a real directory.
     pub fn is_reserved(directory: Uuid) -> bool {
         u128::from_be_bytes(directory.0) < 100
     }
@@ -182,17 +182,17 @@ impl Brokers {
         self.0.get(&id)
     }
 
-    /// All brokers by id.
+    /// All registered brokers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Broker>> + use<'_> {
         self.0.iter().map(|(_, broker)| broker)
     }
 
-    /// The brokers that are not fenced, by id.
+    /// The unfenced brokers, ordered by id.
     pub fn unfenced(&self) -> impl Iterator<Item = &Arc<Broker>> + use<'_> {
         self.iter().filter(|broker| !broker.fenced)
     }
 
-    /// Whether this broker is registered, and may lead and join in-sync sets.
+    /// Whether this broker is registered, unfenced and not in controlled shutdown.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.find(id).is_some_and(|broker| broker.is_active())
     }

@@ -1,5 +1,5 @@
-//! Configs that were set while the cluster runs, by the resource that they belong to. Their values are texts here;
-//! `configs` says what the values of a topic mean.
+//! The dynamic configs of a metadata image, by config resource. Values are plain strings here; the module `configs`
+//! parses them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,20 +9,19 @@ use record::BrokerId;
 
 use crate::persistent_map::PersistentMap;
 
-/// What has configs (Kafka's `ConfigResource`).
+/// An entity that can have dynamic configs (Kafka's `ConfigResource`).
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum Resource {
     Broker(BrokerId),
-    /// All brokers that have no value of their own.
+    /// The cluster-wide default for all brokers.
     BrokerDefault,
     ClientMetrics(Arc<str>),
     Group(Arc<str>),
     Topic(Arc<str>),
 }
 
-/// The codes are those of Kafka's `ConfigResource.Type`.
 impl Resource {
-    /// No resource sorts before this one.
+    /// The smallest resource in sort order, from which an iteration over all resources starts.
     pub const LEAST: Resource = Resource::Broker(BrokerId(i32::MIN));
 
     pub const TOPIC_TYPE: i8 = 2;
@@ -44,7 +43,7 @@ impl Resource {
         }
     }
 
-    /// The name on the wire. The default of all brokers has an empty one.
+    /// The resource name in Kafka's protocol. It is empty for the cluster-wide broker default.
     pub fn name(&self) -> String {
         match self {
             Resource::Broker(id) => id.to_string(),
@@ -53,7 +52,7 @@ impl Resource {
         }
     }
 
-    /// Returns `None` for a type that has no configs in the log, and for a broker whose name is no number.
+    /// Returns `None` for a resource type that the metadata log does not store, and for a non-numeric broker id.
     pub fn of(type_code: i8, name: &str) -> Option<Resource> {
         match type_code {
             Self::BROKER_TYPE if name.is_empty() => Some(Resource::BrokerDefault),
@@ -66,7 +65,7 @@ impl Resource {
     }
 }
 
-/// The values that were set for one resource.
+/// The config values that are explicitly set for one resource.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Overrides(BTreeMap<String, String>);
 
@@ -75,7 +74,7 @@ impl Overrides {
         self.0.get(name).map(String::as_str)
     }
 
-    /// All values by name.
+    /// All config names and values, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
@@ -84,7 +83,7 @@ impl Overrides {
         self.0.is_empty()
     }
 
-    /// The unknown config that Kafka's error names: the first in the order of its hash map, and in one bucket the first by name.
+    /// The unknown config that Kafka's error message would name: the first one in the order of Java's `HashMap`.
     pub fn first_unknown(&self, is_known: impl Fn(&str) -> bool) -> Option<&str> {
         let order = HashOrder::grown(self.0.len());
         self.0.keys().map(String::as_str).filter(|name| !is_known(name)).min_by_key(|name| order.place(name))
@@ -109,7 +108,7 @@ impl Configs {
         self.of(resource)?.value(name)
     }
 
-    /// The value that was set at runtime for this broker, or else for all brokers.
+    /// The dynamic per-broker value of a config, or else its dynamic cluster-wide default.
     pub fn dynamic_broker_value(&self, broker: BrokerId, name: &str) -> Option<&str> {
         self.value(&Resource::Broker(broker), name).or_else(|| self.value(&Resource::BrokerDefault, name))
     }

@@ -1,4 +1,4 @@
-//! The controllers that have registered: nodes of the quorum, and where brokers and tools reach them (KIP-919).
+//! The controller registrations in a metadata image, with the endpoints for brokers and tools (KIP-919).
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ impl Controllers {
         self.0.get(&id)
     }
 
-    /// All controllers by id.
+    /// All registered controllers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (BrokerId, &Arc<RegisterControllerRecord>)> + use<'_> {
         self.0.iter().map(|(id, controller)| (*id, controller))
     }

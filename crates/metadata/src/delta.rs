@@ -1,4 +1,4 @@
-//! What a part of the metadata log has changed, for code that must act on changes without comparing two images.
+//! The changes between two metadata images, so that listeners need not compare them (Kafka's `MetadataDelta`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use crate::{Image, Resource, Topic};
 #[derive(Clone, Debug, Default)]
 pub struct Delta {
     pub topics_created: Vec<TopicId>,
-    /// The deleted topics as they last were. Topics that this delta also created are among them.
+    /// The last state of each deleted topic, including topics that were also created within this delta.
     pub topics_deleted: Vec<Arc<Topic>>,
-    /// Those of `topics_deleted` that a snapshot merely lacks. Nothing proves their deletion, so their records must stay.
+    /// The topics in `topics_deleted` that are only absent from a snapshot. Without proof of deletion, their logs stay.
     pub topics_missing: BTreeSet<TopicId>,
     /// New and changed partitions of topics that still exist.
     pub partitions: BTreeSet<(TopicId, i32)>,
@@ -32,7 +32,7 @@ impl Delta {
             && !features
     }
 
-    /// What differs between two images of one cluster, where the records between them are not known.
+    /// Computes the delta by comparing two images, for use after a snapshot has been loaded.
     pub fn between(before: &Image, after: &Image) -> Delta {
         let gone = before.topics.iter().filter(|topic| after.topics.by_id(topic.id).is_none());
         let topics_deleted: Vec<Arc<Topic>> = gone.cloned().collect();
@@ -55,7 +55,7 @@ impl Delta {
         }
     }
 
-    /// Names everything in an image as new, for code that sees its first image.
+    /// A delta that lists the whole image as new, for a listener that receives its first image.
     pub fn of_all(image: &Image) -> Delta {
         let topics = image.topics.iter();
         Delta {
@@ -74,7 +74,7 @@ impl Delta {
     }
 }
 
-/// A new image and what is new in it.
+/// A new metadata image, with its changes since the previous one.
 #[derive(Clone, Debug)]
 pub struct Update {
     pub image: Arc<Image>,

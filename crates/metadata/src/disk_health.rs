@@ -1,6 +1,6 @@
-//! The state of brokers' disks, as it travels in tagged fields: from a broker to the controller in BrokerHeartbeat, back to
-//! all brokers in the response, and on to `ottla cluster health` in DescribeCluster. Kafka's nodes and clients skip these
-//! fields. None of this is in the metadata log, so no verdict outlives the controller that has reached it.
+//! The health of brokers' disks, as carried in Ottla's tagged fields: brokers report it in BrokerHeartbeat, the
+//! controller lists failing disks in the response, and `ottla cluster health` reads them from DescribeCluster. Kafka
+//! ignores these fields. None of this is in the metadata log, so a new controller starts afresh.
 
 use bytes::{Buf, BufMut, Bytes};
 use protocol::{TaggedField, Uuid};
@@ -12,10 +12,10 @@ const REPORTS_TAG: u32 = 0x0774_6c66;
 const FAILING_TAG: u32 = 0x0774_6c67;
 /// At most this many disks are read from one field.
 const DISKS_MAX: usize = 4096;
-/// Stands for a commit time that was not measured.
+/// The wire value for a commit latency that was not measured.
 const NOT_MEASURED: u32 = u32::MAX;
 
-/// What a broker has measured of one of its directories.
+/// A broker's measurements of the disk behind one of its log directories.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DiskReport {
     /// The id of the log directory. It is zero if the directory holds only the metadata log, or could not be opened.
@@ -23,11 +23,11 @@ pub struct DiskReport {
     pub path: String,
     /// Never [`DiskState::Slow`]: only the controller can compare a disk with those of other brokers.
     pub state: DiskState,
-    /// Whether the controller may take leaderships and ISR memberships from the replicas in this directory.
+    /// Whether the controller may take leadership away from this directory's replicas, and remove them from ISRs.
     pub may_demote: bool,
-    /// The mean commit time, less the time that the written bytes explain, has lately never been below this.
+    /// The recent minimum of the mean commit latency, after subtracting the time that the write volume explains.
     pub commit_ms_low: Option<u32>,
-    /// The mean commit time has lately never been above this.
+    /// The recent maximum of the mean commit latency.
     pub commit_ms_high: Option<u32>,
 }
 
@@ -38,15 +38,15 @@ pub struct FailingDisk {
     pub directory: Uuid,
     pub path: String,
     pub state: DiskState,
-    /// Whether the replicas on this disk are kept from leading and out of ISRs, wherever enough others remain.
+    /// Whether the replicas on this disk are excluded from leadership and ISRs, as long as enough others remain.
     pub is_demoted: bool,
 }
 
-/// The states are ordered by severity. Their numbers are sent between nodes.
+/// The health of a disk, ordered by severity. The numeric values are sent between nodes.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum DiskState {
     Good = 0,
-    /// A write has lately had to wait. The disk has not failed, but it is no replacement for one that has.
+    /// A recent write was delayed. The disk has not failed, but it is not fit to take over from a failing one.
     Stalling = 1,
     /// Commits take much longer than on the disks of other brokers.
     Slow = 2,
@@ -91,7 +91,7 @@ impl DiskReport {
         TaggedField { tag: REPORTS_TAG, value: bytes.into() }
     }
 
-    /// The reports among the tagged fields of a heartbeat. Kafka's brokers send none.
+    /// Decodes the disk reports from the tagged fields of a BrokerHeartbeat. Kafka's brokers send none.
     pub fn from_fields(fields: &[TaggedField]) -> Vec<DiskReport> {
         read_all(fields, REPORTS_TAG, |bytes| {
             let (directory, path, state, may_demote) = get_disk(bytes)?;
@@ -103,7 +103,7 @@ impl DiskReport {
 }
 
 impl FailingDisk {
-    /// Returns `None` if there are no such disks, so that the responses of a healthy cluster are exactly Kafka's.
+    /// Encodes failing disks. Returns `None` if there are none, so a healthy cluster's responses equal Kafka's.
     pub fn to_field(disks: &[FailingDisk]) -> Option<TaggedField> {
         let mut bytes = Vec::new();
         for disk in disks {
@@ -120,7 +120,7 @@ impl FailingDisk {
         })
     }
 
-    /// Whether the replica that `broker` has in `directory` is demoted with this disk.
+    /// Whether this disk's failure excludes the replica of `broker` in `directory` from leadership and the ISR.
     pub fn demotes(&self, broker: BrokerId, directory: Uuid) -> bool {
         self.is_demoted && self.broker == broker && may_hold(self.directory, directory)
     }
@@ -131,13 +131,13 @@ impl FailingDisk {
     }
 }
 
-/// Whether a broker's `disk` may hold its replica that the metadata has in `directory`. If the metadata does not name the
-/// directory, any log directory may.
+/// Whether the log directory `disk` may hold a replica that the metadata assigns to `directory`. A replica without an
+/// assigned directory may be in any of them.
 pub fn may_hold(disk: Uuid, directory: Uuid) -> bool {
     !disk.is_zero() && (disk == directory || directory_id::is_reserved(directory))
 }
 
-/// How many replicas stay in the ISR when one is removed early: `min.insync.replicas`, and at least two.
+/// The minimum ISR size to keep when a replica on a failing disk is removed: `min.insync.replicas`, at least 2.
 pub fn isr_floor(min_isr: usize) -> usize {
     min_isr.max(2)
 }

@@ -1,4 +1,4 @@
-//! The feature levels that the cluster has finalised (KIP-584).
+//! The cluster's finalized feature levels (KIP-584).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ impl Features {
         self.0.get(name).copied()
     }
 
-    /// All features by name.
+    /// All finalized features with their levels, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i16)> {
         self.0.iter().map(|(name, level)| (name.as_str(), *level))
     }

@@ -1,5 +1,5 @@
-//! The state of the cluster at one position of the metadata log. To clone an image copies a few counters, and a clone
-//! never changes with the original.
+//! The cluster's metadata at one offset of the metadata log (Kafka's `MetadataImage`). Cloning an image copies only a
+//! few pointers, and the clone is unaffected by later changes.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub enum MissingReplica {
 }
 
 impl Image {
-    /// The level of `metadata.version` that counts: the oldest one, before the log has named any.
+    /// The finalized `metadata.version`, or the oldest supported one if the log has not set it yet.
     pub fn metadata_version(&self) -> MetadataVersion {
         let level = self.features.level(MetadataVersion::FEATURE);
         level.and_then(MetadataVersion::of_level).unwrap_or(MetadataVersion::OLDEST)

@@ -1,6 +1,6 @@
-//! What all nodes agree on: topics and their partitions, brokers, configs, features. An [`Image`] is immutable to whoever holds
-//! it and cheap to clone; [`Image::apply`] makes the next one from Kafka's records of the metadata log and says in a [`Delta`]
-//! what changed. This crate decides nothing (`controller` does), and knows neither the log nor its files.
+//! The cluster's metadata: topics, partitions, brokers, configs, ACLs, quotas and features. An [`Image`] is an
+//! immutable view that is cheap to clone. [`Image::apply`] replays one of Kafka's metadata records, and notes the
+//! changes in a [`Delta`]. The crate `controller` generates the records, and `quorum` stores them.
 
 mod acl_filter;
 mod acl_hosts;

@@ -1,5 +1,5 @@
-//! Applies the committed records to an image, and keeps what has changed since the last update. The records of a
-//! metadata transaction take effect together or not at all (KIP-868).
+//! Replays committed metadata records into an image, and accumulates the changes to publish (Kafka's `MetadataLoader`).
+//! The records of a metadata transaction take effect atomically (KIP-868).
 
 use std::sync::Arc;
 
@@ -14,14 +14,14 @@ pub struct Loader {
     delta: Delta,
     /// The image and the delta from before the open transaction.
     before_transaction: Option<(Image, Delta)>,
-    /// The image of the last update.
+    /// The image that [`Loader::take_update`] returned last.
     published: Image,
 }
 
 /// Why a record of the log cannot be applied.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum LoadError {
-    /// The record cannot be decoded. An image without it would be wrong.
+    /// The record cannot be decoded. Skipping it would make the image wrong.
     Unreadable(MetadataRecordError),
     /// The record contradicts earlier ones. Kafka's brokers log this and go on; its controllers stop.
     Inconsistent(ReplayError),
@@ -35,12 +35,12 @@ impl Loader {
         *self = Self { image: Image { removed, ..Image::default() }, published, ..Self::default() };
     }
 
-    /// Ends the snapshot. The next update compares two images, since a snapshot does not name what is gone.
+    /// Ends the snapshot. The delta is computed by comparing images, since a snapshot has no deletion records.
     pub fn end_snapshot(&mut self) {
         self.delta = Delta::between(&self.published, &self.image);
     }
 
-    /// Applies the value of one record.
+    /// Decodes and replays one serialized metadata record.
     pub fn load(&mut self, value: &[u8]) -> Result<(), LoadError> {
         self.replay(MetadataRecord::decode(value).map_err(LoadError::Unreadable)?).map_err(LoadError::Inconsistent)
     }
@@ -75,7 +75,7 @@ impl Loader {
         self.image.position = position;
     }
 
-    /// The image with every record so far. Nobody may publish it during a transaction.
+    /// The image with all records so far. It must not be published while a metadata transaction is open.
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -89,7 +89,7 @@ impl Loader {
         self.before_transaction.is_some()
     }
 
-    /// Makes the next update name everything in the image, not only what has changed.
+    /// Makes the next update's delta list the whole image as new.
     pub fn mark_all_changed(&mut self) {
         self.delta = Delta::of_all(&self.image);
     }

@@ -1,6 +1,6 @@
-//! Topic configs that Ottla has and Kafka has not, as the metadata log keeps them. Kafka's controllers drop a topic's config that
-//! they do not know (KAFKA-19851), but keep any config of the default of all brokers. So Ottla's own configs are kept there,
-//! under a name that begins with `ottla.topic.` and has the topic's id, which no other topic ever gets.
+//! How the metadata log stores topic configs that only Ottla has. Kafka's controllers drop unknown topic configs
+//! (KAFKA-19851), but keep unknown cluster-wide broker defaults. So these configs are stored as broker defaults named
+//! `ottla.topic.<topic id>.<config>`.
 
 use protocol::config_record::ConfigRecord;
 use record::TopicId;
@@ -11,7 +11,7 @@ const PREFIX: &str = "ottla.topic.";
 /// The names of the topic configs that Kafka does not know.
 const OWN: &[&str] = &["durability"];
 
-/// The record that sets a config, or removes it. `topic` is the id of the topic whose config it is.
+/// Builds the record that sets or deletes a config. For a topic config, `topic` must be the topic's id.
 pub fn config_record(resource: &Resource, topic: Option<TopicId>, name: &str, value: Option<&str>) -> ConfigRecord {
     let (resource, name) = match topic {
         Some(id) if OWN.contains(&name) => (&Resource::BrokerDefault, format!("{PREFIX}{id}.{name}")),
@@ -26,12 +26,12 @@ pub fn config_record(resource: &Resource, topic: Option<TopicId>, name: &str, va
     }
 }
 
-/// Whether a config stays in Kafka's log when its topic is deleted, and so needs a record that removes it.
+/// Whether this topic config is stored as a broker default, and so must be deleted explicitly with its topic.
 pub fn outlives_topic(name: &str) -> bool {
     OWN.contains(&name)
 }
 
-/// Reads the topic's id and the config's name from the name that [`config_record`] gave the config in the log.
+/// Parses the topic id and config name out of an `ottla.topic.<topic id>.<config>` name.
 pub(crate) fn of_name_in_log(name: &str) -> Option<(TopicId, &str)> {
     let (id, key) = name.strip_prefix(PREFIX)?.split_once('.')?;
     Some((id.parse().ok()?, OWN.iter().find(|own| **own == key)?))

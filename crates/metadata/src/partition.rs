@@ -1,4 +1,4 @@
-//! What the cluster has agreed on about one partition: Kafka's `PartitionRegistration`, and its records.
+//! The metadata of one partition (Kafka's `PartitionRegistration`), and its conversion to and from records.
 
 use protocol::partition_change_record::PartitionChangeRecord;
 use protocol::partition_record::PartitionRecord;
@@ -21,30 +21,28 @@ pub struct Partition {
     pub directories: Directories,
     /// The in-sync replicas. Each has every acknowledged record.
     pub isr: Replicas,
-    /// Eligible leader replicas (KIP-966) left the in-sync set when it was at its minimum, and have every acknowledged
-    /// record, too. None is in `isr`.
+    /// The eligible leader replicas (KIP-966). They left the ISR when it was at its minimum size, and so still have
+    /// every acknowledged record. ELR and ISR are disjoint.
     pub elr: Replicas,
-    /// Replicas that may have lost records by ending uncleanly. They are the last resort, once `isr` and `elr` are empty.
+    /// Former ELR members that may have lost records in an unclean shutdown. They lead only if ISR and ELR are empty.
     pub last_known_elr: Replicas,
-    /// The replicas that a reassignment adds.
     pub adding: Replicas,
-    /// The replicas that a reassignment removes.
     pub removing: Replicas,
     pub leader: Option<BrokerId>,
-    /// The leader came from outside the in-sync set, and has not written a new set yet (`LeaderRecoveryState`).
+    /// Whether the leader was elected uncleanly, and has not yet reported its recovery (`LeaderRecoveryState`).
     pub is_recovering: bool,
-    /// Grows with each election, also of the same leader.
+    /// The leader epoch increases with each election, even if the same leader is elected again.
     pub leader_epoch: LeaderEpoch,
-    /// Grows with each change of the partition.
+    /// The partition epoch increases with each change of the partition.
     pub partition_epoch: i32,
-    /// The last leader epoch whose first leader may have lacked acknowledged records: the partition had no leader before,
-    /// or the leader came from outside the ISR. Records of older epochs that a leader lacks may have been acknowledged.
-    /// Every node derives this from the changes, so it is known with Kafka's controllers too.
+    /// The latest leader epoch whose election may have lost acknowledged records, because the partition had been
+    /// leaderless or the leader came from outside the ISR. Older records that the leader lacks may thus have been
+    /// acknowledged. Every node derives this from the change records, so it also works with Kafka's controllers.
     pub lossy_epoch: LeaderEpoch,
 }
 
-/// The tag of `lossy_epoch` in a `PartitionRecord`. A record without it, such as one of Kafka's snapshots, does not say
-/// how its leaders were elected, so its own leader epoch counts as lossy.
+/// The tag of `lossy_epoch` in a `PartitionRecord`. Records without it, as in Kafka's snapshots, say nothing about past
+/// elections, so their current leader epoch is assumed to have possibly lost records.
 const LOSSY_EPOCH_TAG: u32 = 0x0774_6c6b;
 
 /// The value of `PartitionChangeRecord.leader` that keeps the leader as it is.
@@ -148,8 +146,8 @@ impl Partition {
         })
     }
 
-    /// The record that makes `new` of this partition, if they differ. Epochs are not compared, since [`Self::merged`]
-    /// counts them. With `elects` the record names the leader even if it stays, which begins a new leader epoch.
+    /// The change record that turns this partition into `new`, or `None` if they are equal apart from their epochs.
+    /// With `elects`, the record names the leader even if it is unchanged, which bumps the leader epoch.
     pub fn change_to(
         &self,
         new: &Partition,

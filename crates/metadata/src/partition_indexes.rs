@@ -1,21 +1,19 @@
-//! The partitions that each broker is in sync with, and those that need an election or are being reassigned. So a
-//! decision about one broker, or about leaders, walks over just these partitions. Kafka's controllers keep the same
-//! sets (`BrokersToIsrs`, `BrokersToElrs`).
+//! Indexes of partitions: by the brokers in their ISR or ELR, and by whether they are leaderless, not on their
+//! preferred leader, or being reassigned. They spare the controller a scan of all partitions, like Kafka's
+//! `BrokersToIsrs` and `BrokersToElrs`.
 
 use record::{BrokerId, TopicId};
 
 use crate::Partition;
 use crate::persistent_map::PersistentMap;
 
-/// A partition by its topic's id and its own number.
+/// A topic id and a partition index.
 pub type PartitionId = (TopicId, i32);
 
-/// Why a broker has every acknowledged record of a partition.
+/// Whether a broker is in a partition's ISR or in its ELR.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ReplicaMembership {
-    /// The broker is in `Partition::isr`.
     InSync,
-    /// The broker is in `Partition::elr`.
     Eligible,
 }
 
@@ -23,18 +21,18 @@ pub enum ReplicaMembership {
 pub(crate) struct PartitionIndexes {
     of_brokers: PersistentMap<(BrokerId, TopicId, i32), ReplicaMembership>,
     leaderless: PersistentMap<PartitionId, ()>,
-    /// The partitions whose leader is not the first of their replicas.
+    /// The partitions that are not led by their preferred replica.
     imbalanced: PersistentMap<PartitionId, ()>,
     reassigning: PersistentMap<PartitionId, ()>,
 }
 
 impl PartitionIndexes {
-    /// Takes note of a changed partition. `before` is `None` for a new one, and `after` for a deleted one.
+    /// Updates the indexes for a changed partition. `before` is `None` if it is new, and `after` if it was deleted.
     pub fn update(&mut self, id: PartitionId, before: Option<&Partition>, after: Option<&Partition>) {
         let of =
             |partition: Option<&Partition>, broker: BrokerId| partition.and_then(|known| membership(known, broker));
         let members = |partition: &Partition| -> Vec<BrokerId> {
-            partition.isr.iter().chain(&partition.elr).copied().collect() // A partition seldom has ten or more.
+            partition.isr.iter().chain(&partition.elr).copied().collect() // Both lists are short, so this is cheap.
         };
         for broker in before.map(members).into_iter().chain(after.map(members)).flatten() {
             match (of(before, broker), of(after, broker)) {
@@ -129,8 +127,8 @@ mod tests {
                         let all = topics.of_broker(broker).filter(|(_, membership)| *membership == wanted);
                         all.map(|(id, _)| id).collect::<BTreeSet<_>>()
                     };
-                    prop_assert_eq!(of(ReplicaMembership::InSync), found(&|partition| partition.isr.contains(&broker)));
-                    prop_assert_eq!(of(ReplicaMembership::Eligible), found(&|partition| partition.elr.contains(&broker)));
+                    prop_assert_eq!(of(ReplicaMembership::InSync), found(&|p| p.isr.contains(&broker)));
+                    prop_assert_eq!(of(ReplicaMembership::Eligible), found(&|p| p.elr.contains(&broker)));
                 }
                 prop_assert_eq!(topics.leaderless().collect::<BTreeSet<_>>(), found(&|p| p.leader.is_none()));
                 prop_assert_eq!(

@@ -1,15 +1,16 @@
-//! An ordered map whose clones share what they do not change: a B+ tree of reference-counted nodes. A clone costs one
-//! counter, an insertion copies one path of small nodes, or nothing if nobody else holds them. So an image of a million
-//! partitions is published after every record without a pass over it.
+//! A persistent ordered map: a copy-on-write B+ tree of reference-counted nodes. A clone copies one pointer, and an
+//! update copies at most one path, so an image of a million partitions can be published after every record.
+//!
+//! `imbl::OrdMap` would do the same, but its licence (MPL-2.0) is not among the permissive ones that Ottla allows.
 
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Index;
 use std::sync::Arc;
 
-/// Most entries of a node. There are few, since a shared node is copied whole.
+/// The maximum number of entries in a tree node. It is small, since a write copies a shared node whole.
 const ENTRIES_MAX: usize = 32;
-/// Below this, a node is joined with a neighbour if both fit into one.
+/// A node with fewer entries than this is merged with a sibling, if both fit into one node.
 const ENTRIES_LOW: usize = ENTRIES_MAX / 4;
 
 pub struct PersistentMap<K, V> {
@@ -20,7 +21,7 @@ pub struct PersistentMap<K, V> {
 #[derive(Clone)]
 enum Node<K, V> {
     Leaf(Vec<(K, V)>),
-    /// Each child with its smallest key, or with a smaller one that is still greater than every key of the child before.
+    /// The children of an inner node. Each has a lower bound of its keys, above all keys of the previous child.
     Inner(Vec<Child<K, V>>),
 }
 
@@ -47,7 +48,7 @@ impl<K, V> PersistentMap<K, V> {
         self.len == 0
     }
 
-    /// All entries by key.
+    /// Iterates over all entries in key order.
     pub fn iter(&self) -> Iter<'_, K, V> {
         let mut iter = Iter { path: Vec::new(), leaf: [].iter() };
         iter.descend(&self.root);
@@ -94,12 +95,12 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         }
     }
 
-    /// Copies the nodes on the way to the entry that other trees share.
+    /// Returns a mutable reference to a value, after copying any shared nodes on the path to it.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
-        self.get(key)?; // A missing key copies nothing.
+        self.get(key)?; // Return early for a missing key, so that no nodes are copied.
         let mut node = Arc::make_mut(&mut self.root);
         loop {
             match node {
@@ -115,7 +116,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         }
     }
 
-    /// Returns the key's value from before.
+    /// Inserts an entry, and returns the key's previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (before, split) = Arc::make_mut(&mut self.root).insert(key, value);
         if let Some((key, right)) = split {
@@ -142,7 +143,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         removed
     }
 
-    /// The entries at and after `from`.
+    /// Iterates in key order over the entries whose keys are at least `from`.
     pub fn range_from<Q: Ord + ?Sized>(&self, from: &Q) -> Iter<'_, K, V>
     where
         K: Borrow<Q>,
@@ -166,7 +167,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     }
 }
 
-/// The child that holds the key, if any does.
+/// The index of the child whose key range includes `key`.
 fn child_of<K: Borrow<Q>, Q: Ord + ?Sized, C>(children: &[(K, C)], key: &Q) -> usize {
     children.partition_point(|(least, _)| least.borrow() <= key).saturating_sub(1)
 }
@@ -188,7 +189,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// Returns the key's value from before, and a new right neighbour if this node became too large.
+    /// Returns the key's previous value, and the new right sibling if this node had to be split.
     fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Child<K, V>>) {
         match self {
             Node::Leaf(entries) => match entries.binary_search_by(|(other, _)| other.cmp(&key)) {
@@ -236,7 +237,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 }
 
-/// Cuts a node that is too large, after an insertion `at`. Keys that come in order leave full nodes behind.
+/// Splits an overfull node after an insertion at index `at`. Ascending insertions leave the left node full.
 fn split<T>(entries: &mut Vec<T>, at: usize) -> Option<Vec<T>> {
     if entries.len() <= ENTRIES_MAX {
         return None;
@@ -245,7 +246,7 @@ fn split<T>(entries: &mut Vec<T>, at: usize) -> Option<Vec<T>> {
     Some(entries.split_off(if is_append { entries.len() - 1 } else { entries.len() / 2 }))
 }
 
-/// Joins a child with the one after it, if one node can hold both.
+/// Merges the child at index `left` with its right sibling, if both fit into one node.
 fn join<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, left: usize) {
     if children[left].1.len() + children[left + 1].1.len() > ENTRIES_MAX {
         return;
@@ -259,7 +260,7 @@ fn join<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, left: usize) {
 }
 
 pub struct Iter<'a, K, V> {
-    /// The children that are still to be visited, for each inner node on the way.
+    /// For each inner node above the current leaf, the children that are still to be visited.
     path: Vec<std::slice::Iter<'a, Child<K, V>>>,
     leaf: std::slice::Iter<'a, (K, V)>,
 }
@@ -398,7 +399,7 @@ mod tests {
         }
     }
 
-    /// How many nodes at and below `node` are not among `other`.
+    /// Counts the nodes in the subtree of `node` that are not in `other`, and so are not shared.
     fn own_nodes<K, V>(node: &Arc<Node<K, V>>, other: &[*const Node<K, V>]) -> usize {
         if other.contains(&Arc::as_ptr(node)) {
             return 0; // A shared node shares all nodes below it, too.

@@ -1,18 +1,17 @@
-//! Client quotas (KIP-546): what a user, a client or an address may use, by the key of the quota. `server` finds the
-//! quota that counts for a client, and enforces it.
+//! The client quotas in a metadata image (KIP-546), by user, client id or IP address. Brokers enforce them elsewhere.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::persistent_map::PersistentMap;
 
-/// Whose quota it is: one dimension of a [`QuotaEntity`].
+/// One dimension of a [`QuotaEntity`]: its user, client id or IP address.
 #[derive(Clone, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum QuotaEntityPart {
     /// The quota does not depend on this dimension.
     #[default]
     Absent,
-    /// The quota is for every name that has no quota of its own.
+    /// The default entity, which applies to every name that has no quota of its own.
     Default,
     Named(String),
 }
@@ -30,7 +29,7 @@ impl QuotaEntity {
     pub const IP: &str = "ip";
     pub const USER: &str = "user";
 
-    /// The dimensions that are not absent, with their names on the wire.
+    /// The entity types and names of this quota entity, as in Kafka's protocol. A `None` name is the default.
     pub fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         let parts = [(Self::CLIENT_ID, &self.client_id), (Self::IP, &self.ip), (Self::USER, &self.user)];
         parts.into_iter().filter_map(|(kind, part)| match part {
@@ -40,7 +39,7 @@ impl QuotaEntity {
         })
     }
 
-    /// Returns `None` for an unknown kind.
+    /// The dimension with this entity type. Returns `None` for an unknown type.
     pub fn part_mut(&mut self, kind: &str) -> Option<&mut QuotaEntityPart> {
         match kind {
             Self::CLIENT_ID => Some(&mut self.client_id),
@@ -58,7 +57,7 @@ impl From<Option<&str>> for QuotaEntityPart {
     }
 }
 
-/// A finite number above 0, and so equal to itself.
+/// The value of a quota. It is finite and positive, and never NaN, so it can implement `Eq`.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct Limit(f64);
 

@@ -5,14 +5,14 @@ use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 use regex_automata::util::primitives::NonMaxUsize;
 
-/// Most memory of a compiled pattern. A pattern that needs more matches nothing.
+/// The memory limit for a compiled regular expression. A pattern that exceeds it matches nothing.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 pub fn is_pattern(text: &str) -> bool {
     regex_syntax::parse(text).is_ok()
 }
 
-/// A compiled pattern, to match many texts with.
+/// A compiled regular expression. It is `None` if the compilation failed, and then matches nothing.
 pub struct Pattern(Option<PikeVM>);
 
 impl Pattern {

@@ -1,5 +1,5 @@
-//! The topics that were deleted last, each proven by a record of its deletion. A log of such a topic may be deleted, too.
-//! That a topic is missing from an image proves nothing: the metadata may be an older copy, or have been recovered from one.
+//! The ids of recently deleted topics. A broker deletes a topic's logs only if it is listed here. Mere absence from the
+//! image is no proof of deletion, since the metadata may have been restored from an older backup.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,10 @@ use record::TopicId;
 
 use crate::persistent_map::PersistentMap;
 
-/// Most topics that are remembered; the oldest are forgotten first. Their logs have long gone, unless their directory
-/// was offline all the time.
+/// How many deleted topics are remembered. The logs of older ones are long gone, unless their log directory was offline
+/// the whole time.
 const KEPT_MAX: usize = 10_000;
-/// The tag under which the first record of a snapshot has the ids, the oldest first. Kafka's nodes skip it.
+/// The tagged field of a snapshot's first record that lists the deleted topic ids, oldest first. Kafka skips it.
 const TAG: u32 = 0x0774_6c6b;
 
 #[derive(Clone, Debug, Default)]
@@ -21,13 +21,13 @@ pub struct RemovedTopics {
 }
 
 impl RemovedTopics {
-    /// Kafka's snapshots do not name deleted topics and may replace ours, so each node also keeps the list in a file of
-    /// this name. Without either, the logs of deleted topics are kept as strays, and no record is lost.
+    /// The file in which each node also keeps the list, since a snapshot from Kafka lacks it and may replace ours. If
+    /// both are lost, the logs of deleted topics are kept as stray partitions, and no records are lost.
     pub const FILE: &str = "removed-topics";
-    /// The largest size of such a file.
+    /// The maximum size of the `removed-topics` file.
     pub const FILE_BYTES_MAX: u64 = KEPT_MAX as u64 * 64;
 
-    /// Reads an id from each line, the oldest first. Lines without a valid id are skipped.
+    /// Parses one topic id per line, oldest first. Invalid lines are skipped.
     pub fn of_lines(text: &str) -> Self {
         let mut removed = Self::default();
         text.lines().filter_map(|line| line.trim().parse().ok()).for_each(|id| removed.push(id));
@@ -38,7 +38,7 @@ impl RemovedTopics {
         self.iter().map(|id| format!("{id}\n")).collect()
     }
 
-    /// The list that a snapshot's record carries among these fields, if it has one.
+    /// Decodes the deleted topics from the tagged fields of a snapshot's first record, if they are there.
     pub(crate) fn of_tagged_fields(fields: &[TaggedField]) -> Option<Self> {
         let (ids, _) = fields.iter().find(|field| field.tag == TAG)?.value.as_chunks();
         let mut removed = Self::default();
@@ -51,7 +51,7 @@ impl RemovedTopics {
         (!ids.is_empty()).then(|| TaggedField { tag: TAG, value: ids.into() }).into_iter().collect()
     }
 
-    /// Both lists as one. The topics of `later` come last.
+    /// Merges two lists of deleted topics without duplicates. The topics of `later` come last.
     pub fn joined(&self, later: &Self) -> Self {
         let known: BTreeSet<TopicId> = later.iter().collect();
         let mut joined = Self::default();

@@ -1,7 +1,6 @@
-//! Applies the records of the metadata log to an image. No other code changes hard state: all nodes run it, and so do
-//! the controller's look ahead and the reading of a log at the start. It carries out what Kafka's records say, as
-//! Kafka's own images do (`MetadataDelta.replay`), and chooses nothing: who leads and who is in sync was decided when
-//! the record was made.
+//! Replays metadata records into an image, like Kafka's `MetadataDelta.replay`. This is the only code that changes an
+//! image, on brokers and controllers alike. It makes no decisions: the controller chose leaders and ISRs when it
+//! generated the records.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,10 +17,10 @@ use crate::{
     RemovedTopics, Resource, ScramCredential, ScramCredentials, ScramMechanism, ottla_configs,
 };
 
-/// Why a record that can be read does not fit the image. Nothing of the record has been applied.
+/// Why a decoded metadata record is inconsistent with the image. The record has not been applied.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ReplayError {
-    /// The record names a registration that does not exist, or does no longer.
+    /// The record refers to an unknown broker, or to a stale broker epoch.
     Broker {
         id: BrokerId,
         epoch: i64,
@@ -98,7 +97,7 @@ impl Image {
             MetadataRecord::DelegationToken(record) => self.delegation_tokens.insert(record),
             MetadataRecord::RemoveDelegationToken(record) => self.delegation_tokens.remove(&record.token_id),
             MetadataRecord::NoOp(_) | MetadataRecord::ZkMigrationState(_) => {}
-            // `Loader` handles these: the records between them take effect together or not at all.
+            // `Loader` handles the markers of metadata transactions, so they never reach an image.
             MetadataRecord::BeginTransaction(_)
             | MetadataRecord::EndTransaction(_)
             | MetadataRecord::AbortTransaction(_) => {
@@ -133,7 +132,7 @@ impl Image {
         };
         let broker = self.registration(id, record.broker_epoch)?;
         if let Some(positions) = JournalPositions::of_fields(&record.unknown_tagged_fields) {
-            // Such a record changes nothing else, and nobody acts on it: it is left out of the delta.
+            // This record only updates journal positions, which no listener acts on, so the delta omits it.
             broker.journal_positions = positions;
             return Ok(());
         }
@@ -222,7 +221,8 @@ impl Image {
             }
             Resource::BrokerDefault => match ottla_configs::of_name_in_log(&name) {
                 Some((id, key)) => {
-                    // Kafka's controllers do not know this config, and leave it behind when they delete its topic.
+                    // Kafka's controllers do not delete this Ottla-only config with its topic, so the topic may be
+                    // gone.
                     let Some(topic) = self.topics.by_id(id) else { return Ok(()) };
                     (Resource::Topic(topic.name.clone()), key.to_owned())
                 }
@@ -255,7 +255,7 @@ impl Image {
 
     fn set_feature(&mut self, name: String, level: i16, delta: &mut Delta) -> Result<(), ReplayError> {
         if name == "kraft.version" {
-            return Ok(()); // The quorum keeps this level. Records of it were a mistake of Kafka's (KAFKA-18979).
+            return Ok(()); // The Raft layer stores this level. Kafka wrote such records by mistake (KAFKA-18979).
         }
         if name == MetadataVersion::FEATURE && MetadataVersion::of_level(level).is_none() {
             return Err(ReplayError::Contradiction(format!("there is no metadata.version {level}")));

@@ -1,5 +1,5 @@
-//! What a broker reports about its log of a partition that has no leader, and how two such logs compare. The reports
-//! travel in a tagged field of BrokerHeartbeat, which Kafka's controllers skip. KIP-966 proposes the same comparison.
+//! Brokers' reports on their logs of leaderless partitions, and the comparison of two such logs for a leader election,
+//! as proposed in KIP-966. The reports are a tagged field of BrokerHeartbeat, which Kafka's controllers skip.
 
 use std::ops::RangeInclusive;
 
@@ -10,47 +10,47 @@ use record::{LeaderEpoch, Offset, TopicId};
 use crate::PartitionId;
 use crate::tagged_fields::{self, LOG_REPORTS};
 
-/// A broker that names this feature in its registration sends reports. No cluster finalizes the feature.
+/// The feature by which a broker's registration announces that it sends log reports. It is never finalized.
 pub const FEATURE: &str = "ottla.version";
 pub const FEATURE_LEVELS: RangeInclusive<i16> = 0..=1;
-/// The most reports in one heartbeat.
+/// The maximum number of log reports in one BrokerHeartbeat.
 pub const REPORTS_MAX: usize = 5_000;
-/// The most leader epochs in one report.
+/// The maximum number of leader epoch entries in one log report.
 pub const EPOCHS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LogReport {
     pub partition: PartitionId,
-    /// The leader epoch in which the partition has no leader. The log does not change in it.
+    /// The leader epoch in which the partition is leaderless. The log cannot change during that epoch.
     pub leader_epoch: LeaderEpoch,
-    /// `None` if the broker cannot tell, because the log directory is offline, for example.
+    /// The state of the log. `None` if it is unknown, for example because the log directory is offline.
     pub log: Option<ReplicaLog>,
 }
 
-/// A replica that has no log reports an empty one.
+/// The state of one replica's log. A replica without a log reports an empty one.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ReplicaLog {
-    /// The log directory that has the log, or would get it.
+    /// The log directory that holds the log, or in which it would be created.
     pub directory: Uuid,
-    /// The end of the records that are on stable storage.
+    /// The end offset of the records that have been synced to disk.
     pub end: Offset,
-    /// Every record below it was committed. After a crash it can be far behind.
+    /// The replica's high watermark. After a crash it can be far below the partition's real one.
     pub high_watermark: Offset,
     /// The newest leader epochs with their start offsets, both ascending.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The broker's present process has had this log in the ISR, so nobody has replaced it with an older copy since.
+    /// Whether the replica has been in the ISR since the broker started, so its log is not a restored backup.
     pub kept_running: bool,
     /// Some records of the log cannot be read.
     pub is_damaged: bool,
 }
 
 impl ReplicaLog {
-    /// Orders logs as Raft does: by the last leader epoch, and then by the end.
+    /// The key that orders logs as Raft does: by last leader epoch, and then by end offset.
     pub fn position(&self) -> (LeaderEpoch, Offset) {
         (self.epochs.last().map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch), self.end)
     }
 
-    /// Whether this log has every record of `other`, or has gone on so far that it no longer shows them.
+    /// Whether this log contains every record of `other`. It is assumed to if `other` ends before its reported epochs.
     pub fn contains(&self, other: &ReplicaLog) -> bool {
         match self.end_of_common_epoch(other) {
             Some(end) => end == other.end,
@@ -60,7 +60,7 @@ impl ReplicaLog {
 
     /// Whether this log has committed records that `other` certainly lacks.
     pub fn has_committed_beyond(&self, other: &ReplicaLog) -> bool {
-        // Without a common epoch the two can agree only on offsets that one of the reports does not show.
+        // Without a common epoch, the logs can only agree on offsets before the epochs that were reported.
         let unshown = || self.first_offset().max(other.first_offset()).min(other.end);
         self.high_watermark > self.end_of_common_epoch(other).unwrap_or_else(unshown)
     }
@@ -120,7 +120,7 @@ pub fn set_reports(request: &mut BrokerHeartbeatRequest, reports: &[LogReport]) 
     });
 }
 
-/// The reports of a heartbeat. A field that cannot be read has none.
+/// Decodes the log reports of a BrokerHeartbeat. A malformed field yields no reports.
 pub fn reports(request: &BrokerHeartbeatRequest) -> Vec<LogReport> {
     let report = |from: &mut Reader<'_>| LogReport {
         partition: (TopicId(from.uuid().0), from.i32()),

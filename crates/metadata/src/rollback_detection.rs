@@ -1,6 +1,6 @@
-//! How the controller notices that a broker has come back with an older copy of its disk. The broker epoch does not show
-//! that if the copy was taken while the broker ran. So heartbeats say how far each log directory's journal has come, the
-//! metadata keeps that, and the next registration says where the journals were found.
+//! Lets the controller detect a broker that restarts on an older copy of its disk. The broker epoch does not reveal
+//! that if the copy was taken while the broker ran. So heartbeats report the position of each log directory's
+//! write-ahead journal, the metadata stores it, and the next registration reports the position found on disk.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use protocol::{Reader, TaggedField, Uuid, Writer};
 
 use crate::tagged_fields::{self, JOURNAL_POSITIONS, LAST_RUN};
 
-/// No broker has more log directories than this.
+/// The maximum number of log directories that is accepted when journal positions are decoded.
 const DIRECTORIES_MAX: usize = 1_000;
 
-/// For each log directory, how many commits its journal has made durable. The number never falls.
+/// For each log directory, how many commits its write-ahead journal has made durable. This never decreases.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct JournalPositions(pub BTreeMap<Uuid, i64>);
 
 impl JournalPositions {
-    /// The positions in the tagged fields of a heartbeat or a record.
+    /// Decodes the journal positions from the tagged fields of a heartbeat or a metadata record.
     pub fn of_fields(fields: &[TaggedField]) -> Option<Self> {
         tagged_fields::read(fields, JOURNAL_POSITIONS, Self::read)
     }
@@ -28,7 +28,7 @@ impl JournalPositions {
         }
     }
 
-    /// A directory whose journal ends before the place that it had reached `earlier`.
+    /// Finds a log directory whose journal position is lower than in `earlier`, which proves a rollback.
     pub fn rolled_back_from(&self, earlier: &JournalPositions) -> Option<Uuid> {
         let is_behind = |(directory, found): &(&Uuid, &i64)| earlier.0.get(*directory).is_some_and(|was| *found < was);
         self.0.iter().find(is_behind).map(|(directory, _)| *directory)
@@ -50,7 +50,7 @@ impl JournalPositions {
 /// What a registering broker has found on its disks about its earlier process.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LastRun {
-    /// The broker epoch that all directories have noted. -1 if they disagree, or if a log has lost its end.
+    /// The broker epoch stored in all log directories, or -1 if they disagree or a log has lost its last records.
     pub broker_epoch: i64,
     /// The process did not stop cleanly, so logs with `durability=relaxed` may have lost acknowledged records.
     pub has_crashed: bool,
@@ -58,7 +58,8 @@ pub struct LastRun {
 }
 
 impl LastRun {
-    /// Kafka's brokers and older releases name only `previous_broker_epoch`, and only if they have lost nothing.
+    /// Decodes Ottla's tagged field. Kafka and older releases send only `previous_broker_epoch`, after a clean
+    /// shutdown.
     pub fn of(request: &BrokerRegistrationRequest) -> LastRun {
         let read = |from: &mut Reader<'_>| LastRun {
             broker_epoch: from.i64(),

@@ -1,4 +1,4 @@
-//! Credentials of SCRAM users (KIP-554): what their logins are checked against.
+//! The SCRAM credentials in a metadata image (KIP-554), against which SASL authentication is checked.
 
 use std::sync::Arc;
 
@@ -38,12 +38,12 @@ pub struct ScramCredential {
 /// Names a credential: the user, and the mechanism that it is for.
 pub type ScramKey = (String, ScramMechanism);
 
-/// What every client can learn about a credential, apart from the random bits of its salt.
+/// The parameters of a SCRAM credential that any client can observe. Decoys for unknown users imitate them.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct ScramShape {
     pub mechanism: ScramMechanism,
     pub iterations: i32,
-    /// `None` stands for the salts of Kafka's Java client: a number of 130 bits in base 36.
+    /// The salt's length. `None` means the format of Kafka's Java client: a 130-bit number in base 36.
     pub salt_bytes: Option<usize>,
 }
 
@@ -59,22 +59,22 @@ impl ScramShape {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScramCredentials {
     by_key: PersistentMap<ScramKey, Arc<ScramCredential>>,
-    /// How many credentials have each shape.
+    /// The number of credentials for each combination of mechanism, iterations and salt format.
     shapes: PersistentMap<ScramShape, u64>,
     pub(crate) decoy_secret: Option<Arc<str>>,
 }
 
 impl ScramCredentials {
-    /// The log has the decoy secret as a config of all brokers under this name, which Kafka's nodes keep without knowing
-    /// it. An image has it here and not among its configs, so no request describes or replaces it with them.
+    /// The name of the cluster-wide broker config that stores the secret for decoy salts; Kafka's nodes preserve it.
+    /// The image keeps it apart from the other configs, so that config requests cannot read or replace it.
     pub const DECOY_SECRET: &str = "ottla.scram.decoy.secret";
 
-    /// The random secret of the cluster from which all nodes make up the same salts for unknown users.
+    /// The cluster-wide secret from which all nodes derive the same fake salts for unknown users.
     pub fn decoy_secret(&self) -> Option<&str> {
         self.decoy_secret.as_deref()
     }
 
-    /// The shapes in their order, each with the number of credentials that have it.
+    /// Each combination of SCRAM parameters in use, in sorted order, with its number of credentials.
     pub fn shapes(&self) -> impl Iterator<Item = (ScramShape, u64)> + use<'_> {
         self.shapes.iter().map(|(shape, count)| (*shape, *count))
     }
@@ -83,7 +83,7 @@ impl ScramCredentials {
         self.by_key.get(key).map(|credential| &**credential)
     }
 
-    /// All credentials by user.
+    /// All SCRAM credentials, ordered by user name.
     pub fn iter(&self) -> impl Iterator<Item = (&ScramKey, &ScramCredential)> + use<'_> {
         self.by_key.iter().map(|(key, credential)| (key, &**credential))
     }

@@ -13,12 +13,12 @@ use protocol::user_scram_credential_record::UserScramCredentialRecord;
 use crate::ottla_configs::config_record;
 use crate::{Image, MetadataVersion, QuotaEntity, Resource, ScramCredentials, ScramKey, ScramMechanism};
 
-/// A batch is full when its values have this size.
+/// The size of the serialized records at which a snapshot batch is full.
 const BATCH_BYTES: usize = 256 * 1024;
-/// No credential sorts before this one.
+/// The smallest credential key in sort order.
 const FIRST_CREDENTIAL: ScramKey = (String::new(), ScramMechanism::Sha256);
 
-/// The values of the records that make this image out of an empty one, batch by batch.
+/// Serializes the image as batches of metadata records, whose replay recreates it.
 pub fn batches(image: Image) -> impl Iterator<Item = Vec<Bytes>> + Send {
     let mut next = Some(SnapshotCursor::Cluster);
     std::iter::from_fn(move || {
@@ -52,10 +52,10 @@ impl Batch {
     }
 }
 
-/// Where the next record is taken from.
+/// The position in the image from which the snapshot's next records are written.
 enum SnapshotCursor {
     Cluster,
-    /// The topic at or after this name, from this partition on.
+    /// Continue with the first topic whose name is at least this one, at this partition index.
     Topic(String, i32),
     Config(Resource),
     Quota(QuotaEntity),
@@ -66,12 +66,12 @@ enum SnapshotCursor {
 }
 
 impl SnapshotCursor {
-    /// Writes some records and says where the next ones are.
+    /// Adds some records to `batch`, and returns the next cursor position, or `None` at the end of the image.
     fn write(self, image: &Image, batch: &mut Batch) -> Option<SnapshotCursor> {
         let version = batch.version;
         match self {
             SnapshotCursor::Cluster => {
-                // The metadata version comes first, since it says in which versions the other records are.
+                // `metadata.version` is written first, since it determines the versions of the other records.
                 let feature = |name, feature_level| FeatureLevelRecord { name, feature_level, ..Default::default() };
                 batch.push(FeatureLevelRecord {
                     unknown_tagged_fields: image.removed.to_tagged_fields(),
@@ -176,7 +176,7 @@ impl SnapshotCursor {
     }
 }
 
-/// The record that sets a limit, or removes it.
+/// Builds the record that sets a client quota, or removes it if `limit` is `None`.
 pub fn quota_record(entity: &QuotaEntity, key: &str, limit: Option<f64>) -> ClientQuotaRecord {
     let part = |(kind, name): (&str, Option<&str>)| EntityData {
         entity_type: kind.to_owned(),

@@ -1,5 +1,5 @@
-//! Tagged fields that only Ottla's nodes read, in Kafka's requests and records. Kafka and older releases skip them. A
-//! field that cannot be read counts as absent, and bytes behind its known part are left for later releases.
+//! Ottla's private tagged fields in Kafka's requests and records, which Kafka and older releases skip. A malformed
+//! field counts as absent. Trailing bytes are ignored, so that later releases can extend a field.
 
 use protocol::{DecodeErrorKind, Reader, TaggedField, Writer};
 

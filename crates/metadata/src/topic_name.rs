@@ -1,15 +1,15 @@
-//! Which names a topic may have: Kafka's `Topic.validate`, with its messages.
+//! Validation of topic names, with the rules and error messages of Kafka's `Topic.validate`.
 
 /// Kafka's `Topic.MAX_NAME_LENGTH`: with the number of a partition, a longer name would not fit into the name of a file.
 const LENGTH_MAX: usize = 249;
 
-/// The error is the message that a client gets with INVALID_TOPIC_EXCEPTION.
+/// Validates a topic name. The error is the message that a client gets with INVALID_TOPIC_EXCEPTION.
 pub fn check_topic_name(name: &str) -> Result<(), String> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let fault = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." | ".." => format!("'{name}' is not allowed"),
-        // Java counts UTF-16 units: a name that is illegal anyway gets the same message.
+        // The length is counted in UTF-16 units as in Java, so that non-ASCII names get Kafka's error message.
         _ if name.encode_utf16().count() > LENGTH_MAX => {
             format!("the length of '{name}' is longer than the max allowed length {LENGTH_MAX}")
         }

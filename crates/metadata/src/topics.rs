@@ -13,7 +13,7 @@ pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
 
-/// Whether clients may not write to a topic, and pattern subscriptions leave it out (Kafka's `Topic.isInternal`).
+/// Whether this is one of Kafka's internal topics, which clients may not write to (`Topic.isInternal`).
 pub fn is_internal(topic: &str) -> bool {
     [GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC].contains(&topic)
 }
@@ -54,7 +54,7 @@ impl Partitions {
         self.0.iter().map(|(index, partition)| (*index, partition))
     }
 
-    /// The partitions from this index on.
+    /// Iterates over the partitions in order, starting at `index`.
     pub fn iter_from(&self, index: i32) -> impl Iterator<Item = (i32, &Arc<Partition>)> + use<'_> {
         self.0.range_from(&index).map(|(index, partition)| (*index, partition))
     }
@@ -62,10 +62,10 @@ impl Partitions {
 
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
-    // Only `by_id` holds the topics, so that the change of a partition touches no map by name.
+    // Only `by_id` holds the topics, so that a partition change does not copy the index by name.
     by_id: PersistentMap<TopicId, Arc<Topic>>,
     ids: PersistentMap<Arc<str>, TopicId>,
-    /// The names that contain `.` or `_`, by the name in which each `.` is replaced by `_`.
+    /// The topic names that contain `.` or `_`, grouped by their form in metric names, to detect collisions.
     colliding: PersistentMap<Arc<str>, BTreeSet<Arc<str>>>,
     partitions: usize,
     sets: PartitionIndexes,
@@ -80,12 +80,12 @@ impl Topics {
         self.by_id.get(&id)
     }
 
-    /// All topics by name.
+    /// All topics, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> + use<'_> {
         self.ids.iter().filter_map(|(_, id)| self.by_id.get(id))
     }
 
-    /// The topics from this name on, by name.
+    /// Iterates over the topics in name order, starting at `name`.
     pub fn iter_from(&self, name: &str) -> impl Iterator<Item = &Arc<Topic>> + use<'_> {
         self.ids.range_from(name).filter_map(|(_, id)| self.by_id.get(id))
     }
@@ -98,27 +98,26 @@ impl Topics {
         self.ids.is_empty()
     }
 
-    /// The number of partitions in all topics together.
     pub fn partitions_count(&self) -> usize {
         self.partitions
     }
 
-    /// The partitions that a broker is in sync with, or eligible to lead, by id.
+    /// The partitions whose ISR or ELR contains this broker, ordered by topic id and partition index.
     pub fn of_broker(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaMembership)> + use<'_> {
         self.sets.of_broker(broker)
     }
 
-    /// The partitions that nobody leads, by id.
+    /// The partitions without a leader, ordered by topic id and partition index.
     pub fn leaderless(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.sets.leaderless()
     }
 
-    /// The partitions whose leader is not the first of their replicas, by id. Partitions without a leader are among them.
+    /// The partitions that are not led by their preferred replica, including leaderless ones.
     pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.sets.imbalanced()
     }
 
-    /// The partitions that are being reassigned, by id.
+    /// The partitions that are being reassigned, ordered by topic id and partition index.
     pub fn reassigning(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.sets.reassigning()
     }
@@ -174,8 +173,8 @@ impl Topics {
     }
 }
 
-/// The name with `_` in the place of each `.`, as it stands in the names of metrics. `None` for a name that can collide
-/// with no other.
+/// The topic name as it appears in metric names, with `.` replaced by `_`. `None` if it has neither character, and so
+/// cannot collide.
 fn unified(name: &str) -> Option<Arc<str>> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }

@@ -1,4 +1,4 @@
-//! Images: what a snapshot keeps, what a delta tells, and what a change costs.
+//! Tests of metadata images: snapshots recreate them, and deltas list all their changes.
 
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
@@ -58,7 +58,7 @@ fn broker(id: i32, epoch: i64) -> Broker {
     }
 }
 
-/// Applies what fits, and says what has changed.
+/// Replays the records, skipping inconsistent ones, and returns the delta.
 fn apply(image: &mut Image, records: impl IntoIterator<Item = MetadataRecord>) -> Delta {
     let mut delta = Delta::default();
     for record in records {
@@ -72,7 +72,7 @@ fn snapshot(image: &Image) -> impl Iterator<Item = MetadataRecord> {
     values.map(|value| MetadataRecord::decode(&value).expect("it was just written"))
 }
 
-/// Everything in an image that a snapshot keeps.
+/// Formats the parts of an image that a snapshot preserves, so that tests can compare them.
 fn contents(image: &Image) -> String {
     let topics: Vec<_> =
         image.topics.iter().map(|topic| (topic, image.topics.by_name(&topic.name).is_some())).collect();
@@ -144,7 +144,7 @@ fn records() -> impl Strategy<Value = MetadataRecord> {
             }
         }),
         (1i32..4).prop_map(|broker_id| UnregisterBrokerRecord { broker_id, ..Default::default() }.into()),
-        // Snapshots of levels below 30 lack some of what is compared here.
+        // Below metadata version level 30, snapshots omit some of the fields that the tests compare.
         (30i16..34).prop_map(|feature_level| {
             let name = MetadataVersion::FEATURE.to_owned();
             FeatureLevelRecord { name, feature_level, ..Default::default() }.into()

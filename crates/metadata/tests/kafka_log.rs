@@ -16,7 +16,7 @@ const SNAPSHOT: &[u8] = include_bytes!("kafka/00000000000000000323-0000000001.ch
 /// The snapshot holds every record below this offset.
 const SNAPSHOT_END: Offset = Offset(323);
 
-/// The values of all records that are not the quorum's own, batch by batch, with the end of each batch.
+/// The end of each batch in `bytes`, with its record values. Control batches have no values.
 fn values(bytes: &[u8]) -> Vec<(OffsetAndEpoch, Vec<Bytes>)> {
     let mut batches = Vec::new();
     for batch in Batches::new(bytes) {
@@ -56,7 +56,7 @@ fn snapshot_of(image: &Image) -> Vec<Bytes> {
     metadata::batches(image.clone()).flatten().map(without_own_fields).collect()
 }
 
-/// Kafka writes a broker's features in the order of a hash map.
+/// Decodes a record and sorts its broker features, which Kafka writes in hash map order.
 fn in_order(value: &Bytes) -> MetadataRecord {
     let mut record = MetadataRecord::decode(value).expect("it can be read");
     if let MetadataRecord::RegisterBroker(broker) = &mut record {

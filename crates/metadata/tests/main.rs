@@ -1,4 +1,4 @@
-//! The integration tests of `metadata`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `metadata`, in one binary so that shared code is compiled and linked only once.
 
 mod image;
 mod kafka_log;

@@ -1,5 +1,5 @@
-//! Compares the table of topic configs with Kafka's own `LogConfig`: the names, their types and defaults, which values
-//! are valid, and every message, letter by letter. `kafka/TopicConfigs.java` made the file and says how.
+//! Compares Ottla's topic configs with Kafka's `LogConfig`: names, types, defaults, valid values and exact error
+//! messages. `kafka/TopicConfigs.java` generates the expected results.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use record::BrokerId;
 
 const KAFKA: &str = include_str!("kafka/topic_configs.txt");
 
-/// Topic configs that are not in Kafka's table: Ottla's own one, and one that Kafka does not show to clients.
+/// Topic configs that the comparison skips: Ottla's own, and an internal one that Kafka hides from clients.
 const OWN: &[&str] = &["durability", "internal.segment.bytes"];
 
-/// Kafka's answer with its placeholders filled in for this value.
+/// Fills in the placeholders of Kafka's expected message for this config value.
 fn filled(answer: &str, value: &str) -> String {
     let list: Vec<&str> = value.split(',').map(str::trim).collect();
     let double = value.trim().trim_end_matches(['f', 'd']).parse::<f64>().map(java_double).unwrap_or_default();
@@ -100,7 +100,7 @@ fn defaults_parse_to_themselves() {
     }
 }
 
-/// A cluster with one topic, in which these configs are set.
+/// Builds an image with one topic, `t`, and the given dynamic configs.
 fn image(configs: &[(Resource, &str, &str)]) -> Image {
     let (mut image, mut delta) = (Image::default(), Delta::default());
     let topic = TopicRecord { name: "t".into(), topic_id: Uuid([1; 16]), ..Default::default() };

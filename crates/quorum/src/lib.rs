@@ -7,5 +7,5 @@ pub mod kraft;
 
 pub use format1::{Entry, Inspected, LogId, OpenError, Payload, Snapshot, inspect};
 
-/// Where a log directory keeps the metadata log.
+/// The subdirectory of a log directory that holds the metadata log.
 pub const DIRECTORY: &str = "metadata";

@@ -1,4 +1,4 @@
-//! The integration tests of `quorum`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `quorum`, in one binary so that shared code is compiled and linked only once.
 
 mod format1;
 mod fuzz;

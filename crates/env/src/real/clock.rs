@@ -1,4 +1,4 @@
-//! CLOCK_MONOTONIC and the wall clock of the machine. Tasks wake within a millisecond after their time.
+//! The real clock: CLOCK_MONOTONIC and the host's wall clock. Timers have a resolution of one millisecond.
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::syscalls;
@@ -8,7 +8,7 @@ use crate::{BoxFuture, Instant};
 pub struct Clock;
 
 impl crate::Clock for Clock {
-    /// The time since the machine was started. Every request asks several times, so nothing is subtracted.
+    /// The time since the host booted. No process start time is subtracted, since this is on every request's path.
     fn now(&self) -> Instant {
         Instant(syscalls::monotonic_nanos())
     }

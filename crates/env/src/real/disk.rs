@@ -1,5 +1,5 @@
-//! Files through the kernel. Each call is one system call, or several if the kernel stops half-way. A failed sync is never
-//! repeated.
+//! The real file system. Each call is one system call, or several after a partial read or write. A failed sync is never
+//! retried.
 use std::fs::{self, TryLockError};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
@@ -17,7 +17,7 @@ use super::syscalls;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
 
-/// Most parts that one pwritev takes (IOV_MAX of Linux).
+/// The maximum number of buffers in one pwritev call (Linux's IOV_MAX).
 const PARTS_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,7 +35,7 @@ impl crate::disk::Disk for Disk {
         let refused = |error: &io::Error| error.raw_os_error() == Some(libc::EINVAL);
         let file = if options.direct {
             match open(options.create_new, libc::O_DIRECT) {
-                // A file system without O_DIRECT. Some kernels find that out only after they have made the file.
+                // The file system does not support O_DIRECT. Some kernels create the file before they report that.
                 Err(error) if refused(&error) => open(false, 0).or_else(|_| open(options.create_new, 0))?,
                 other => other?,
             }
@@ -126,7 +126,7 @@ fn hold(file: fs::File) -> io::Result<Box<dyn Lock>> {
     }
 }
 
-/// The kernel releases the lock when the file is closed, also by the death of the process.
+/// A held file lock. The kernel releases it when the file is closed or the process dies.
 struct HeldLock {
     _file: fs::File,
 }
@@ -139,7 +139,7 @@ struct OpenFile {
 }
 
 impl OpenFile {
-    /// The kernel's own check depends on the device; ours holds everywhere, also where O_DIRECT was refused.
+    /// Checks the alignment for O_DIRECT. Unlike the kernel's check, this is the same on every device and file system.
     fn check_direct(&self, bytes: &[u8], at: u64) -> io::Result<()> {
         let aligned = bytes.as_ptr().addr().is_multiple_of(BLOCK)
             && bytes.len().is_multiple_of(BLOCK)
@@ -171,7 +171,7 @@ impl File for OpenFile {
         while done < bytes.len() {
             match self.file.read_at(&mut bytes[done..], at + done as u64) {
                 Ok(0) => break,
-                // A direct read stops short only at the end, which leaves no aligned place to go on from.
+                // A direct read is short only at end of file, and could not continue from an unaligned position.
                 Ok(read) if self.direct && !read.is_multiple_of(BLOCK) => return Ok(done + read),
                 Ok(read) => done += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -193,8 +193,8 @@ impl File for OpenFile {
                 Ok(0) => break,
                 Ok(read) => done += read,
                 Err(Errno::INTR) => {}
-                // The bytes are not cached, or the file system or a sandbox cannot tell. A reader thread meets the real
-                // error.
+                // The bytes are not cached, or RWF_NOWAIT is unsupported. The caller falls back to a blocking read,
+                // which reports any real I/O error.
                 Err(_) => return Ok(None),
             }
         }
@@ -226,12 +226,12 @@ impl File for OpenFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // std's `sync_data` would try again after EINTR. But nobody knows what a failed sync has written.
+        // The standard library's `sync_data` retries after EINTR, but a failed sync must never be retried.
         Ok(rustix::fs::fdatasync(&self.file)?)
     }
 
     fn start_writeback(&self, range: Range<u64>) -> io::Result<()> {
-        // A hint: a sync finds out whether anything is wrong.
+        // Writeback is only a hint, so errors are ignored. The next sync reports any I/O error.
         let _ = syscalls::start_writeback(self.file.as_fd(), range);
         Ok(())
     }

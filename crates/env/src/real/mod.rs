@@ -1,4 +1,4 @@
-//! The world as it is: the kernel's clock, files and sockets, threads, tokio.
+//! The production implementation of `Env`: the kernel's clock, files and sockets, OS threads, and tokio.
 mod clock;
 mod disk;
 mod net;
@@ -20,7 +20,7 @@ pub use spawn::Spawn;
 
 use crate::Env;
 
-/// Threads that run tasks. Dropping it ends the tasks, but not the workers, which stop themselves.
+/// The tokio runtime. Dropping it cancels all tasks, but not the worker threads, which stop themselves.
 pub struct Runtime {
     /// This field comes first, so that it is dropped before the tasks are.
     shutdown: spawn::ShutdownGuard,
@@ -28,8 +28,8 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// `worker_threads` run tasks, at least one. No commit is faster than a hand-over between busy threads, so a broker uses
-    /// fewer threads than it has cores.
+    /// Starts `worker_threads` tokio threads, at least one. Hand-offs between busy threads add to the commit latency,
+    /// so a broker uses fewer threads than it has cores.
     pub fn new(worker_threads: usize) -> io::Result<Self> {
         let tokio = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(worker_threads.max(1))
@@ -48,19 +48,19 @@ impl Runtime {
         self.tokio.block_on(future)
     }
 
-    /// Ends without waiting for threads that are blocked in the kernel, such as by the look-up of a name.
+    /// Shuts down without waiting for threads that are blocked in the kernel, for example in a DNS lookup.
     pub fn shutdown_in_background(self) {
         drop(self.shutdown);
         self.tokio.shutdown_background();
     }
 }
 
-/// The world of the runtime in whose task this is called.
+/// The `Env` of the tokio runtime that runs the calling task.
 pub fn env() -> Env {
     env_of(Handle::current())
 }
 
-/// Threads that can run at once: the machine's cores, or what the process may use of them.
+/// The number of CPU cores that this process may use.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get())
 }

@@ -1,5 +1,5 @@
-//! TCP through tokio, which polls epoll and nothing else. Sockets are non-blocking, close on exec, and send at once
-//! (TCP_NODELAY): a response is one write, and nothing follows that it could wait for.
+//! Real TCP sockets, on tokio. They are non-blocking and close on exec. They use TCP_NODELAY, since a response is a
+//! single write and nothing follows that could be coalesced with it.
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use crate::BoxFuture;
 use crate::disk::File;
 use crate::net::{Connection, ListenOptions};
 
-/// Most bytes that one call of [`crate::net::Send::poll_send_file`] moves if it has to copy.
+/// The most bytes that one [`crate::net::Send::poll_send_file`] call copies when `sendfile` is unavailable.
 const COPY_BYTES: usize = 64 * 1024;
 
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl crate::Net for Net {
     fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn crate::Listener>> {
         let kind = Type::STREAM.nonblocking().cloexec();
         let socket = Socket::new(Domain::for_address(address), kind, Some(Protocol::TCP))?;
-        // A restarted broker binds although connections of the last one linger in TIME_WAIT.
+        // SO_REUSEADDR lets a restarted broker bind while the previous process's connections are in TIME_WAIT.
         socket.set_reuse_address(true)?;
         if address.is_ipv6() {
             // `[::]` means every address, IPv4 too, as in Java; `[::1]` leaves 127.0.0.1 to another listener.
@@ -97,7 +97,7 @@ impl crate::Listener for Listener {
                 Err(error) => Err(error),
             };
             match accepted {
-                // The peer was gone before it was accepted. The listener is sound.
+                // The peer disconnected before the accept. The listener itself is fine, so accept the next one.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::NotConnected) => {}
                 other => return Poll::Ready(other),
@@ -112,7 +112,7 @@ impl crate::Listener for Listener {
 
 fn connection(stream: TcpStream) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
-    // Only keep-alive packets find out that a peer's machine is gone.
+    // Only TCP keep-alive detects that the peer's host has disappeared.
     socket2::SockRef::from(&stream).set_keepalive(true)?;
     let (peer, local) = (canonical(stream.peer_addr()?), canonical(stream.local_addr()?));
     let (receiver, sender) = stream.into_split();
@@ -172,7 +172,7 @@ impl crate::net::Send for Sender {
         loop {
             ready!(stream.poll_write_ready(context))?;
             match stream.try_io(Interest::WRITABLE, || send_file(stream, file, at, len)) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {} // Not ready any more: wait again.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {} // Wait for readiness again.
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 other => return Poll::Ready(other),
             }

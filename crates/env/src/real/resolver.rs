@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub(super) struct Resolver {
     tokio: Handle,
-    /// Blocks until the name server has responded. The ports of the result mean nothing.
+    /// The blocking DNS lookup. The ports in its result are ignored.
     look_up: Box<LookUp>,
     slow_after: Duration,
     result_age_max: Duration,
@@ -33,7 +33,7 @@ struct Host {
 
 /// How long a lookup may run before the previous result is used.
 const SLOW_AFTER: Duration = Duration::from_millis(100);
-/// How long a result is kept.
+/// How long the result of a DNS lookup is kept as a fallback.
 const RESULT_AGE_MAX: Duration = Duration::from_secs(300);
 
 impl Resolver {

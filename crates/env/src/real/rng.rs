@@ -1,4 +1,4 @@
-//! The kernel's generator, fit for secrets.
+//! The kernel's random number generator (`getrandom`), which is cryptographically secure.
 use rustix::rand::{GetRandomFlags, getrandom};
 
 #[derive(Clone, Copy, Debug, Default)]

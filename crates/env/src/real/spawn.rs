@@ -1,5 +1,6 @@
-//! Tasks on tokio, each worker on a thread of its own. A panic in either ends the process, since a broker whose
-//! controller, heartbeats or committer are dead must not look alive. Only the task of a connection dies alone.
+//! Runs tasks on tokio, and each worker on its own thread. A panic in either aborts the process, since a broker without
+//! its controller, heartbeats or journal writer must not look alive. A panic in a connection's task closes only that
+//! connection.
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +20,7 @@ pub struct Spawn {
     is_shutting_down: Arc<AtomicBool>,
 }
 
-/// Dropping this tells the tasks that their runtime shuts down. It then drops them in any order, so a task that panics
+/// Signals on drop that the runtime is shutting down. Tokio then drops tasks in any order, and a task that panics
 /// because another one is gone must not turn a normal exit into an abort.
 #[derive(Default)]
 pub(super) struct ShutdownGuard(Arc<AtomicBool>);
@@ -63,7 +64,7 @@ impl crate::Spawn for Spawn {
         let (handle, stopped) = WorkerHandle::new(signal.clone().into());
         let run = move || {
             signal.thread.get_or_init(thread::current);
-            // Nothing of the worker is used after a panic: the process ends.
+            // Unwind safety does not matter here, because the process aborts after a panic.
             if catch_unwind(AssertUnwindSafe(|| run(worker, &signal))).is_err() {
                 abort("worker", name);
             }
@@ -83,7 +84,7 @@ impl crate::Spawn for Spawn {
 
 fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
     loop {
-        // Reset before the step, so that a ring during the step leads to another one.
+        // The flag is cleared before the step, so that a wake-up during the step causes another step.
         signal.is_woken.swap(false, Ordering::AcqRel);
         match worker.step() {
             Next::Again => {}
@@ -109,7 +110,7 @@ fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
 #[derive(Default)]
 struct WakeSignal {
     is_woken: AtomicBool,
-    /// Empty until the thread has begun. The first step needs no ring.
+    /// The worker's thread, once it has started. Its first step runs without a wake-up.
     thread: OnceLock<Thread>,
 }
 
@@ -119,7 +120,7 @@ impl Wake for WakeSignal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // Only the first ring since the step began needs the system call; the others see that it was rung.
+        // Only the first wake-up since the step began needs a system call to unpark the thread.
         if !self.is_woken.swap(true, Ordering::AcqRel)
             && let Some(thread) = self.thread.get()
         {
@@ -128,7 +129,7 @@ impl Wake for WakeSignal {
     }
 }
 
-/// Writes to stderr if possible. `eprintln!` would panic if not, and the process would go on without its worker.
+/// Writes to stderr and ignores errors. `eprintln!` would panic on an error, and so skip the abort that follows.
 fn report(text: std::fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stderr(), "ottla: {text}");
 }

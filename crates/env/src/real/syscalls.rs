@@ -21,7 +21,7 @@ pub fn start_writeback(file: BorrowedFd<'_>, range: Range<u64>) -> io::Result<()
     }
 }
 
-/// How many bytes disks have read for this thread, with the read-ahead that it has caused.
+/// How many bytes this thread has read from disk, including the read-ahead that it has caused.
 pub fn disk_bytes_read() -> u64 {
     const BLOCK_BYTES: u64 = 512;
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
@@ -35,7 +35,7 @@ pub fn disk_bytes_read() -> u64 {
 
 /// The descriptor of a file, if it has one.
 pub fn descriptor(file: &dyn File) -> Option<BorrowedFd<'_>> {
-    // SAFETY: `raw_fd` answers a descriptor that the file owns and closes only when it is dropped, and the answer here
+    // SAFETY: `raw_fd` returns a descriptor that the file owns and closes only when it is dropped, and the result
     // borrows the file.
     file.raw_fd().map(|fd| unsafe { BorrowedFd::borrow_raw(fd) })
 }

@@ -1,4 +1,5 @@
-//! The clock of one boot of a machine. Its monotonic time starts anywhere; its wall time jumps when it is told to.
+//! The clock of a simulated process. Its monotonic time starts at a random value, and tests can make its wall clock
+//! jump.
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -25,7 +26,7 @@ impl crate::Clock for Clock {
     }
 }
 
-/// Completes at the time `at` of the world, or never if `at` is `None`.
+/// A timer that completes at simulated time `at`, or never if `at` is `None`.
 pub struct Sleep {
     core: Arc<SimCore>,
     at: Option<u64>,

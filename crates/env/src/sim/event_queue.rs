@@ -1,5 +1,4 @@
-//! The one queue of what happens next, ordered by time, and the chance that decides when. It knows neither what an event
-//! does nor who waits for it.
+//! The simulator's event queue, ordered by simulated time, and the random latencies with which events are scheduled.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -13,7 +12,7 @@ use super::random::{SeededRng, mix};
 use super::settings::{Settings, Trace};
 use super::thread::Thread;
 
-/// Takes a lock of the simulator. Only one thread runs, so nobody ever waits for one.
+/// Locks a mutex, ignoring poisoning. The simulator is single-threaded, so this never blocks.
 pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -23,7 +22,7 @@ pub struct SimCore {
     numbers: AtomicU64,
     pub settings: Settings,
     queue: Mutex<Queue>,
-    /// Forks of the seed, so that what one part of the world draws does not shift what another draws.
+    /// Seeds a separate RNG for each component, so that one component's random draws do not affect another's.
     seeds: Mutex<SeededRng>,
     pub network: Network,
     pub hosts: Mutex<Vec<Arc<HostCore>>>,
@@ -38,7 +37,7 @@ struct Queue {
     digest: u64,
 }
 
-/// Events of one time happen in the order in which they were asked for.
+/// An event's position in the queue. Events with the same time run in the order in which they were scheduled.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Key {
     pub at: u64,
@@ -48,11 +47,11 @@ pub struct Key {
 pub enum Event {
     Run(Arc<Thread>),
     Wake(Waker),
-    /// What this side has sent arrives at the other.
+    /// Bytes sent by this side of the connection arrive at its peer.
     Deliver(Arc<Link>, Side),
-    /// This side learns that its connection is broken.
+    /// This side of the connection receives a TCP reset.
     Reset(Arc<Link>, Side),
-    /// This side learns that its bytes were read, after a cut has held back the news.
+    /// This side of the connection receives a TCP acknowledgement that a network partition had held back.
     Ack(Arc<Link>, Side),
 }
 
@@ -83,7 +82,7 @@ impl SimCore {
         self.now.load(Ordering::Relaxed)
     }
 
-    /// Numbers threads and connections.
+    /// Returns a unique id for a simulated thread or connection.
     pub fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
@@ -102,12 +101,12 @@ impl SimCore {
 
     /// Removes an event from the queue. Does nothing if the event has happened.
     pub fn cancel(&self, key: Key) {
-        // Dropped after the lock is free, since dropping an event may cancel others.
+        // The event is dropped after the lock is released, since dropping it may cancel other events.
         let event = lock(&self.queue).events.remove(&key);
         drop(event);
     }
 
-    /// The time of a step that is asked for now.
+    /// The time at which a thread that is woken now runs, after a random scheduling delay.
     pub fn soon(&self) -> u64 {
         let Settings { wake_ns, hiccup_probability, hiccup_ns, .. } = &self.settings;
         let mut queue = lock(&self.queue);
@@ -134,7 +133,7 @@ impl SimCore {
         lock(&self.queue).rng.in_range(span.clone())
     }
 
-    /// Moves the time to the next event and takes it.
+    /// Removes the next event from the queue, and advances the simulated time to it.
     pub fn next(&self) -> Option<Event> {
         let mut queue = lock(&self.queue);
         let (key, event) = queue.events.pop_first()?;
@@ -153,7 +152,7 @@ impl SimCore {
         }
     }
 
-    /// Adds a scenario's line to the digest and to the trace.
+    /// Adds a line from the test scenario to the trace, and to the digest that verifies determinism.
     pub fn note(&self, line: &str) {
         let mut queue = lock(&self.queue);
         for part in line.as_bytes().chunks(8) {
@@ -177,7 +176,7 @@ impl SimCore {
 }
 
 impl Event {
-    /// Tells two events of one time apart in the digest.
+    /// A number that distinguishes simultaneous events in the digest of the run.
     fn place(&self) -> u64 {
         match self {
             Event::Run(thread) => thread.number << 2,

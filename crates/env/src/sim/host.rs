@@ -1,4 +1,4 @@
-//! A machine: an address, a disk and the process that runs on it, which can be killed, lose its power and boot again.
+//! A simulated host: an IP address, a disk and one process. Tests can kill it, cut its power, pause it and reboot it.
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,10 +15,10 @@ use super::random::SeededRng;
 use super::thread::{Spawn, Thread};
 use crate::{Env, Instant};
 
-/// The wall clock when a world begins: in November 2023.
+/// The wall-clock time at the start of a simulation, in November 2023.
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
-/// Cheap to clone; every clone is the same machine.
+/// A handle to a simulated host. Clones refer to the same host.
 #[derive(Clone)]
 pub struct Host {
     pub(super) core: Arc<HostCore>,
@@ -32,39 +32,39 @@ pub struct HostCore {
     disk_stalls_until: AtomicU64,
     /// How much longer than usual each sync takes.
     sync_delay_ns: AtomicU64,
-    /// While the disk is frozen, the workers that wait for it.
+    /// The workers that are blocked on the frozen disk. `None` if the disk is not frozen.
     frozen: Mutex<Option<Vec<Arc<Thread>>>>,
     state: Mutex<HostState>,
 }
 
 struct HostState {
     boot: Option<Arc<HostProcess>>,
-    /// While the machine is down, the disk that the next boot finds.
+    /// The disk that the next process will find, while the host is down.
     disk: Disk,
-    /// How a planned crash inside a call of the disk ends the process: [`KILLED`] or [`WITHOUT_POWER`].
+    /// Whether a planned crash during a disk call is a process kill ([`KILLED`]) or a power loss ([`WITHOUT_POWER`]).
     ends_by: u8,
-    /// The last process's view of the disk.
+    /// The previous process's disk handle, whose memory is freed at the next boot.
     ended: Option<Disk>,
     rng: SeededRng,
     waiting_for_down: Vec<Waker>,
-    /// Connections that a power loss cut: their peers do not know yet.
+    /// Connections broken by a power loss, whose peers have not been reset yet.
     cut: Vec<(Arc<Link>, Side)>,
 }
 
-/// One process of a machine, from its start to its end.
+/// One run of the process on a simulated host, from its boot until its kill or power loss.
 pub struct HostProcess {
     pub host: Arc<HostCore>,
     state: AtomicU8,
     pub disk: Disk,
     rng: Mutex<SeededRng>,
-    /// What the monotonic clock of this process shows when the world begins.
+    /// The random offset of this process's monotonic clock from the simulated time.
     clock_base: u64,
     pub threads: Mutex<BTreeMap<u64, Arc<Thread>>>,
-    /// While the machine is paused, the threads that are due.
+    /// The threads that have become runnable while the host is paused. `None` if it is not paused.
     paused: Mutex<Option<Vec<Arc<Thread>>>>,
 }
 
-/// The time that work takes on a frozen disk.
+/// The I/O latency that stands for a frozen disk, on which writes and syncs do not complete.
 pub const FROZEN: u64 = u64::MAX;
 
 const UP: u8 = 0;
@@ -104,7 +104,7 @@ impl HostCore {
         lock(&self.state).boot.clone()
     }
 
-    /// Keeps a connection that a power loss has cut. The peer learns of the cut when this machine boots again.
+    /// Remembers a connection broken by a power loss. The peer gets a TCP reset when this host boots again.
     pub fn cut(&self, link: Arc<Link>, side: Side) {
         lock(&self.state).cut.push((link, side));
     }
@@ -139,10 +139,10 @@ impl HostCore {
         ended.iter().for_each(Disk::forget);
     }
 
-    /// Frees this machine at the end of the world, when its parts still refer to those of other machines.
+    /// Breaks this host's reference cycles at the end of the simulation, so that its memory is freed.
     pub fn tear_down(&self) {
         if let Some(boot) = self.boot() {
-            boot.disk.forget(); // Nobody will ask what was left.
+            boot.disk.forget(); // This skips the cost of simulating a power loss on the disk's content.
         }
         self.go_down(WITHOUT_POWER);
         self.forget_disk();
@@ -164,12 +164,12 @@ impl Host {
         self.core.boot().is_some()
     }
 
-    /// The world of the present process. The machine must be up.
+    /// The `Env` of the running process. The host must be up.
     pub fn env(&self) -> Env {
         self.core.boot().unwrap_or_else(|| panic!("{} is down", self.name())).env()
     }
 
-    /// Starts a process on what the disk holds. The machine must be down.
+    /// Starts a new process on the existing disk. The host must be down.
     pub fn boot(&self) -> Env {
         let mut state = lock(&self.core.state);
         assert!(state.boot.is_none(), "{} is up already", self.core.name);
@@ -205,12 +205,12 @@ impl Host {
         self.core.go_down(KILLED);
     }
 
-    /// Cuts the power. Only what was synced stays for sure, and a part of the rest by rng. Peers are not told.
+    /// Cuts the power. Synced data survives, and so does a random part of the rest. Peers are not notified.
     pub fn power_loss(&self) {
         self.core.go_down(WITHOUT_POWER);
     }
 
-    /// Stops all threads until [`Host::resume`], like a SIGSTOP. The kernel lives: connections stay, and take what arrives.
+    /// Stops all threads until [`Host::resume`], like SIGSTOP. Connections stay open and buffer incoming data.
     pub fn pause(&self) {
         if let Some(boot) = self.core.boot() {
             lock(&boot.paused).get_or_insert_default();
@@ -226,15 +226,15 @@ impl Host {
         self.core.boot().is_some_and(|boot| lock(&boot.paused).is_some())
     }
 
-    /// Gives the machine another disk: an empty one, an older image of its own, or a copy of another machine's
-    /// ([`Disk::fork`]). The machine must be down.
+    /// Replaces the host's disk, for example with an empty one, an old backup, or a copy of another host's disk
+    /// ([`Disk::fork`]). The host must be down.
     pub fn replace_disk(&self, disk: Disk) {
         let mut state = lock(&self.core.state);
         assert!(state.boot.is_none(), "{} is up, and needs its disk", self.core.name);
         state.disk = disk;
     }
 
-    /// Stops the disk for `span` from now on. A worker that writes or syncs meanwhile goes on afterwards.
+    /// Stalls the disk for `span`. A worker that writes or syncs during that time blocks until it is over.
     pub fn stall_disk(&self, span: Duration) {
         let until = self.core.core.now() + span.as_nanos() as u64;
         self.core.disk_stalls_until.fetch_max(until, Ordering::Relaxed);
@@ -260,24 +260,24 @@ impl Host {
         self.core.sync_delay_ns.store(by.as_nanos() as u64, Ordering::Relaxed);
     }
 
-    /// Cuts the power inside a mutating call of the disk, after `operations` others.
+    /// Plans a power loss during a mutating disk call, after `operations` further calls have succeeded.
     pub fn power_loss_in(&self, operations: u64) {
         let disk = self.disk();
         disk.crash_at(disk.operations() + operations);
     }
 
-    /// Cuts the power inside a call of this kind on a path that contains `path_part`, after `skip` others.
+    /// Plans a power loss during a `call` on a path that contains `path_part`, after `skip` such calls.
     pub fn power_loss_in_call(&self, call: Call, path_part: &str, skip: u64) {
         self.disk().crash_in(call, path_part, skip);
     }
 
-    /// Like [`Host::power_loss_in_call`], but kills the process. The effect of a sync is unknown then.
+    /// Like [`Host::power_loss_in_call`], but only kills the process. An interrupted sync guarantees nothing.
     pub fn kill_in_call(&self, call: Call, path_part: &str, skip: u64) {
         lock(&self.core.state).ends_by = KILLED;
         self.disk().crash_in(call, path_part, skip);
     }
 
-    /// Completes once the machine is down.
+    /// Completes once the host is down.
     pub async fn down(&self) {
         poll_fn(|context| {
             let mut state = lock(&self.core.state);
@@ -300,7 +300,7 @@ impl Host {
         self.core.wall_ms()
     }
 
-    /// The names of the threads, which help to find out why nothing happens.
+    /// The names of the host's threads, for the report of a deadlock.
     pub fn threads(&self) -> Vec<String> {
         let Some(boot) = self.core.boot() else { return Vec::new() };
         lock(&boot.threads).values().map(|thread| thread.to_string()).collect()
@@ -331,7 +331,7 @@ impl HostProcess {
         self.state.load(Ordering::Relaxed) == WITHOUT_POWER
     }
 
-    /// Whether the process can still act on others. If the power failed in a disk call, the rest of that step cannot.
+    /// Whether the process can still use the network. It cannot once the power has failed, even within the same step.
     pub fn can_act(&self) -> bool {
         self.is_up() && !self.disk.is_off()
     }
@@ -344,19 +344,19 @@ impl HostProcess {
         (at != Instant::NEVER).then(|| at.0.saturating_sub(self.clock_base))
     }
 
-    /// If the machine is paused, keeps this thread from running and returns true.
+    /// If the host is paused, holds this thread back until the host resumes, and returns true.
     pub fn holds(&self, thread: &Arc<Thread>) -> bool {
         let mut paused = lock(&self.paused);
         paused.iter_mut().for_each(|held| held.push(thread.clone()));
         paused.is_some()
     }
 
-    /// Keeps a worker until the frozen disk thaws.
+    /// Blocks a worker until the disk is no longer frozen.
     pub fn wait_for_thaw(&self, thread: &Arc<Thread>) {
         lock(&self.host.frozen).iter_mut().for_each(|waiting| waiting.push(thread.clone()));
     }
 
-    /// Ends a step. Returns how long the disk takes for the step's work: [`FROZEN`] if it is frozen.
+    /// Ends a thread's step, and returns the latency of its disk I/O, or [`FROZEN`] if the disk is frozen.
     pub fn step_ended(&self) -> u64 {
         if !self.is_up() {
             return 0;
@@ -399,7 +399,7 @@ impl crate::Rng for Rng {
 }
 
 impl Link {
-    /// Lets `side` learn that the connection is broken, once the network permits.
+    /// Schedules a TCP reset for `side`. A network partition delays it.
     pub(super) fn reset(self: Arc<Self>, side: Side) {
         let core = self.core().clone();
         core.schedule(core.soon(), Event::Reset(self, side));

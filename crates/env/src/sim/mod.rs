@@ -1,5 +1,5 @@
-//! The simulated world: a disk that loses what was not synced, a network that delays and cuts, a clock that jumps, and
-//! one thread that runs every node of a cluster. Nothing in it reads the machine: one seed gives one history.
+//! The deterministic simulator: disks that lose unsynced data, a network with delays and partitions, clocks that jump,
+//! and a single thread that runs all nodes of a cluster. The same seed always produces the same run.
 mod clock;
 pub mod disk;
 mod event_queue;

@@ -1,5 +1,4 @@
-//! The one source of chance in the simulator: a small generator whose whole state is its seed (SplitMix64).
-//! It is no source of secrets.
+//! The simulator's seeded random number generator (SplitMix64). It is not cryptographically secure.
 use std::ops::Range;
 
 #[derive(Clone, Debug)]
@@ -17,30 +16,30 @@ impl SeededRng {
         mix(self.state)
     }
 
-    /// A generator of its own, so that what one part of the world draws does not shift what another part draws.
+    /// Derives an independent generator, so that one component's random draws do not affect another's.
     pub fn fork(&mut self) -> SeededRng {
         SeededRng::new(self.next_u64())
     }
 
-    /// The range must not be empty.
+    /// A random number from `range`, which must not be empty.
     pub fn in_range(&mut self, range: Range<u64>) -> u64 {
         assert!(range.start < range.end, "nothing to choose from");
         let span = u128::from(range.end - range.start);
         range.start + ((u128::from(self.next_u64()) * span) >> 64) as u64
     }
 
-    /// An index below `len`, which must not be 0.
+    /// A random index below `len`, which must not be 0.
     pub fn index(&mut self, len: usize) -> usize {
         self.in_range(0..len as u64) as usize
     }
 
-    /// True with this probability.
+    /// Returns true with the given probability.
     pub fn happens(&mut self, probability: f64) -> bool {
-        // 53 bits: every such float is exact.
+        // An `f64` represents every 53-bit integer exactly.
         ((self.next_u64() >> 11) as f64) < probability * (1u64 << 53) as f64
     }
 
-    /// A span of time from `usual`, to which one from `rare` is added with this probability.
+    /// A random latency from `usual`. With the given probability, a spike from `rare` is added to it.
     pub(crate) fn span(&mut self, usual: &Range<u64>, probability: f64, rare: &Range<u64>) -> u64 {
         let usual = self.in_range(usual.clone());
         if self.happens(probability) { usual + self.in_range(rare.clone()) } else { usual }
@@ -57,7 +56,7 @@ impl SeededRng {
     }
 }
 
-/// Spreads every bit of the input over the output.
+/// The SplitMix64 hash function, in which every input bit affects all output bits.
 pub(crate) fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

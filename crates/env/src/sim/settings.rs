@@ -1,27 +1,27 @@
-//! What a simulated world is like: its seed and how long things take in it. Times are nanoseconds.
+//! The parameters of a simulation: its seed, and the latencies of scheduler, network and disk in nanoseconds.
 use std::ops::Range;
 
-/// Takes one line per event.
+/// A callback that receives one line of text for each simulated event.
 pub type Trace = Box<dyn FnMut(&str) + Send + Sync>;
 
 pub struct Settings {
     pub seed: u64,
-    /// The time at which the world begins. A world can so continue another one.
+    /// The simulated time at the start, which lets one simulation continue an earlier one.
     pub begins_ns: u64,
-    /// Time from a wake to the step that it asks for.
+    /// The scheduling delay between waking a thread and running it.
     pub wake_ns: Range<u64>,
-    /// How probably a step comes much later, as if the kernel had run something else.
+    /// The probability that a thread is delayed by `hiccup_ns`, as if the kernel had preempted it.
     pub hiccup_probability: f64,
     pub hiccup_ns: Range<u64>,
-    /// A worker that comes late more often: its name, how probably, and by how much.
+    /// A thread that is starved of CPU: its name, the probability of an extra delay, and the length of that delay.
     pub starved: Option<(&'static str, f64, Range<u64>)>,
-    /// Time that one way through the network takes.
+    /// The one-way network latency.
     pub network_ns: Range<u64>,
     pub network_hiccup_probability: f64,
     pub network_hiccup_ns: Range<u64>,
-    /// How probably one call reads or writes less than it could.
+    /// The probability of a short read or write on a socket.
     pub partial_probability: f64,
-    /// What one direction of a connection holds before its writer must wait.
+    /// The socket buffer size for each direction of a connection. A writer blocks when the buffer is full.
     pub socket_bytes: Range<u64>,
     pub sync_ns: Range<u64>,
     pub slow_sync_probability: f64,

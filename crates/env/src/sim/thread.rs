@@ -1,5 +1,5 @@
-//! The threads of a machine: tasks and workers, which run one step at a time. A step is atomic. Between two steps of
-//! one thread anything else may happen. The disk's work in a worker's step delays the worker's next step.
+//! Simulated threads: tasks and workers that run one atomic step at a time. Any other event may happen between two
+//! steps. The disk I/O of a worker's step delays its next step.
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
@@ -25,7 +25,7 @@ enum Body {
 #[derive(Default)]
 struct Schedule {
     running: bool,
-    /// Woken since its step began.
+    /// Whether the thread has been woken since its current step began.
     is_woken: bool,
     due: Option<Key>,
     /// The disk is busy with the work of the last step until this time.
@@ -97,7 +97,7 @@ impl Thread {
 
     pub fn run(self: &Arc<Self>) {
         if !self.boot.is_up() || self.boot.holds(self) {
-            return; // A thread that is held stays due, so further wakes change nothing.
+            return; // A paused thread stays scheduled, so further wake-ups have no effect.
         }
         let Some(mut body) = lock(&self.body).take() else { return };
         *lock(&self.schedule) = Schedule { running: true, ..Schedule::default() };
@@ -113,7 +113,7 @@ impl Thread {
         };
         let busy_ns = self.boot.step_ended();
         if !self.boot.is_up() {
-            return; // The process ended in this step, so the body is dropped.
+            return; // The process crashed during this step, so its task or worker is dropped.
         }
         if next == Next::Stop {
             lock(&self.boot.threads).remove(&self.number);
@@ -129,7 +129,7 @@ impl Thread {
         let busy_ns = if matches!(body, Body::Worker(..)) { busy_ns } else { 0 };
         *lock(&self.body) = Some(body);
         match busy_ns {
-            // The step counts as running until the thaw, so no wake starts another one.
+            // The thread stays marked as running while the disk is frozen, so a wake-up cannot start another step.
             FROZEN => self.boot.wait_for_thaw(self),
             _ => self.end_step(next, busy_ns),
         }
@@ -152,12 +152,12 @@ impl Thread {
         }
     }
 
-    /// Ends the step of a worker that has waited for a frozen disk.
+    /// Unblocks a worker that was waiting for a frozen disk.
     pub fn thaw(self: &Arc<Self>) {
         self.end_step(Next::Again, 0);
     }
 
-    /// Lets a thread run again that a pause has held.
+    /// Reschedules a thread that became runnable while its host was paused.
     pub fn resume(self: &Arc<Self>) {
         lock(&self.schedule).due = None;
         self.wake_up();

@@ -1,4 +1,4 @@
-//! Runs a scenario in a world of its own, event after event, and takes the world apart when it is over.
+//! The simulator's event loop, and `World`, through which a test scenario creates hosts and injects network faults.
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,25 +11,25 @@ use super::settings::Settings;
 use super::{Disk, Host};
 use crate::{Env, Instant};
 
-/// The world as a scenario sees it. Cheap to clone; every clone is the same world.
+/// A test scenario's handle to the simulation. Clones refer to the same simulation.
 #[derive(Clone)]
 pub struct World {
     core: Arc<SimCore>,
-    /// Where the scenario itself runs; it never fails.
+    /// The host that runs the test scenario itself. It never fails.
     scenario: Host,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Report {
     pub events: u64,
-    /// The world's time, which begins at 0 unless told otherwise.
+    /// The simulated time at the end of the run. It starts at `Settings::begins_ns`.
     pub now: Instant,
     /// A digest of all events in their order. Equal seeds have equal digests, in any process.
     pub digest: u64,
 }
 
-/// Runs the scenario to its end. Panics, as its caller must expect, if a task, a worker or the scenario does, and if
-/// nothing is left to happen before the scenario has ended.
+/// Runs a test scenario in a new simulation. Panics if the scenario or any task or worker panics, or if the simulation
+/// deadlocks before the scenario has ended.
 pub fn simulate<T, F>(settings: Settings, scenario: impl FnOnce(World) -> F) -> (T, Report)
 where
     T: Send + 'static,
@@ -88,23 +88,23 @@ fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>) -> Host {
 }
 
 impl World {
-    /// A new machine, booted, with an empty disk.
+    /// Creates and boots a host with an empty disk.
     pub fn host(&self, name: &str) -> Host {
         new_host(&self.core, name, None)
     }
 
-    /// A new machine, booted, with `disk`.
+    /// Creates and boots a host with the given disk.
     pub fn host_with_disk(&self, name: &str, disk: Disk) -> Host {
         new_host(&self.core, name, Some(disk))
     }
 
-    /// Kills a machine that nobody needs any more and forgets its disk.
+    /// Kills a host that is no longer needed, and frees its disk's memory.
     pub fn discard(&self, host: &Host) {
         host.kill();
         host.core.forget_disk();
     }
 
-    /// The environment of the scenario itself.
+    /// The `Env` of the host that runs the test scenario.
     pub fn env(&self) -> Env {
         self.scenario.env()
     }
@@ -117,24 +117,24 @@ impl World {
         Sleep::until(&self.core, Some((self.now() + span).0))
     }
 
-    /// Nothing gets through between these two machines until [`World::heal`] or [`World::heal_between`].
+    /// Blocks all traffic between two hosts until [`World::heal`] or [`World::heal_between`].
     pub fn partition(&self, one: &Host, other: &Host) {
         self.partition_one_way(one, other);
         self.partition_one_way(other, one);
     }
 
-    /// Nothing that `from` sends gets through to `to`. What `to` sends arrives, as far as its socket has room for it:
-    /// nobody tells it that anything was read.
+    /// Blocks the traffic from `from` to `to`. Data in the other direction still arrives, but only until the send
+    /// buffer of `to` is full, since the TCP acknowledgements are blocked.
     pub fn partition_one_way(&self, from: &Host, to: &Host) {
         self.core.network.cut(Route { from: from.core.id, to: to.core.id });
     }
 
-    /// Refuses new connections from one machine to the other, though somebody listens there, as a firewall may do.
+    /// Refuses new connections from one host to another, as a firewall might. Existing connections keep working.
     pub fn refuse(&self, from: &Host, to: &Host) {
         self.core.network.refuse(Route { from: from.core.id, to: to.core.id });
     }
 
-    /// Everything between these two machines takes longer, by a time from `by`.
+    /// Adds a random latency from the range `by` to all traffic between two hosts.
     pub fn slow_down(&self, one: &Host, other: &Host, by: Range<Duration>) {
         let there = Route { from: one.core.id, to: other.core.id };
         let by_ns = by.start.as_nanos() as u64..by.end.as_nanos() as u64;
@@ -146,13 +146,13 @@ impl World {
         self.core.network.heal(&self.core, |_| true);
     }
 
-    /// The network between these two machines is whole again, and as fast as ever.
+    /// Removes all network faults between two hosts.
     pub fn heal_between(&self, one: &Host, other: &Host) {
         let there = Route { from: one.core.id, to: other.core.id };
         self.core.network.heal(&self.core, |route| route == there || route == there.back());
     }
 
-    /// Every connection of this machine breaks, for both sides.
+    /// Resets all connections of this host, on both sides.
     pub fn reset_connections(&self, host: &Host) {
         for link in self.core.network.links_of(host.core.id) {
             link.clone().reset(Side::Connecting);
@@ -160,7 +160,7 @@ impl World {
         }
     }
 
-    /// One machine loses its connections with another. What it has sent still arrives there, however late.
+    /// Resets the connections between two hosts, but only on the side of `one`. Its data in flight still arrives.
     pub fn lose_connections(&self, one: &Host, other: &Host) {
         for link in self.core.network.links_of(one.core.id) {
             match link.hosts() {
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Puts a line into the trace and the digest.
+    /// Adds a line to the trace, and to the digest that verifies determinism.
     pub fn note(&self, line: &str) {
         self.core.note(line);
     }
@@ -185,7 +185,7 @@ impl World {
     }
 }
 
-/// Takes the world apart also when it ends in a panic: its parts refer to each other.
+/// Breaks the simulation's reference cycles when it ends, also after a panic.
 struct TearDownGuard<'a> {
     core: &'a Arc<SimCore>,
 }

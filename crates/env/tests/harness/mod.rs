@@ -1,4 +1,4 @@
-//! Runs one promise in the real world and in simulated ones.
+//! Test helpers that run the same check with the real `Env` and with simulated ones, and a small TCP server.
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub fn address(host: &Host) -> SocketAddr {
     SocketAddr::new(host.ip(), PORT)
 }
 
-/// Keeps what each connection brings, and answers each byte with its successor.
+/// Starts a server that responds to each byte with that byte plus one. Returns the bytes that it receives.
 pub fn serve(env: Env) -> Arc<Mutex<Vec<u8>>> {
     let heard = Arc::<Mutex<Vec<u8>>>::default();
     let ours = heard.clone();

@@ -1,5 +1,5 @@
-//! The configs of a subscription to clients' metrics (KIP-714), and which clients it is for. The rules and
-//! messages are Kafka 4.4's (`ClientMetricsConfigs`).
+//! Validation of client metrics subscriptions (KIP-714), and matching them to clients. The rules and error messages are
+//! those of Kafka 4.4's `ClientMetricsConfigs`.
 use std::collections::{BTreeMap, BTreeSet};
 
 use configs::{Value, client_metrics_keys};
@@ -27,8 +27,8 @@ const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const INTERVAL_MS_MIN: i64 = 100;
 const INTERVAL_MS_MAX: i64 = 3_600_000;
 
-/// Whether a subscription may have these configs. An unknown name and an interval out of range give INVALID_REQUEST,
-/// every other mistake INVALID_CONFIG, as in Kafka.
+/// Validates the configs of a client metrics subscription. As in Kafka, an unknown name or an out-of-range interval
+/// gives INVALID_REQUEST, and any other mistake INVALID_CONFIG.
 pub fn check_client_metrics(configs: &Overrides) -> Result<(), (ErrorCode, String)> {
     let keys = client_metrics_keys();
     if let Some(name) = configs.first_unknown(|name| keys.iter().any(|key| key.name == name)) {
@@ -72,7 +72,7 @@ pub struct MetricsSubscription {
     pub interval_ms: i32,
 }
 
-/// Joins all subscriptions that match the known properties of a client (`ClientMetricsManager.createClientInstance`).
+/// Merges all subscriptions that match a client's properties (`ClientMetricsManager.createClientInstance`).
 pub fn subscribed(configs: &Configs, client: &BTreeMap<&str, String>) -> MetricsSubscription {
     let own = configs.iter().filter(|(resource, _)| matches!(resource, Resource::ClientMetrics(_)));
     let matching = own.map(|(_, subscription)| subscription).filter(|subscription| is_for(subscription, client));

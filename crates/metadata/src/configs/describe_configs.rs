@@ -1,5 +1,5 @@
-//! Describes configs with their values and the layers that these come from, as DescribeConfigs and CreateTopics answer. The rules are
-//! those of Kafka's `ConfigHelper`.
+//! Builds the config entries of DescribeConfigs and CreateTopics responses, with their sources and synonyms. The rules
+//! are those of Kafka's `ConfigHelper`.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +15,10 @@ use super::precedence::{BROKER_SOURCES, BrokerConfigs, Layers, Source};
 use super::topic::INTERNAL_SEGMENT_BYTES;
 use crate::{Image, Overrides, Resource, check_topic_name};
 
-/// Which configs of a resource are asked for, and how much about them.
+/// Which configs a DescribeConfigs request selects, and whether it includes synonyms and documentation.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSelection<'a> {
-    /// `None`: all.
+    /// The requested config names. `None` selects all configs.
     pub names: Option<Vec<&'a str>>,
     pub synonyms: bool,
     pub documentation: bool,
@@ -41,8 +41,8 @@ const LISTENER_MECHANISM_CONFIGS: [&str; 5] = [
 
 type DescribedConfigs = Vec<DescribeConfigsResourceResult>;
 
-/// The configs of one resource by name, as this broker sees them; the error is Kafka's. A topic must be there; other resources have
-/// configs whether they exist or not.
+/// Describes one resource's configs as this broker sees them, or returns Kafka's error. A topic must exist; other
+/// resources can be described whether they exist or not.
 pub fn describe(
     image: &Image,
     node: BrokerId,
@@ -77,7 +77,7 @@ pub fn describe(
     }
 }
 
-/// Describes one config. The first of its values counts.
+/// Builds the entry of one config. The first of `values` is its effective value.
 fn entry(
     key: &ConfigKey,
     values: Vec<DescribeConfigsSynonym>,
@@ -104,15 +104,15 @@ fn value(name: &str, value: &str, source: Source) -> DescribeConfigsSynonym {
     DescribeConfigsSynonym { name: name.to_owned(), value: Some(value.to_owned()), source, ..Default::default() }
 }
 
-/// A value of brokers. A secret one is left out.
+/// Builds the synonym entry for a broker config. The value of a sensitive config is omitted.
 fn broker_value(key: &ConfigKey, name: &str, text: &str, source: Source) -> DescribeConfigsSynonym {
     let shown = value(name, text, source);
     DescribeConfigsSynonym { value: shown.value.filter(|_| !key.is_sensitive()), ..shown }
 }
 
-/// All values that brokers have for a key, the strongest first. Keys for the same in another unit follow it in the order of a
-/// topic's synonyms: `log.retention.ms`, `log.retention.minutes`, `log.retention.hours`. They are left out while the key has no
-/// value of its own (`dropWhile` in Kafka).
+/// The synonyms of a broker config, highest precedence first. They include the same setting in other units, such as
+/// `log.retention.minutes` and `log.retention.hours` for `log.retention.ms`, but only if the config itself has a value
+/// (`dropWhile` in Kafka).
 fn broker_values(key: &ConfigKey, layers: &Layers<'_>) -> Vec<DescribeConfigsSynonym> {
     let family = topic_keys().iter().map(|topic| &topic.synonyms[..]).find(|family| family.contains(&key.name));
     let alone = [key.name];
@@ -128,7 +128,7 @@ fn broker_values(key: &ConfigKey, layers: &Layers<'_>) -> Vec<DescribeConfigsSyn
     values.into_iter().skip_while(|value| value.name != key.name).collect()
 }
 
-/// The keys of topics by name. A key that Kafka has for its tests is shown only where it is set.
+/// The topic configs to describe, ordered by name. `internal.segment.bytes` is included only if it is set.
 fn shown_topic_keys(layers: &Layers<'_>) -> Vec<&'static ConfigKey> {
     let is_shown = |key: &&ConfigKey| key.name != INTERNAL_SEGMENT_BYTES || layers.set(key).is_some();
     let mut keys: Vec<&ConfigKey> = topic_keys().iter().filter(is_shown).collect();
@@ -148,8 +148,8 @@ fn of_topic(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedCo
     keys.map(describe).collect()
 }
 
-/// The configs of a new topic by name, as CreateTopics answers from version 5 on. The topic's own values stay as the
-/// client wrote them.
+/// The configs of a new topic for a CreateTopics response (version 5 and later). The topic's overrides are returned
+/// exactly as the client sent them.
 pub fn create_topic_configs(layers: &Layers<'_>) -> Vec<CreatableTopicConfigs> {
     let describe = |key: &ConfigKey| {
         let (value, source) = layers.resolve(key);
@@ -174,7 +174,7 @@ fn of_group(group: Option<&Overrides>, layers: &Layers<'_>, selection: &ConfigSe
         };
         let mut values: Vec<_> = own.into_iter().chain(of_brokers).collect();
         if key.name == "streams.assignor.name" {
-            // A group gets the first of the brokers' assignors.
+            // The default of a streams group is the first entry of the broker's `group.streams.assignors`.
             let first = |text: String| text.split(',').next().unwrap_or_default().trim().to_owned();
             values.iter_mut().for_each(|value| value.value = value.value.take().map(first));
         }
@@ -192,8 +192,8 @@ fn of_client_metrics(subscription: Option<&Overrides>, selection: &ConfigSelecti
     client_metrics_keys().iter().filter(|key| selection.wants(key.name)).map(describe).collect()
 }
 
-/// Describes all keys of this broker, each unknown key that is set, and each key that is set for a single listener. There
-/// the listener's own values come first.
+/// Describes all configs of this broker, plus any unknown or listener-prefixed configs that are set. For a
+/// listener-prefixed config, the listener's own values take precedence.
 fn of_broker(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
     let is_shown = |key: &ConfigKey| match key.runtime_only {
         true => layers.broker_value(key.name).is_some(),
@@ -211,7 +211,7 @@ fn of_broker(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedC
         let own = layers.broker_values(name).map(|(text, source)| broker_value(key, name, text, source));
         DescribeConfigsResourceResult {
             name: name.to_owned(),
-            read_only: true, // Kafka looks for the whole name among the keys that may be altered, and does not find it.
+            read_only: true, // Kafka does not find the prefixed name among its dynamic configs.
             documentation: None,
             ..entry(key, own.chain(broker_values(key, layers)).collect(), selection)
         }
@@ -219,7 +219,7 @@ fn of_broker(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedC
     entries.chain(others).collect()
 }
 
-/// Describes the configs that are set for all brokers, and no others.
+/// Describes the cluster-wide dynamic broker defaults. Only configs that are set are listed.
 fn of_all_brokers(set: Option<&Overrides>, selection: &ConfigSelection<'_>) -> DescribedConfigs {
     let set = set.into_iter().flat_map(Overrides::iter).filter(|(name, _)| selection.wants(name));
     let describe = |(name, text): (&str, &str)| {
@@ -238,13 +238,13 @@ fn of_all_brokers(set: Option<&Overrides>, selection: &ConfigSelection<'_>) -> D
     set.map(describe).collect()
 }
 
-/// The key of which `name` is a listener's own value. Some keys may have the name of a SASL mechanism in front.
+/// The broker config that a listener-prefixed `name` overrides. Some also have a SASL mechanism as a prefix.
 fn key_of_listener(name: &str) -> Option<&'static ConfigKey> {
     let (_, base) = of_listener(name)?;
     broker_key(LISTENER_MECHANISM_CONFIGS.into_iter().find(|key| base.ends_with(key)).unwrap_or(base))
 }
 
-/// Describes a key that no table has, so that a typing mistake can be found. Its value may be a secret.
+/// Describes an unknown config, so that operators can spot typos. Its value is hidden, since it may be a secret.
 fn unknown<'a>(
     name: &str,
     values: impl Iterator<Item = (&'a str, Source)>,

@@ -1,4 +1,4 @@
-//! Which configs a group may have (KIP-848, KIP-932, KIP-1071): the rules and messages of Kafka's `GroupConfig`.
+//! Validation of group configs (KIP-848, KIP-932, KIP-1071), with the rules and messages of Kafka's `GroupConfig`.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use configs::{ConfigKey, group_keys};
 use super::precedence::Layers;
 use crate::Overrides;
 
-/// Checks whether a group may have these configs. `brokers` are the brokers' own configs, which bound some of the
-/// values. The error is Kafka's message.
+/// Validates a group's configs. The broker configs in `brokers` set the limits for some values. The error is Kafka's
+/// message.
 pub fn check_group(configs: &Overrides, brokers: &Layers<'_>) -> Result<(), String> {
     let known = |name: &str| group_keys().iter().find(|key| key.name == name);
     if let Some(name) = configs.first_unknown(|name| known(name).is_some()) {
@@ -73,7 +73,7 @@ fn check_allowed(key: &ConfigKey, value: &str, brokers: &Layers<'_>) -> Result<(
 /// Where a share group begins if it has consumed nothing yet (`ShareGroupAutoOffsetResetStrategy`).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OffsetReset {
-    /// The group begins with the first record that is at most this old.
+    /// `by_duration`: the group starts at the first record that is at most this old.
     Before(Duration),
     Earliest,
     Latest,
@@ -90,7 +90,7 @@ impl OffsetReset {
     }
 }
 
-/// A duration of ISO 8601 that is not negative: days, and behind a T hours, minutes and seconds, in this order.
+/// Parses a non-negative ISO 8601 duration of the form `PnDTnHnMnS`.
 fn duration(text: &str) -> Option<Duration> {
     let upper = text.to_ascii_uppercase();
     let rest = upper.strip_prefix('P')?;

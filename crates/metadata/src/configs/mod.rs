@@ -1,6 +1,5 @@
-//! The configs of the cluster: which of them a topic, a group or a subscription to clients' metrics may have, which
-//! layer a value comes from, what a topic's configs mean for its logs, and how DescribeConfigs shows them. The keys are
-//! those of the crate `configs`. Messages are Kafka's.
+//! Validates, resolves and describes the configs of topics, groups, brokers and client metrics subscriptions, with
+//! Kafka's error messages. The config definitions are in the crate `configs`.
 
 mod client_metrics;
 mod describe_configs;

@@ -1,12 +1,12 @@
-//! Finds the value of a config in its layers: the resource's own configs, the configs that the cluster has set for
-//! brokers, and the configuration that this broker was started with.
+//! Resolves a config's value by precedence: the topic's override, the dynamic per-broker config, the dynamic
+//! cluster-wide default, the static broker config, and the built-in default.
 
 use configs::{ConfigKey, Unit, Value, broker_key, topic_key};
 use record::BrokerId;
 
 use crate::{Configs, Overrides, Resource};
 
-/// The values that the configuration of this broker sets, by the names of its keys. Defaults are not among them.
+/// The static configs that this broker was started with, excluding defaults.
 pub type BrokerConfigs = Overrides;
 
 /// Kafka's `DescribeConfigsResponse.ConfigSource`.
@@ -21,11 +21,11 @@ pub enum Source {
     Group = 8,
 }
 
-/// The layers of brokers, the strongest first.
+/// The sources of a broker config, highest precedence first.
 pub(super) const BROKER_SOURCES: [Source; 4] =
     [Source::DynamicBroker, Source::DynamicDefault, Source::Static, Source::Default];
 
-/// The layers in which a value is looked for, the strongest first.
+/// The sets of configs in which a value is looked up, highest precedence first.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layers<'a> {
     pub topic: Option<&'a Overrides>,
@@ -39,7 +39,7 @@ impl<'a> Layers<'a> {
         Self { fixed: Some(brokers), ..Self::default() }
     }
 
-    /// The layers of this broker.
+    /// The dynamic and static configs of the broker `node`.
     pub fn of_broker(configs: &'a Configs, node: BrokerId, brokers: &'a BrokerConfigs) -> Self {
         Self {
             topic: None,
@@ -49,12 +49,12 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// The layers of a topic, as this broker sees them.
+    /// A topic's overrides, on top of the dynamic and static configs of the broker `node`.
     pub fn of_topic(configs: &'a Configs, topic: &str, node: BrokerId, brokers: &'a BrokerConfigs) -> Self {
         Self { topic: configs.of(&Resource::topic(topic)), ..Self::of_broker(configs, node, brokers) }
     }
 
-    /// The value that one layer has for a key of brokers. `None` for the layers of other resources.
+    /// A broker config's value in one source. Returns `None` for sources that do not apply to brokers.
     pub(super) fn of_source(&self, source: Source, name: &str) -> Option<&'a str> {
         match source {
             Source::DynamicBroker => self.dynamic?.value(name),
@@ -65,22 +65,22 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// The brokers' values for one of their own keys, by layer, the default last.
+    /// All values of a broker config with their sources, highest precedence first.
     pub fn broker_values(&self, name: &str) -> impl Iterator<Item = (&'a str, Source)> {
         BROKER_SOURCES.into_iter().filter_map(|source| Some((self.of_source(source, name)?, source)))
     }
 
-    /// The brokers' value that counts for one of their own keys.
+    /// The effective value of a broker config.
     pub fn broker_value(&self, name: &str) -> Option<&'a str> {
         self.broker_values(name).next().map(|(value, _)| value)
     }
 
-    /// The value that the topic itself has set.
+    /// The topic's own override of this config, if it has a valid one.
     pub fn set(&self, key: &ConfigKey) -> Option<Value> {
         self.topic.and_then(|topic| topic.value(key.name)).and_then(|text| key.parse(text).ok())
     }
 
-    /// The value that counts for a topic. A text that does not parse is passed over, and the next layer counts.
+    /// The effective value of a topic config, and its source. Values that cannot be parsed are skipped.
     pub fn resolve(&self, key: &ConfigKey) -> (Value, Source) {
         if let Some(value) = self.set(key) {
             return (value, Source::Topic);
@@ -92,12 +92,12 @@ impl<'a> Layers<'a> {
         of_broker.unwrap_or_else(|| (default(), Source::Default))
     }
 
-    /// The value of a topic's config.
+    /// The effective value of a topic config, which must be a known one.
     pub fn value(&self, name: &str) -> Value {
         self.resolve(topic_key(name).expect("the name is in the table")).0
     }
 
-    /// The value of a topic's config that the table says is a number.
+    /// The effective value of a numeric topic config.
     pub fn number(&self, name: &str) -> i64 {
         match self.value(name) {
             Value::Number(number) => number,
@@ -110,7 +110,7 @@ impl<'a> Layers<'a> {
     }
 }
 
-/// Turns the text of a broker's config into the topic's value. Topics count times in milliseconds.
+/// Converts the value of a broker config to that of its topic synonym. Hours and minutes become milliseconds.
 fn of_synonym(key: &ConfigKey, synonym: &str, text: &str) -> Option<Value> {
     let factor: i64 = match broker_key(synonym)?.unit() {
         Unit::Hours => 60 * 60 * 1000,
@@ -118,6 +118,6 @@ fn of_synonym(key: &ConfigKey, synonym: &str, text: &str) -> Option<Value> {
         _ => return key.parse(text).ok(),
     };
     let number: i64 = text.trim().parse().ok()?;
-    // Negative is "no limit", whatever the unit.
+    // A negative value means unlimited in any unit, so it is not converted.
     Some(Value::Number(if number < 0 { number } else { number.saturating_mul(factor) }))
 }

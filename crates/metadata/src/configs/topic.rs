@@ -1,4 +1,4 @@
-//! All configs of one topic, parsed: what its logs and its leaders go by, and whether the topic may have them.
+//! The parsed, effective configuration of a topic (Kafka's `LogConfig`), and the validation of topic configs.
 
 use configs::{Value, topic_key, topic_keys};
 use record::{BrokerId, TimestampType};
@@ -6,10 +6,10 @@ use record::{BrokerId, TimestampType};
 use super::precedence::{BrokerConfigs, Layers};
 use crate::{Image, Overrides};
 
-/// Kafka has this config for its tests. It has no default, and counts instead of `segment.bytes` where a topic sets it.
+/// An internal config that Kafka's tests use. It has no default, and overrides `segment.bytes` if it is set.
 pub(super) const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
-/// In each of these fields `None` means that there is no limit.
+/// The effective configuration of a topic. In the optional fields, `None` means unlimited.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     pub cleanup: Cleanup,
@@ -65,7 +65,7 @@ pub enum Durability {
 }
 
 impl Image {
-    /// The configs that count for a topic. A topic that does not exist has those of a topic without its own.
+    /// The effective configuration of a topic. An unknown topic gets the broker's defaults.
     pub fn topic_config(&self, topic: &str, node: BrokerId, brokers: &BrokerConfigs) -> TopicConfig {
         TopicConfig::of(&Layers::of_topic(&self.configs, topic, node, brokers))
     }
@@ -83,11 +83,11 @@ impl TopicConfig {
         let (value, number) = (|name: &str| layers.value(name), |name: &str| layers.number(name));
         let unless_max = |number: i64| (number != i64::MAX).then_some(number);
         let unless_negative = |number: i64| (number >= 0).then_some(number);
-        // The table's rules keep every size within u32.
+        // The validators of these configs keep every size within `u32`.
         let size = |name: &str| u32::try_from(number(name)).unwrap_or(u32::MAX);
         let size_of_tests =
             topic_key(INTERNAL_SEGMENT_BYTES).and_then(|key| layers.set(key)).map(|value| match value {
-                Value::Number(number) => u32::try_from(number).unwrap_or(0), // Below 0 no batch is small enough, as in Kafka.
+                Value::Number(number) => u32::try_from(number).unwrap_or(0), // Negative: no batch fits, as in Kafka.
                 _ => unreachable!("{INTERNAL_SEGMENT_BYTES} is a number"),
             });
         let policies = match value("cleanup.policy") {
@@ -143,8 +143,8 @@ impl TopicConfig {
     }
 }
 
-/// Whether a topic may have these configs on a broker with this configuration (Kafka's `LogConfig.validate`). The error
-/// is Kafka's message; its code is always INVALID_CONFIG.
+/// Validates a topic's overrides together with the broker's configs (Kafka's `LogConfig.validate`). The error is
+/// Kafka's message for INVALID_CONFIG.
 pub fn check_topic(configs: &Overrides, brokers: &BrokerConfigs) -> Result<(), String> {
     if let Some(name) = configs.first_unknown(|name| topic_key(name).is_some()) {
         return Err(format!("Unknown topic config name: {name}"));

@@ -1,10 +1,10 @@
-//! The metadata log as the quorum's decisions see it: its ends, its epochs, its snapshots. `store` has the batches.
+//! The Raft state machine's view of the metadata log: its offsets, leader epochs and snapshots. `store` has the data.
 use std::collections::BTreeSet;
 
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 use storage::leader_epochs::LeaderEpochs;
 
-/// `start <= durable_end <= end`
+/// The offsets of the metadata log, where `start <= durable_end <= end`, and its epochs and snapshots.
 #[derive(Clone, Debug, Default)]
 pub struct LogView {
     pub start: Offset,
@@ -12,19 +12,19 @@ pub struct LogView {
     /// All records below this offset are synced.
     pub durable_end: Offset,
     pub epochs: LeaderEpochs,
-    /// Oldest first. If `start` is above 0, one snapshot ends there.
+    /// The ids of the snapshots, oldest first. If `start` is above 0, one snapshot ends exactly there.
     pub snapshots: BTreeSet<OffsetAndEpoch>,
-    /// The log has, or had, records of the state machine above, not only the quorum's own.
+    /// Whether the log has ever contained metadata records, and not only KRaft control records.
     pub has_records: bool,
 }
 
-/// Whether a follower's log continues into the leader's.
+/// Whether a follower's fetch offset and epoch match the leader's log (Kafka's `ValidOffsetAndEpoch`).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FetchValidation {
     Valid,
-    /// The newest epoch that both logs may have, and where it ends in the leader's log.
+    /// The follower must truncate. This is the last epoch that both logs may share, and its end in the leader's log.
     Diverges(OffsetAndEpoch),
-    /// The leader has the next records only in this snapshot.
+    /// The follower must fetch this snapshot instead of records from the log.
     NeedsSnapshot(OffsetAndEpoch),
 }
 
@@ -33,8 +33,8 @@ impl LogView {
         OffsetAndEpoch { epoch: self.last_epoch(), offset: self.end }
     }
 
-    /// The epoch of the last record, or of the snapshot if no record follows it. Epoch 0 there would make every
-    /// candidate's log look fresh enough.
+    /// The epoch of the last record, or of the snapshot if no record follows it. Returning 0 in that case would make
+    /// every candidate's log look up to date.
     pub fn last_epoch(&self) -> LeaderEpoch {
         let of_snapshot = || self.snapshots.iter().rev().find(|id| id.offset == self.end).map(|id| id.epoch);
         self.epochs.latest().map(|latest| latest.epoch).or_else(of_snapshot).unwrap_or(LeaderEpoch(0))
@@ -44,25 +44,24 @@ impl LogView {
     pub fn end_of(&self, epoch: LeaderEpoch) -> OffsetAndEpoch {
         let Some((found, end)) = self.epochs.end_offset_for(epoch, self.end) else { return self.last() };
         match self.snapshots.first() {
-            // No record of `epoch` is left: the snapshot knows which epoch ended there.
+            // All records of `epoch` have been deleted, but the snapshot's id says which epoch ended there.
             Some(oldest) if oldest.offset == end && found == epoch => *oldest,
             _ => OffsetAndEpoch { epoch: found, offset: end },
         }
     }
 
-    /// How the log of a follower fits this one. The follower holds everything below `offset`, and its last record is of
-    /// `epoch` (`RaftLog.validateOffsetAndEpoch`).
+    /// Checks a follower's fetch offset and last fetched epoch against this log (`RaftLog.validateOffsetAndEpoch`).
     pub fn validate_fetch(&self, offset: Offset, epoch: LeaderEpoch) -> FetchValidation {
         let newest = self.snapshots.last().copied();
         if offset == Offset::ZERO {
-            // For an empty log a snapshot is the shorter way.
+            // A follower with an empty log catches up faster from a snapshot, if there is one.
             return newest.map_or(FetchValidation::Valid, FetchValidation::NeedsSnapshot);
         }
         if let (Some(oldest), Some(newest)) = (self.snapshots.first(), newest)
             && (offset < self.start || offset == self.start && epoch != oldest.epoch || epoch < oldest.epoch)
         {
-            // A Kafka follower ends its process at a snapshot that is not ahead of its log. If it has uncommitted
-            // records of another epoch, it must cut them first.
+            // A Kafka follower crashes on a snapshot that is not ahead of its log. So a follower with uncommitted
+            // records of a later epoch is told to truncate first.
             let is_ahead = newest > OffsetAndEpoch { epoch, offset };
             return if is_ahead { FetchValidation::NeedsSnapshot(newest) } else { FetchValidation::Diverges(*oldest) };
         }
@@ -70,8 +69,7 @@ impl LogView {
         if end.epoch != epoch || end.offset < offset { FetchValidation::Diverges(end) } else { FetchValidation::Valid }
     }
 
-    /// Where to cut this log, if the leader has answered that the logs diverge at `leader`
-    /// (`RaftLog.truncateToEndOffset`).
+    /// The offset to truncate this log to, given the diverging epoch from the leader (`RaftLog.truncateToEndOffset`).
     pub fn truncation_offset(&self, leader: OffsetAndEpoch) -> Offset {
         if leader.epoch == LeaderEpoch(0) {
             return leader.offset.min(self.end);
@@ -93,7 +91,7 @@ impl LogView {
         self.epochs.truncate_from_end(end);
     }
 
-    /// Empties the log, which then begins behind `snapshot`.
+    /// Empties the log, so that it starts at the end offset of `snapshot`.
     pub fn reset(&mut self, snapshot: OffsetAndEpoch) {
         let snapshots = BTreeSet::from([snapshot]);
         let epochs = LeaderEpochs::default();
@@ -101,12 +99,12 @@ impl LogView {
         *self = Self { start: end, end, durable_end: end, epochs, snapshots, has_records: true };
     }
 
-    /// Whether a snapshot may have this id: the log holds the record before `id.offset`, and that is of `id.epoch`.
+    /// Whether `id` is a valid snapshot id for this log: the record before `id.offset` exists and has `id.epoch`.
     pub fn holds(&self, id: OffsetAndEpoch) -> bool {
         id.offset > self.start && id.offset <= self.end && self.epochs.epoch_for(id.offset - 1) == Some(id.epoch)
     }
 
-    /// Drops all records and snapshots below `snapshot`.
+    /// Advances the log start offset to the end of `snapshot`, and drops older snapshots.
     pub fn advance_log_start(&mut self, snapshot: OffsetAndEpoch) {
         assert!(snapshot.offset <= self.durable_end, "the log goes on behind the snapshot");
         self.start = self.start.max(snapshot.offset);
@@ -158,8 +156,8 @@ mod tests {
         assert_eq!(fit(&view, 3, 75), FetchValidation::Diverges(id(3, 70)));
     }
 
-    /// Epoch 7 wrote from offset 38 on, and nothing of that was committed. The records of epoch 5 were, and a snapshot
-    /// took their place.
+    /// The follower has uncommitted records of epoch 7 from offset 38 on. The leader has only a snapshot of the
+    /// committed records of epoch 5.
     #[test]
     fn a_follower_that_must_truncate_first_is_not_sent_to_an_older_snapshot() {
         let mut leader = LogView::default();

@@ -1,5 +1,5 @@
-//! The messages between replicas of the metadata log, as far as the quorum's decisions need them. `wire` knows how
-//! Kafka's protocol writes them at each version.
+//! The KRaft requests and responses, in the version-independent form that the Raft state machine uses. The module
+//! `wire` converts them to and from Kafka's protocol.
 use std::sync::Arc;
 
 use protocol::ErrorCode;
@@ -8,11 +8,11 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 use super::replica::{Endpoints, ReplicaKey};
 use super::voters::{Voter, VoterChange};
 
-/// A request, and who sends it.
+/// A KRaft request, with its sender's replica key, cluster id and epoch.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct QuorumRequest {
     pub from: ReplicaKey,
-    /// `None` if the sender names no cluster.
+    /// The sender's cluster id, if the request has one.
     pub cluster_id: Option<Arc<str>>,
     pub epoch: LeaderEpoch,
     pub body: RequestBody,
@@ -38,7 +38,7 @@ pub enum RequestBody {
     FetchSnapshot(FetchSnapshot),
     AddVoter {
         voter: Voter,
-        /// The answer waits until the change is committed.
+        /// Whether the response is delayed until the voter change is committed.
         waits_for_commit: bool,
     },
     RemoveVoter {
@@ -47,11 +47,11 @@ pub enum RequestBody {
     UpdateVoter {
         voter: Voter,
     },
-    /// Which levels of `kraft.version` the receiver can work with.
+    /// Requests the range of `kraft.version` that the receiver supports.
     ApiVersions,
-    /// Which cluster, if any, and which directory answers at this address.
+    /// Requests the receiver's cluster id and replica key. It is sent as DescribeCluster and DescribeQuorum.
     Identify,
-    /// The request names another partition than the only one.
+    /// An invalid request, which does not name exactly the partition `__cluster_metadata-0`.
     Unreadable,
 }
 
@@ -59,8 +59,7 @@ pub enum RequestBody {
 pub struct Fetch {
     pub offset: Offset,
     pub last_epoch: LeaderEpoch,
-    /// The follower knows that everything below is committed. Up to version 17 the field is missing, and reads as the
-    /// greatest offset.
+    /// The follower's high watermark. Up to Fetch version 17 the field is missing, and reads as the maximum offset.
     pub high_watermark: Offset,
     pub wait_ms_max: i32,
 }
@@ -71,8 +70,8 @@ pub struct FetchSnapshot {
     pub position: i64,
 }
 
-/// `Refused` is an error of the whole request, which Kafka's nodes only log. An error in `Told` is one of the
-/// partition: at some of these a Kafka node ends its process.
+/// A KRaft response. `Error` is a top-level error, which Kafka's nodes only log. `Partition` has a partition-level
+/// error code, some of which make a Kafka node crash.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum QuorumResponse {
     Error(ErrorCode),
@@ -85,13 +84,13 @@ pub enum QuorumResponse {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Leader {
     pub id: BrokerId,
-    /// The endpoints that the answer names. Early versions name none.
+    /// The leader's endpoints, as given in the response. Early versions of the APIs have none.
     pub endpoints: Endpoints,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ResponseBody {
-    /// The answer only says who leads.
+    /// The response carries only the current leader and epoch.
     Nothing,
     Vote {
         is_granted: bool,
@@ -108,10 +107,10 @@ pub enum ResponseBody {
     },
 }
 
-/// What a fetch has found.
+/// The result of a fetch: records, a diverging epoch, or the id of a snapshot to fetch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FetchOutcome {
-    /// The log continues at this offset. Whoever sends the answer puts the batches in, if there are any.
+    /// The fetch offset is valid. The request handler reads the batches from this offset, if there are any.
     Records {
         from: Offset,
     },
@@ -119,41 +118,41 @@ pub enum FetchOutcome {
     Snapshot(OffsetAndEpoch),
 }
 
-/// A batch, as far as the quorum looks into it.
+/// The properties of a record batch that the Raft state machine needs.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Batch {
     pub base: Offset,
-    /// The offset behind the last record.
+    /// The offset after the batch's last record.
     pub end: Offset,
     pub epoch: LeaderEpoch,
-    /// Written by the quorum itself.
+    /// Whether this is a KRaft control batch.
     pub is_control: bool,
-    /// What a control batch says of voters, by offset.
+    /// The voter set and `kraft.version` changes in a control batch, with their offsets.
     pub changes: Vec<(Offset, VoterChange)>,
 }
 
-/// What a node says of itself to whoever asks which node and which cluster is there.
+/// A node's response to an `Identify` request: its replica key, cluster id and log state.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Identity {
-    /// The replica that answers. A Kafka node says so only if it leads.
+    /// The responding replica. A Kafka node reveals it only if it is the leader.
     pub own: Option<ReplicaKey>,
-    /// A number that no other process has. Neither a leader nor a Kafka node sends it.
+    /// A random id of the responding process. Leaders and Kafka nodes do not send it.
     pub process: Option<i64>,
     pub cluster_id: Option<Arc<str>>,
-    /// The replicas that this node has seen at the founders' addresses.
+    /// The replicas that the responding node has discovered at the addresses of the initial voters.
     pub seen: Vec<ReplicaKey>,
-    /// Kafka's nodes and older builds of Ottla tell this only if they lead.
+    /// The state of the node's log. Kafka's nodes and older Ottla releases report it only as leaders.
     pub log: Option<LogReport>,
 }
 
-/// How far a replica's log reaches, and what it is worth in an election.
+/// The end of a replica's metadata log, and its readiness for an election.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LogReport {
     pub last: OffsetAndEpoch,
-    /// The replica is a voter, and knows of no damage to its log.
+    /// Whether the replica is a voter whose log has no known damage.
     pub is_electable: bool,
-    /// The replica has not caught up with a leader since its start.
+    /// Whether the replica has not yet caught up with a leader since it started.
     pub is_starting: bool,
-    /// The replica leads, or fetches from a leader.
+    /// Whether the replica is the leader, or is successfully fetching from one.
     pub has_leader: bool,
 }

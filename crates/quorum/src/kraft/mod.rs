@@ -1,5 +1,5 @@
-//! The metadata quorum as Apache Kafka speaks it (KRaft): a log that all nodes agree on, and that Kafka's nodes can follow,
-//! vote on and lead. [`Quorum`] is one node's part in it.
+//! Kafka's KRaft protocol for the replicated metadata log. Kafka's nodes can follow, vote in and lead the same quorum.
+//! [`Quorum`] is the entry point on each node.
 mod log_view;
 mod message;
 mod quorum;

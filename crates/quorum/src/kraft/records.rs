@@ -1,5 +1,5 @@
-//! The batches of the metadata log and its snapshots: written as Kafka writes them, and looked into as far as the quorum
-//! must. What the records of the state machine mean is not known here.
+//! Encodes and decodes the batches and control records of the metadata log and its snapshots, in Kafka's format.
+//! Metadata records are opaque bytes here.
 use bytes::Bytes;
 use client::Address;
 use protocol::kraft_version_record::KRaftVersionRecord;
@@ -16,7 +16,7 @@ use super::replica::{Endpoints, ReplicaKey};
 use super::state_machine::{ControlRecord, SnapshotVoters};
 use super::voters::{Voter, VoterChange, VoterSet};
 
-/// The only version of all control records.
+/// The schema version with which all KRaft control records are written and read.
 const VERSION: i16 = 0;
 
 fn value(message: &impl Message) -> Vec<u8> {
@@ -88,13 +88,13 @@ fn control_record(record: &ControlRecord) -> (ControlKind, Vec<u8>) {
     }
 }
 
-/// A batch that the quorum writes itself.
+/// Encodes a batch of KRaft control records.
 pub fn control_batch(base: Offset, epoch: LeaderEpoch, now: Timestamp, records: &[ControlRecord]) -> Bytes {
     let records: Vec<_> = records.iter().map(control_record).collect();
     record::builder::control_batch(base, epoch, now, &records).into()
 }
 
-/// A batch of the state machine's records. Kafka wants the same time in all of them, and neither keys nor headers.
+/// Encodes a batch of metadata records. Kafka expects one timestamp for all of them, and no keys or headers.
 pub fn data_batch(base: Offset, epoch: LeaderEpoch, now: Timestamp, values: &[Bytes]) -> Bytes {
     let mut builder = BatchBuilder::default();
     (builder.base_offset, builder.partition_leader_epoch) = (base, epoch);
@@ -102,7 +102,6 @@ pub fn data_batch(base: Offset, epoch: LeaderEpoch, now: Timestamp, values: &[By
     builder.build().into()
 }
 
-/// The first batch of a snapshot.
 pub fn snapshot_header(epoch: LeaderEpoch, now: Timestamp, last_record: Timestamp, voters: &SnapshotVoters) -> Bytes {
     let header =
         SnapshotHeaderRecord { version: VERSION, last_contained_log_timestamp: last_record.0, ..Default::default() };
@@ -120,10 +119,10 @@ pub fn snapshot_footer(base: Offset, epoch: LeaderEpoch, now: Timestamp) -> Byte
     record::builder::control_batch(base, epoch, now, &[(ControlKind::SnapshotFooter, value(&footer))]).into()
 }
 
-/// What a batch says besides its header.
+/// The decoded records of a batch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
-    /// The values of the state machine's records.
+    /// The serialized metadata records of a data batch.
     Records(Vec<Bytes>),
     Control(Vec<Control>),
 }
@@ -131,14 +130,14 @@ pub enum Content {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Control {
     Footer,
-    /// The time of the last record that the snapshot stands for.
+    /// A snapshot header, with the timestamp of the last log record that the snapshot contains.
     Header(Timestamp),
     /// Another control record, which readers of the log can ignore.
     Other,
     Voters(VoterChange),
 }
 
-/// A batch that is not what Kafka's quorum writes.
+/// A batch that is corrupt, or is not valid in a KRaft log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BadBatch {
     pub base: Offset,
@@ -190,7 +189,7 @@ fn control(record: &Record<'_>) -> Result<Control, String> {
     })
 }
 
-/// What the quorum needs to know of a batch of the log.
+/// Validates a batch, and extracts the properties that the Raft state machine needs.
 pub fn summary(batch: &BatchView<'_>, bytes: &Bytes) -> Result<Batch, BadBatch> {
     let base = batch.base_offset();
     let (is_control, changes) = match content(batch, bytes)? {

@@ -1,5 +1,5 @@
-//! Who takes part: a node together with the directory that its log is in, and where it is reached. A node that comes back
-//! with another disk is another replica (KIP-853).
+//! The identity and the endpoints of a KRaft replica. A replica is a node id plus a directory id, so a node with a new
+//! disk is a different replica (KIP-853).
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use client::Address;
 use protocol::Uuid;
 use record::BrokerId;
 
-/// Kafka's `ReplicaKey`. With kraft.version 0 directories are not known: then the id is zero.
+/// Kafka's `ReplicaKey`. With kraft.version 0 the directory id is unknown, and is zero.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct ReplicaKey {
     pub id: BrokerId,
@@ -20,7 +20,7 @@ impl ReplicaKey {
         Self { id, directory_id }
     }
 
-    /// Whether this entry of a list stands for `replica`. One without a directory stands for the node, whatever its disk.
+    /// Whether this key identifies `replica`. A key without a directory id matches any replica with its node id.
     pub fn matches(&self, replica: ReplicaKey) -> bool {
         self.id == replica.id && (self.directory_id.is_zero() || self.directory_id == replica.directory_id)
     }
@@ -32,7 +32,7 @@ impl fmt::Display for ReplicaKey {
     }
 }
 
-/// As Kafka writes it in texts for people.
+/// Formats a replica key as Kafka does in its error messages.
 pub struct KafkaDisplay(pub ReplicaKey);
 
 impl fmt::Display for KafkaDisplay {
@@ -41,7 +41,7 @@ impl fmt::Display for KafkaDisplay {
     }
 }
 
-/// Addresses by the name of the listener. A clone shares them.
+/// A node's addresses by listener name. Clones are cheap.
 #[derive(Clone, Default, Eq, PartialEq)]
 pub struct Endpoints {
     by_listener: Option<Arc<BTreeMap<String, Address>>>,

@@ -1,5 +1,5 @@
-//! The voters of the quorum, and how they changed along the log. A set counts from the moment in which its record is
-//! appended, committed or not, and no more when the record is cut off again (KIP-853).
+//! The voter set and its history in the log. A voter set applies as soon as its record is appended, even before the
+//! commit, and stops applying if that record is truncated (KIP-853).
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use super::replica::{Endpoints, ReplicaKey};
 pub struct Voter {
     pub key: ReplicaKey,
     pub endpoints: Endpoints,
-    /// The levels of `kraft.version` that it can work with.
+    /// The range of `kraft.version` that the voter supports.
     pub kraft_versions: RangeInclusive<i16>,
 }
 
-/// At most one voter for each node. A clone shares them.
+/// An immutable set of voters, with at most one per node id. Clones are cheap.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct VoterSet {
     voters: Arc<BTreeMap<BrokerId, Voter>>,
@@ -60,12 +60,12 @@ impl VoterSet {
         self.get(voter.key.id).is_some_and(|known| known.key.matches(voter.key) && known != voter)
     }
 
-    /// `None` if the node has a voter already.
+    /// A copy of the set with this voter added. `None` if its node id is already a voter.
     pub fn with(&self, voter: Voter) -> Option<VoterSet> {
         self.get(voter.key.id).is_none().then(|| self.replaced(voter))
     }
 
-    /// `None` if exactly this replica is no voter, or if it is the only one.
+    /// A copy of the set without this voter. `None` if no voter has exactly this key, or if it is the only one.
     pub fn without(&self, key: ReplicaKey) -> Option<VoterSet> {
         let is_there = self.get(key.id).is_some_and(|voter| voter.key == key);
         (is_there && self.len() > 1).then(|| {
@@ -75,12 +75,12 @@ impl VoterSet {
         })
     }
 
-    /// `None` if the replica is no voter.
+    /// A copy of the set with this voter's entry replaced. `None` if the replica is not a voter.
     pub fn updated(&self, voter: Voter) -> Option<VoterSet> {
         self.contains(voter.key).then(|| self.replaced(voter))
     }
 
-    /// As [`Self::updated`], where directories are not known yet. `None` if the node has no voter.
+    /// Like [`Self::updated`], but matches by node id alone, for kraft.version 0.
     pub fn updated_by_id(&self, voter: Voter) -> Option<VoterSet> {
         self.get(voter.key.id).is_some().then(|| self.replaced(voter))
     }
@@ -92,20 +92,20 @@ impl VoterSet {
     }
 }
 
-/// A control record that changes who votes, or how.
+/// A control record that changes the voter set or the `kraft.version`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum VoterChange {
     KRaftVersion(i16),
     Voters(VoterSet),
 }
 
-/// The offset of a set that the founders have agreed on, and that no log has yet.
+/// The pseudo-offset of a new cluster's initial voter set, until the first leader writes it to the log.
 pub const BEFORE_THE_LOG: Offset = Offset(-1);
 
-/// What the log says of voters, by offset.
+/// The voter sets and `kraft.version` levels in the log, by offset (Kafka's `VoterSetHistory`).
 #[derive(Clone, Debug, Default)]
 pub struct VoterHistory {
-    /// `controller.quorum.voters`: counts as long as the log names no others.
+    /// The static voter set from `controller.quorum.voters`. It applies until the log has a voter set.
     configured: VoterSet,
     sets: Vec<(Offset, VoterSet)>,
     versions: Vec<(Offset, i16)>,
@@ -127,9 +127,8 @@ impl VoterHistory {
         self.sets.last().map_or(&self.configured, |(_, voters)| voters)
     }
 
-    /// Whether `replica` may be needed to elect a leader. A voter that was taken out counts until that is committed: it
-    /// may be the only one that has the record (Raft's dissertation, 4.2.2; with two voters Kafka would stand still for
-    /// ever).
+    /// Whether `replica` may run for election. A removed voter may until its removal is committed, since it may be the
+    /// only one that has that record (Raft dissertation, 4.2.2). With two voters, Kafka can get stuck here.
     pub fn may_lead(&self, replica: ReplicaKey, committed: Offset) -> bool {
         let mut sets = self.sets.iter().rev();
         let is_committed = sets.next().is_none_or(|(offset, _)| *offset < committed);
@@ -144,7 +143,7 @@ impl VoterHistory {
         sets.filter_map(|(_, voters)| voters.get(replica.id)).map(|voter| voter.key.matches(replica)).next()
     }
 
-    /// Where the latest set stands in the log. `None` if it is the configured one.
+    /// The offset of the latest voter set in the log. `None` if the static voter set applies.
     pub fn latest_offset(&self) -> Option<Offset> {
         self.sets.last().map(|(offset, _)| *offset)
     }
@@ -153,19 +152,19 @@ impl VoterHistory {
         self.versions.last().map_or(0, |(_, version)| *version)
     }
 
-    /// What a snapshot that ends at `end` must say: the kraft.version and the voters.
+    /// The `kraft.version` and the voter set to store in a snapshot with end offset `end`.
     pub fn below(&self, end: Offset) -> (i16, Option<VoterSet>) {
         let version = last_below(&self.versions, end).copied().unwrap_or(0);
         (version, last_below(&self.sets, end).cloned())
     }
 
-    /// The log was cut at `end`: forgets all changes from there on.
+    /// Drops the changes at offset `end` and later, after the log was truncated there.
     pub fn truncate(&mut self, end: Offset) {
         self.sets.retain(|(offset, _)| *offset < end);
         self.versions.retain(|(offset, _)| *offset < end);
     }
 
-    /// The log begins at `start` now: of the changes below, only the newest is kept.
+    /// Drops the changes below the new log start offset, except for the latest of them.
     pub fn advance_log_start(&mut self, start: Offset) {
         let forget = |offsets: Vec<Offset>| offsets.iter().filter(|offset| **offset < start).count().saturating_sub(1);
         let gone = forget(self.sets.iter().map(|(offset, _)| *offset).collect());
@@ -174,7 +173,7 @@ impl VoterHistory {
         self.versions.drain(..gone);
     }
 
-    /// Replaces everything by what a snapshot says. `last` is the last offset below the snapshot's end.
+    /// Replaces the history with the state of a snapshot. `last` is the last offset that the snapshot covers.
     pub fn reset(&mut self, last: Offset, changes: &[VoterChange]) {
         self.sets.clear();
         self.versions.clear();
@@ -214,7 +213,7 @@ mod tests {
         assert_eq!(ids(&voters.without(voter(1, 1).key).unwrap()), [2]);
         assert!(VoterSet::new([voter(1, 1)]).without(voter(1, 1).key).is_none(), "the last one stays");
         assert!(voters.with(voter(1, 9)).is_none(), "one voter for each node");
-        // A static quorum names no directories.
+        // A static voter has no directory id, so it matches a replica with any directory.
         assert!(VoterSet::new([voter(1, 0)]).contains(voter(1, 9).key));
     }
 

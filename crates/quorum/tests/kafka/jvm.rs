@@ -1,4 +1,4 @@
-//! Kafka's nodes as processes of this test, on loopback.
+//! Runs Kafka controllers and brokers as child processes of the test, on the loopback interface.
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -15,12 +15,12 @@ pub struct Kafka {
     process: Option<Child>,
 }
 
-/// A port on which nobody listens now.
+/// A loopback port that is currently unused.
 pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// A small JVM that starts fast.
+/// A `java` command with options for a small heap and a fast start.
 fn java(jars: &Path) -> Command {
     let mut java = Command::new("java");
     java.args(["-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"]).arg(jars.join("*"));
@@ -89,7 +89,7 @@ impl Kafka {
         self.process = Some(java.spawn().unwrap());
     }
 
-    /// A Kafka node ends its process at anything that surprises it.
+    /// Asserts that the Kafka process is still running. It exits on any KRaft protocol violation.
     pub fn assert_runs(&mut self) {
         let status = self.process.as_mut().expect("it was started").try_wait().unwrap();
         assert!(status.is_none(), "Kafka's node {} has ended:\n{}", self.id, self.log_tail());
@@ -101,7 +101,7 @@ impl Kafka {
         lines[lines.len().saturating_sub(40)..].join("\n")
     }
 
-    /// Ends the node as an administrator does, so that it hands over what it leads.
+    /// Stops the Kafka node gracefully with SIGTERM, so that it resigns its leadership.
     pub fn stop(&mut self) {
         let Some(mut process) = self.process.take() else { return };
         run(Command::new("kill").arg(process.id().to_string()));

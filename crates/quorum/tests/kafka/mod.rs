@@ -1,8 +1,8 @@
-//! Kafka 4.4 as the judge: its controllers and brokers follow, vote for and lead a node of ours. Kafka's nodes end themselves
-//! at anything that surprises them, so that they still run says much.
+//! Interoperability with Kafka 4.4: its controllers and brokers follow, vote for and lead an Ottla node. Kafka exits on
+//! any KRaft protocol violation, so the test also checks that its processes keep running.
 //!
-//! Needs a JDK, and Maven where Kafka's jars are not in `target/cache` yet. Without them the tests print `not run: reason`,
-//! and fail if `OTTLA_TEST_COMPLETE` is 1.
+//! Needs a JDK, and Maven where Kafka's jars are not in `target/cache` yet. Without them the tests print `not run:
+//! reason`, and fail if `OTTLA_TEST_COMPLETE` is 1.
 
 #[allow(dead_code, reason = "storage's tests share it, and these use a part")]
 #[path = "../../../storage/tests/java/mod.rs"]
@@ -23,7 +23,7 @@ fn bootstrap(port: u16) -> String {
     format!("controller.quorum.bootstrap.servers=127.0.0.1:{port}")
 }
 
-/// Kafka's controller and broker join a cluster that they did not found.
+/// A Kafka controller and a Kafka broker join a cluster that an Ottla node has formed.
 #[test]
 fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
     let Some(jars) = java::jars("broker", "kafka-raft") else { return };
@@ -38,7 +38,7 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
     let mut written = vec![metadata_version(), config("message.max.bytes", "1000012")];
     node.write(written.clone());
 
-    // Nodes that begin from here on get a snapshot first.
+    // Take a snapshot, so that the Kafka nodes that start later must fetch it first.
     node.take_snapshot();
     written.push(no_op());
     node.write(vec![no_op()]);
@@ -57,7 +57,7 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
     let mut broker = Kafka::format(&jars, &directory.0, "broker", (101, brokers), CLUSTER_ID, &bootstrap(ours), &[]);
     broker.start();
 
-    // The controller makes itself a voter.
+    // The Kafka controller adds itself to the voter set through auto-join.
     node.until_with(&mut [&mut controller], "it joins", |node| node.quorum().voters().len() == 2);
     for _ in 0..50 {
         node.write(vec![no_op()]);
@@ -68,7 +68,7 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
         ends.len() == 3 && ends.values().all(|&each| each == end)
     });
 
-    // Kafka's controller decides from here on: it has replayed all of this.
+    // Resign, so that the Kafka controller, which has replayed all these records, becomes the active controller.
     let epoch = node.quorum().role().epoch;
     node.quorum().resign(epoch);
     node.until_with(&mut [&mut controller, &mut broker], "Kafka leads", |node| {
@@ -78,8 +78,8 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
         node.has(|record| matches!(record, MetadataRecord::RegisterBroker(record) if record.broker_id == 101))
     });
 
-    // Then our node leads again. Kafka hands over as it ends, but one of two voters is no majority: nothing is
-    // committed, and nobody is told to lead, before Kafka is back.
+    // Restart Kafka, so that the Ottla node leads again. One of two voters is no majority, so the election completes
+    // only once Kafka is back.
     controller.stop();
     controller.start();
     node.until_with(&mut [&mut controller, &mut broker], "Kafka follows again", |node| {

@@ -1,4 +1,4 @@
-//! A node of ours, in this process, with the kernel's sockets, clock and files.
+//! An Ottla KRaft replica that runs inside the test process, with real sockets, clock and files.
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -19,7 +19,7 @@ use super::jvm::Kafka;
 use crate::kraft::event_listener::{Observed, follow};
 use crate::kraft::server::{LISTENER, listen, serve};
 
-/// Longer than anything takes, even on a busy machine.
+/// The timeout for every wait in these tests. It is generous enough for an overloaded host.
 const LONGEST: Duration = Duration::from_secs(60);
 
 pub struct Node {
@@ -40,12 +40,12 @@ pub fn no_op() -> Bytes {
     encoded(NoOpRecord::default())
 }
 
-/// The metadata version of Kafka 4.4.
+/// A record that sets `metadata.version` to that of Kafka 4.4.
 pub fn metadata_version() -> Bytes {
     encoded(FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 33, ..Default::default() })
 }
 
-/// A configuration of all brokers.
+/// A record that sets a cluster-wide broker config.
 pub fn config(name: &str, value: &str) -> Bytes {
     let (name, value) = (name.to_owned(), Some(value.to_owned()));
     encoded(ConfigRecord { resource_type: 4, name, value, ..Default::default() })
@@ -90,7 +90,7 @@ impl Node {
         self.runtime.block_on(proposal.committed()).unwrap();
     }
 
-    /// Takes a snapshot of all records that were seen.
+    /// Takes a snapshot of all committed records.
     pub fn take_snapshot(&mut self) {
         let end = self.quorum.role().committed;
         self.until("everything is seen", |node| node.seen.lock().unwrap().end.offset == end);
@@ -101,13 +101,13 @@ impl Node {
         self.quorum.take_snapshot(end, Box::new(values.into_iter()));
     }
 
-    /// Whether such a record was committed.
+    /// Whether any committed record satisfies the predicate.
     pub fn has(&self, is_it: impl Fn(&MetadataRecord) -> bool) -> bool {
         let seen = self.seen.lock().unwrap();
         seen.values.iter().any(|value| is_it(&MetadataRecord::decode(value).expect("it was checked")))
     }
 
-    /// How far each voter and observer has the log, if this node leads.
+    /// The log end offset of each voter and observer, by node id. Empty if this node is not the leader.
     pub fn ends(&self) -> BTreeMap<i32, i64> {
         let partition = PartitionData { partition_index: 0, ..Default::default() };
         let topic = TopicData {
@@ -126,7 +126,7 @@ impl Node {
         self.until_with(&mut [], what, is_so);
     }
 
-    /// Waits until `is_so`. These Kafka nodes must run all the while.
+    /// Waits until the condition `is_so` holds, and asserts that the given Kafka nodes keep running meanwhile.
     pub fn until_with(&mut self, kafkas: &mut [&mut Kafka], what: &str, mut is_so: impl FnMut(&Node) -> bool) {
         let begun = Instant::now();
         while !is_so(self) {

@@ -1,4 +1,4 @@
-//! Several nodes, their sockets and their disks.
+//! Tests of cluster formation, failover and snapshot transfer, with simulated sockets and disks.
 use std::time::Duration;
 
 use env::sim::{Settings, simulate};
@@ -10,7 +10,7 @@ fn leader(nodes: &[Node]) -> Option<usize> {
     nodes.iter().position(Node::leads)
 }
 
-/// Whether all nodes that run have seen the same.
+/// Whether all running nodes have consumed the metadata log up to the same offset.
 fn agree(nodes: &[Node]) -> bool {
     let up: Vec<_> = nodes.iter().filter(|node| node.host.is_up()).collect();
     let end = |node: &Node| -> OffsetAndEpoch { node.seen.lock().unwrap().end };
@@ -110,7 +110,7 @@ fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
         };
         assert_eq!((seen(late).0, seen(late).1.len()), (1, 61));
         assert_eq!(seen(late).1, seen(first).1);
-        // After a restart the node reads the same from its own disk.
+        // After a restart, the node loads the same snapshot from its own disk.
         nodes[late].host.power_loss();
         nodes[late].start(members).await;
         until(&world, "it has everything", || agree(&nodes)).await;

@@ -1,4 +1,4 @@
-//! A directory that somebody has copied to a second machine, with the node's configuration.
+//! Tests that a node's metadata directory cannot join the quorum a second time when it is copied to another host.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn a_copied_directory_is_refused_by_name_and_the_original_goes_on() {
     });
 }
 
-/// A node finds itself at its own address as soon as it serves, which it does once its quorum is open.
+/// The check for a duplicate process must not delay a restart: the node's own listener responds to it at once.
 #[test]
 fn a_voter_that_starts_again_finds_only_itself_and_loses_no_time() {
     simulate(Settings::seed(5), |world| async move {

@@ -1,4 +1,4 @@
-//! What a disk can do to a replica: lose power at any moment, be full, rot.
+//! Tests of a KRaft replica under disk faults: power loss at any moment, a full disk, and corruption.
 use env::sim::{SeededRng, Settings, World, simulate};
 use quorum::kraft::{InitialSnapshot, OpenError, Quorum};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
@@ -15,7 +15,7 @@ async fn all_have(world: &World, nodes: &[Node], value: &str) {
         .await;
 }
 
-/// The power fails at every single operation of the disk, from the first one of an empty disk on.
+/// The power fails at each disk operation in turn, starting with the first one on an empty disk.
 #[test]
 fn a_node_alone_comes_back_from_a_power_loss_at_any_moment() {
     for operation in 0..80 {
@@ -66,7 +66,7 @@ fn full_disks_do_not_end_it() {
     });
 }
 
-/// Flips a byte of what a file of the metadata log has.
+/// Corrupts a random byte of the first non-empty file whose path contains `part`.
 fn rot(node: &Node, part: &str, rng: &mut SeededRng) {
     let disk = node.host.disk();
     let used = |path: &str| disk.visible(path).and_then(|bytes| bytes.iter().rposition(|byte| *byte != 0));
@@ -89,7 +89,7 @@ fn a_damaged_log_is_had_again_from_the_others() {
                 assert!(leader(&nodes).write(&format!("{number}")).await);
             }
             all_have(&world, &nodes, "19").await;
-            // By now everything is in the segments.
+            // Wait until all records have been written from the journal to the log segments.
             world.sleep(std::time::Duration::from_secs(3)).await;
             let victim = rng.index(3);
             if rng.happens(0.5) {
@@ -115,7 +115,7 @@ fn a_damaged_log_is_had_again_from_the_others() {
     assert!(recovered > 5, "only {recovered} have noticed that something is lost");
 }
 
-/// Nobody else has what is lost, but somebody may have a backup, or know how to mend the file.
+/// No other node has the lost data, so the files must be kept for an operator to repair or restore.
 #[test]
 fn the_only_voter_refuses_to_start_without_its_snapshot_and_deletes_nothing() {
     simulate(Settings::seed(2), |world| async move {
@@ -137,7 +137,7 @@ fn the_only_voter_refuses_to_start_without_its_snapshot_and_deletes_nothing() {
             nodes[0].host.kill();
             nodes[0].host.boot();
         }
-        // Somebody mends the file.
+        // Flipping the same bits again repairs the file, as an operator would.
         nodes[0].host.disk().rot(&snapshot, 200, 0x55);
         nodes[0].start(members).await;
         until(&world, "it leads", || nodes[0].leads()).await;
@@ -181,7 +181,7 @@ fn a_node_that_has_lost_its_votes_waits_for_a_leader() {
         for file in ["vote-0", "vote-1"] {
             nodes[0].host.disk().rot(format!("/data/metadata/{file}"), 20, 0x55);
         }
-        // The first node does not vote, so nobody leads with one of the others.
+        // The first node has lost its vote files and does not vote, so two running nodes cannot elect a leader.
         nodes[0].start(members.clone()).await;
         nodes[1].start(members.clone()).await;
         world.sleep(std::time::Duration::from_secs(20)).await;

@@ -1,11 +1,11 @@
-//! What stands above the quorum in these tests.
+//! A stand-in for the controller in these tests, which consumes the quorum's events and records them.
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use quorum::kraft::{Event, Events};
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
-/// What the state machine above has: the values that are committed, and whether it may decide.
+/// What a node's event listener has received: the committed records, snapshots and leadership changes.
 #[derive(Debug, Default)]
 pub struct Observed {
     pub values: Vec<Bytes>,

@@ -1,4 +1,4 @@
-//! The quorum over real sockets, disks and threads, all of them simulated: several nodes in one deterministic process.
+//! Tests of the complete quorum in the simulator, where several nodes run in one deterministic process.
 mod cluster;
 mod copied_directories;
 mod disk_faults;

@@ -1,4 +1,4 @@
-//! Machines with a quorum each, and somebody who follows what is committed.
+//! Test nodes: each is a simulated host with a KRaft replica and a listener for its committed records.
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,11 +21,11 @@ pub struct Node {
     pub id: i32,
     pub host: Host,
     pub quorum: Option<Quorum>,
-    /// What the present process has seen.
+    /// The events that the node's current process has received.
     pub seen: Arc<Mutex<Observed>>,
 }
 
-/// A record that says nothing but `name`.
+/// A valid metadata record whose only purpose is to carry `name`.
 pub fn record(name: &str) -> Bytes {
     let record = FeatureLevelRecord { name: name.to_owned(), feature_level: 1, ..Default::default() };
     MetadataRecord::from(record).encode(0).expect("it fits").into()
@@ -73,7 +73,7 @@ impl Node {
         }
     }
 
-    /// Starts its process, if none runs, and follows its events.
+    /// Boots the host if it is down, opens the quorum, and starts to consume its events.
     pub async fn start(&mut self, members: Members) {
         if !self.host.is_up() {
             self.host.boot();
@@ -97,7 +97,7 @@ impl Node {
         self.host.is_up() && self.seen.lock().unwrap().leading.is_some()
     }
 
-    /// Writes one record, if this node leads. False if the record was refused, or if nobody knows what became of it.
+    /// Proposes one record and waits for its commit. Returns false if it was rejected, or its outcome is unknown.
     pub async fn write(&self, name: &str) -> bool {
         let Some((epoch, _)) = self.seen.lock().unwrap().leading else { return false };
         let next = self.quorum().role().log_end;
@@ -108,7 +108,7 @@ impl Node {
     }
 }
 
-/// Waits until `is_so`. A minute of the simulated world is longer than anything takes.
+/// Waits until the condition `is_so` holds. Panics after a minute of simulated time.
 pub async fn until(world: &World, what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = world.now();
     while !is_so() {

@@ -1,4 +1,4 @@
-//! Three nodes with all their files and sockets, and rng: what was acknowledged is there, once and in order.
+//! Runs three nodes under random crashes and partitions. Every acknowledged record must survive, once and in order.
 use std::time::Duration;
 
 use env::sim::{SeededRng, Settings, World, simulate};
@@ -34,7 +34,7 @@ async fn run_scenario(world: World, seed: u64) {
         }
         if let Some(writer) = nodes.iter().position(Node::leads) {
             let name = format!("{turn}");
-            // The writer's machine may end during the write, and then nobody answers.
+            // The write needs a timeout, since it never completes if the leader's host crashes during it.
             let soon = world.sleep(Duration::from_secs(3));
             let write = nodes[writer].write(&name);
             let is_acknowledged = tokio::select! {
@@ -50,7 +50,7 @@ async fn run_scenario(world: World, seed: u64) {
     }
     world.heal();
     for node in &mut nodes {
-        // A power loss may still be under way.
+        // Restart every node, which also cancels any power loss that is still planned.
         node.host.kill();
         node.start(members.clone()).await;
     }

@@ -1,4 +1,4 @@
-//! A controller's listener with nothing behind it but the quorum: what a test needs so that other nodes can talk to it.
+//! A minimal controller listener for tests, which serves only the APIs that other KRaft replicas need.
 use env::{Env, ListenOptions, Listener};
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse, SupportedFeatureKey};
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -31,12 +31,12 @@ const SERVED: [ApiKey; 15] = [
     ApiKey::ControllerRegistration,
 ];
 
-/// Listens, as a node does before it opens its quorum: whoever connects waits until somebody serves.
+/// Binds the listener before the quorum opens, as a real node does. Connections wait in the backlog until then.
 pub fn listen(env: &Env, address: std::net::SocketAddr) -> Box<dyn Listener> {
     env.net.listen(address, ListenOptions::with_backlog(64)).expect("the port is free")
 }
 
-/// Serves until the node ends.
+/// Accepts connections and serves their requests in the background, until the node stops.
 pub fn serve(env: &Env, quorum: &Quorum, mut listener: Box<dyn Listener>) {
     let (env_of_tasks, quorum) = (env.clone(), quorum.clone());
     let accept = async move {
@@ -58,7 +58,7 @@ async fn talk(mut connection: env::net::Connection, quorum: Quorum) {
         if connection.receiver.read_exact(&mut frame).await.is_err() {
             return;
         }
-        // What is not served ends the connection, as in Kafka.
+        // A request for an unsupported API closes the connection, as in Kafka.
         let Some(response) = response(&quorum, &RequestFrame::parse(&frame).expect("a request")).await else { return };
         if connection.sender.write_all(&response).await.is_err() || connection.sender.flush().await.is_err() {
             return;
@@ -101,7 +101,7 @@ async fn response(quorum: &Quorum, frame: &RequestFrame<'_>) -> Option<Vec<u8>> 
                 DescribeClusterResponse { cluster_id, controller_id: leader, endpoint_type, ..Default::default() };
             write(frame, version, &response)
         }
-        // Kafka's nodes look for another controller then, as they should: there is none behind this listener.
+        // This listener has no controller behind it, so NOT_CONTROLLER makes Kafka's nodes look for another one.
         ApiKey::BrokerRegistration => {
             write(frame, version, &BrokerRegistrationResponse { error_code: NOT_CONTROLLER, ..Default::default() })
         }

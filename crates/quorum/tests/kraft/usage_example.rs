@@ -1,5 +1,5 @@
-//! How `node` and `controller` use the quorum: open it, follow what is committed, decide while it leads, take a snapshot,
-//! close it.
+//! An example of how the controller uses the quorum: open it, consume committed records, propose records as the leader,
+//! take a snapshot, and close it.
 use std::path::Path;
 
 use env::sim::{Settings as Simulated, simulate};
@@ -28,10 +28,10 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
         let (quorum, mut events) =
             Quorum::open(&env, Path::new("/metadata"), settings.clone()).await.expect("it opens");
 
-        let mut image = Vec::new(); // Stands for the image of the metadata.
+        let mut image = Vec::new(); // This list of records stands in for the metadata image.
         let end = loop {
             match events.next().await.expect("the quorum is open") {
-                // Committed records make the next image, on every node.
+                // Every node applies the committed records to its metadata image.
                 Event::Batch { end, records, .. } => {
                     image.extend(records);
                     if end.offset > Offset(3) {
@@ -39,13 +39,13 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
                     }
                 }
                 Event::Snapshot { .. } => unreachable!("there is none yet"),
-                // From here on this node decides. It knows the offset of each record before it makes it.
+                // This node is now the active controller, and knows the offset that its next record will get.
                 Event::Leading { epoch, next } => {
                     let proposal = quorum.propose(epoch, next, vec![record("a"), record("b")]).expect("it leads");
                     assert_eq!(proposal.base, next);
                     proposal.committed().await.expect("nobody else could lead");
                 }
-                // What was proposed and is not committed is forgotten; another node decides now.
+                // A real controller would discard its uncommitted state here, since another node takes over.
                 Event::Resigned { .. } | Event::Failed { .. } => unreachable!("it is alone, and its disk is well"),
             }
         };
@@ -55,7 +55,7 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
         quorum.close().await;
         assert!(events.next().await.is_none());
 
-        // The next start begins with the snapshot.
+        // After a restart, the first event is the snapshot.
         let (_quorum, mut events) = Quorum::open(&env, Path::new("/metadata"), settings).await.expect("it opens");
         let Some(Event::Snapshot { id, mut records }) = events.next().await else { panic!("it was taken") };
         let mut loaded = Vec::new();

@@ -1,15 +1,15 @@
-//! A set of numbers that lie close together, such as those of a file's pages. It takes one bit for each.
+//! A sparse bit set, for example of the cached pages of a file.
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct BitSet {
-    /// Words of 64 bits, by the upper bits of a number. No word is zero.
+    /// The non-zero 64-bit words of the set, keyed by `number / 64`.
     words: BTreeMap<u64, u64>,
 }
 
 impl BitSet {
-    /// Adds a number. Returns whether the set lacked it.
+    /// Adds a number. Returns true if it was not in the set before.
     pub fn insert(&mut self, number: u64) -> bool {
         let word = self.words.entry(number / 64).or_default();
         let before = *word;

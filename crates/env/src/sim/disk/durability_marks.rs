@@ -1,5 +1,5 @@
-//! Finds marks that a test has written, once the medium surely holds them. With that, a test can check an acknowledgement
-//! against the disk.
+//! Tracks when marks (recognizable byte patterns that a test puts into its records) become durable on the simulated
+//! disk. A test can then check that acknowledged records were really synced.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use super::bit_set::BitSet;
 use super::file_system::{DiskState, Inode, InodeId, ROOT};
 use super::pages::{PAGE, Page};
 
-/// A mark has a prefix of eight bytes and a number of eight bytes (big-endian).
+/// The size of a durability mark: an 8-byte prefix, followed by a big-endian 8-byte number.
 pub const MARK_BYTES: usize = 16;
 const SCAN_BYTES: usize = 64;
 /// Marks whose numbers differ only in this many lowest bits share one [`MarkBlock`].
 const BLOCK_BITS: u32 = 8;
-/// Most marks are in at most this many files: one where it was logged, others to which it was moved or compacted.
+/// The number of files stored inline per mark. That covers the journal, the segment and compacted copies.
 const INLINE_FILES: usize = 4;
 
-/// The marks that have become durable, each with the files that contain it. The disks of all boots share the parts that do
+/// The marks that have become durable, each with the files that contain it. Copies of the disk share the blocks that do
 /// not change.
 #[derive(Clone)]
 pub struct Marks {
@@ -24,11 +24,11 @@ pub struct Marks {
     found: BTreeMap<u64, Arc<MarkBlock>>,
 }
 
-/// The files of neighbouring marks, by the lowest bits of a mark's number. Free places have [`NO_FILE`].
+/// The files that contain each of 256 consecutive marks. Unused slots hold [`NO_FILE`].
 #[derive(Clone)]
 struct MarkBlock {
     files: [[u32; INLINE_FILES]; 1 << BLOCK_BITS],
-    /// Mark and file, if `files` has no room for them.
+    /// Further (mark, file) pairs that do not fit into `files`.
     others: BTreeSet<(u8, u32)>,
 }
 
@@ -46,7 +46,7 @@ impl MarkBlock {
         files.chain(self.others.range((at, 0)..=(at, u32::MAX)).map(|(_, file)| *file))
     }
 
-    /// Adds a file to a mark, if possible in the place of a file that is gone.
+    /// Records that `file` contains mark `at`, reusing the slot of a deleted file if there is no free one.
     fn put(&mut self, at: u8, file: u32, is_there: impl Fn(u32) -> bool) {
         let files = &mut self.files[usize::from(at)];
         let free = files.iter().position(|before| *before == NO_FILE);
@@ -75,10 +75,10 @@ impl Marks {
         part.flat_map(move |part| part.in_files(number as u8).map(InodeId::from))
     }
 
-    /// Notes the marks that these bytes contain whole.
+    /// Records the marks that lie entirely within `bytes`.
     fn scan(&mut self, inode: InodeId, bytes: &[u8], inodes: &BTreeMap<InodeId, Arc<Inode>>) {
         let first = self.prefix[0];
-        // Most bytes belong to no mark. In an array, and without an early end, the compiler compares many bytes at once.
+        // Most bytes belong to no mark. Fixed-size chunks without an early exit let the compiler vectorize the search.
         let (parts, rest) = bytes.as_chunks::<SCAN_BYTES>();
         for (index, part) in parts.iter().enumerate() {
             if part.iter().fold(0, |any, byte| any | u8::from(*byte == first)) != 0 {
@@ -88,7 +88,7 @@ impl Marks {
         self.scan_range(inode, bytes, bytes.len() - rest.len()..bytes.len(), inodes);
     }
 
-    /// Notes the marks that begin in this range.
+    /// Records the marks that start within `range`.
     fn scan_range(
         &mut self,
         inode: InodeId,
@@ -106,7 +106,7 @@ impl Marks {
         }
     }
 
-    /// Notes the marks that begin in one page and end in the next.
+    /// Records the marks that span the boundary between two pages.
     fn scan_boundary(
         &mut self,
         inode: InodeId,
@@ -123,7 +123,7 @@ impl Marks {
 }
 
 impl DiskState {
-    /// Takes note of the marks in pages that have just become durable.
+    /// Records the marks in pages that have just become durable.
     pub fn scan_for_marks(&mut self, inode: InodeId, pages: &BTreeSet<u64>) {
         let Some(mut marks) = self.marks.take() else { return };
         let found = Arc::make_mut(&mut marks);
@@ -131,7 +131,7 @@ impl DiskState {
         let mut end = None;
         for &index in pages {
             let Some(page) = content.page(index) else { continue };
-            // Of a mark across a border, the first part may have become durable earlier.
+            // A mark may start in the previous page, which an earlier sync made durable.
             if end != Some(index) {
                 let before = index.checked_sub(1).and_then(|before| content.page(before));
                 found.scan_boundary(inode, [before, Some(page)], &self.inodes);
@@ -143,7 +143,7 @@ impl DiskState {
         self.marks = Some(marks);
     }
 
-    /// Whether a file contains this mark that would keep its name if the power failed now.
+    /// Whether the mark is durable in a file whose directory entry would also survive a power loss.
     pub fn is_mark_durable(&mut self, mark: u64) -> bool {
         if self.durably_named.is_none() {
             self.durably_named = Some(self.with_durable_name());

@@ -1,12 +1,12 @@
-//! The faults of the simulated disk: errors of single calls, rot, pages that land elsewhere, wrong lengths, reads that
-//! find nothing in the cache. They are kept apart from the content, so that a test can always ask for the true content.
+//! Fault injection for the simulated disk: I/O errors, bit rot, misdirected writes, wrong file lengths and page cache
+//! misses. Faults are stored apart from the file contents, so that a test can always read the correct data.
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
 use super::pages::{PAGE, Page};
 
-/// A call of the disk, by what it does.
+/// The kinds of disk calls that can be made to fail.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Call {
     CreateDir,
@@ -21,11 +21,11 @@ pub enum Call {
     Write,
 }
 
-/// An error that some of the coming calls will return.
+/// An injected I/O error, which upcoming matching disk calls return.
 #[derive(Clone, Debug)]
 pub struct Fault {
     call: Call,
-    /// Strikes only paths that contain all these parts.
+    /// The fault applies only to paths that contain all of these substrings.
     path_parts: Vec<String>,
     skip: u64,
     times: u64,
@@ -57,7 +57,7 @@ impl Fault {
         self
     }
 
-    /// Lets this many calls pass first.
+    /// Lets the first `skip` matching calls succeed.
     pub fn after(self, skip: u64) -> Self {
         Self { skip, ..self }
     }
@@ -67,11 +67,11 @@ impl Fault {
     }
 }
 
-/// A page that a sync will write to the wrong place.
+/// A planned misdirected write: a sync will write one page to the wrong location.
 #[derive(Clone)]
 pub(super) struct Misdirection {
     pub path_part: String,
-    /// The inode and the page where it lands.
+    /// The inode and page index that the misdirected write overwrites.
     pub onto: (u64, u64),
 }
 
@@ -80,13 +80,13 @@ pub(super) struct Faults {
     errors: Vec<Fault>,
     /// Damaged bytes by inode and position. The value is XORed into what is read.
     rot: BTreeMap<(u64, u64), u8>,
-    /// Pages whose rot does not show yet: the page cache holds what was written.
+    /// Pages whose corruption is not visible yet, because the page cache still holds the correct data.
     hidden: BTreeSet<(u64, u64)>,
     misdirection: Option<Misdirection>,
     misdirected_from: Option<String>,
-    /// Wrong lengths that the medium reports, by inode.
+    /// The wrong file lengths to report, by inode.
     lengths: BTreeMap<u64, u64>,
-    /// How probably a read that may only use the page cache finds its bytes missing though they are there.
+    /// The probability that a cache-only read reports a miss although the pages are cached.
     pub cold_probability: f64,
 }
 
@@ -130,7 +130,7 @@ impl Faults {
         }
     }
 
-    /// Ends the faults of a range that is written again.
+    /// Clears the corruption in a byte range that has been rewritten.
     pub fn heal(&mut self, inode: u64, range: Range<u64>) {
         if !self.rot.is_empty() {
             self.rot.retain(|&(rotten, place), _| rotten != inode || !range.contains(&place));
@@ -138,25 +138,23 @@ impl Faults {
         self.lengths.remove(&inode);
     }
 
-    // Pages that land elsewhere.
-
     pub fn misdirect(&mut self, misdirection: Misdirection) {
         self.misdirection = Some(misdirection);
     }
 
-    /// Where one page of this file lands instead of its place.
+    /// Consumes the misdirected write that is planned for this file, and returns the inode and page that it hits.
     pub fn take_misdirection(&mut self, path: &str) -> Option<(u64, u64)> {
         let misdirection = self.misdirection.take_if(|misdirection| path.contains(&misdirection.path_part))?;
         self.misdirected_from = Some(path.to_owned());
         Some(misdirection.onto)
     }
 
-    /// The file whose page has landed elsewhere.
+    /// The path of the file whose write was misdirected.
     pub fn misdirected_from(&self) -> Option<&str> {
         self.misdirected_from.as_deref()
     }
 
-    /// From now on this page reads as `shown` instead of `truth`. A cached page does so once it has left the cache.
+    /// Corrupts a page, so that it reads as `shown` instead of `truth` once it is no longer cached.
     pub fn show(&mut self, (inode, page): (u64, u64), truth: &Page, shown: &Page, is_cached: bool) {
         let start = page * PAGE as u64;
         let before = self.rot.range((inode, start)..(inode, start + PAGE as u64));
@@ -171,7 +169,7 @@ impl Faults {
         }
     }
 
-    /// The page has left the cache: what the medium holds shows.
+    /// Makes a page's corruption visible, because the page has been evicted from the cache.
     pub fn uncover(&mut self, inode: u64, page: u64) {
         self.hidden.remove(&(inode, page));
     }
@@ -179,8 +177,6 @@ impl Faults {
     pub fn uncover_all(&mut self) {
         self.hidden.clear();
     }
-
-    // Lengths.
 
     pub fn misreport_len(&mut self, inode: u64, len: u64) {
         self.lengths.insert(inode, len);

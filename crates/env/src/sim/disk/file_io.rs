@@ -1,4 +1,4 @@
-//! Reading, writing, cutting and syncing the files of a simulated disk.
+//! Reading, writing, truncating and syncing the files of a simulated disk.
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -130,7 +130,7 @@ impl DiskState {
         })
     }
 
-    /// Moves the pending content of a file to the medium, except what an earlier failed sync has dropped.
+    /// Makes a file's pending writes durable, except for pages that an earlier failed sync has dropped.
     fn settle(&mut self, inode: InodeId, path: &str) {
         let Some(pending) = self.pending.content.remove(&inode) else { return };
         let mut written = BTreeSet::new();
@@ -170,8 +170,8 @@ impl DiskState {
         self.scan_for_marks(inode, &written);
     }
 
-    /// Puts `page` on the medium at `onto`, while `meant` keeps its old content `before`. The page cache notices neither, and
-    /// the truth stays what the sync has promised.
+    /// Performs a misdirected write: `page` overwrites the page `onto`, and the intended page `meant` keeps its old
+    /// content `before`. The page cache hides both errors until the pages are evicted.
     fn land(&mut self, meant: (InodeId, u64), before: Option<&Arc<Page>>, onto: (InodeId, u64), page: &Arc<Page>) {
         let boot = self.boot;
         let before = before.map_or([0; PAGE], |before| **before);
@@ -185,8 +185,7 @@ impl DiskState {
         self.faults.show(onto, &truth, page, is_cached);
     }
 
-    /// Clean pages leave the cache. A page that a failed sync has dropped is clean: from now on the medium's content
-    /// is what is read.
+    /// Evicts clean pages from the page cache. Pages dropped by a failed sync count as clean, so their data is lost.
     pub fn evict_cached(&mut self, inode: InodeId, range: Range<u64>) {
         let pages = range.start.div_ceil(PAGE as u64)..range.end.div_ceil(PAGE as u64);
         let mut dirty = BTreeSet::new();

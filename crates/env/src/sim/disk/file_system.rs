@@ -1,5 +1,5 @@
-//! The file system behind the simulated disk: for each file and each directory what a process sees now, what the medium
-//! surely holds, and the list of changes in between.
+//! The file system behind the simulated disk. For each file and directory it keeps the state that a process sees, the
+//! durable state, and the unsynced changes between the two.
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Component, Path};
@@ -24,12 +24,12 @@ pub struct DiskState {
     pub inodes: BTreeMap<InodeId, Arc<Inode>>,
     next_inode: InodeId,
     pub pending: PendingChanges,
-    /// Counts the mutating calls.
+    /// The number of mutating disk calls so far.
     pub operations: u64,
     pub journal: Option<Vec<Operation>>,
     pub observer: Option<Observer>,
     pub marks: Option<Arc<Marks>>,
-    /// The inodes that have a durable name. `None` after a change of durable names, until somebody asks again.
+    /// A cache of the inodes that have a durable directory entry. `None` when it must be recomputed.
     pub durably_named: Option<BitSet>,
     pub crash: Option<Crash>,
     pub faults: Faults,
@@ -38,24 +38,24 @@ pub struct DiskState {
     pub wall_ms: i64,
     locks: BTreeSet<(InodeId, String)>,
     open: BTreeMap<InodeId, u32>,
-    /// How many names lead to each inode: visible, durable and pending ones.
+    /// The number of directory entries (visible, durable or pending) that refer to each inode.
     links: BTreeMap<InodeId, u32>,
-    /// Inodes that have lost their last name and are not swept yet. Open files stay longer.
+    /// Inodes without any directory entry that have not been freed yet. Open files stay until they are closed.
     nameless: Vec<InodeId>,
     pub total_bytes: u64,
     pub used_bytes: u64,
-    /// Counts power losses: what was cached in an earlier boot is cached no more.
+    /// The number of power losses so far. Each one invalidates the page cache.
     pub boot: u64,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Power {
     On,
-    /// The machine lost power, or this process was killed: every call fails.
+    /// The host has lost power, or this process was killed, so every disk call fails.
     Off,
 }
 
-/// Power fails inside a mutating call: the one of this number, or one of a kind.
+/// A planned power loss during a mutating disk call, selected by the call's number or by its kind and path.
 #[derive(Clone)]
 pub enum Crash {
     At(u64),
@@ -68,26 +68,26 @@ pub enum Inode {
     File(File),
 }
 
-/// `visible` and `durable` are equal unless a pending change names this directory.
+/// A directory. Its `visible` and `durable` entries differ only while it has unsynced changes.
 #[derive(Clone, Default)]
 pub struct Dir {
     pub visible: BTreeMap<String, InodeId>,
     pub durable: BTreeMap<String, InodeId>,
 }
 
-/// `visible` and `durable` read the same unless a pending change names this file.
+/// A file. Its `visible` and `durable` contents differ only while it has unsynced changes.
 #[derive(Clone, Default)]
 pub struct File {
     pub visible: Content,
     pub durable: Content,
     named: bool,
     pub modified_ms: i64,
-    /// The boot in which the page cache below was valid; in any other, nothing is cached.
+    /// The value of `DiskState::boot` for which `cached` is valid. After a power loss nothing is cached.
     boot: u64,
     pub cached: BitSet,
 }
 
-/// Changes that no sync has covered, each list oldest first: of the content of each file, and of names.
+/// The unsynced changes to each file's content and to directory entries, each list oldest first.
 #[derive(Clone, Default)]
 pub struct PendingChanges {
     next_number: u64,
@@ -95,10 +95,10 @@ pub struct PendingChanges {
     names: Vec<Pending>,
 }
 
-/// One change that may be on the medium or not.
+/// One unsynced change, which may or may not survive a power loss.
 #[derive(Clone)]
 pub struct Pending {
-    /// Orders the changes of different files.
+    /// A sequence number that orders changes across files.
     number: u64,
     pub operation: u64,
     pub path: Arc<str>,
@@ -107,8 +107,8 @@ pub struct Pending {
 
 #[derive(Clone)]
 pub enum Change {
-    /// `page` is the whole page after the write. `dropped` means that a sync has failed: the kernel takes the page for
-    /// clean, and no later sync will write it.
+    /// A page write; `page` is the whole page afterwards. `dropped` is set after a failed sync: the kernel then treats
+    /// the page as clean, and no later sync writes it.
     Page {
         inode: InodeId,
         index: u64,
@@ -120,11 +120,11 @@ pub enum Change {
         inode: InodeId,
         len: u64,
     },
-    /// All of these names at once, or none: a rename has two.
+    /// An atomic change of directory entries. A rename changes two entries.
     Names(Vec<(InodeId, String, Option<InodeId>)>),
 }
 
-/// Is told of each mutating call that has succeeded. It must not call the disk.
+/// A callback for each successful mutating call. It must not call the disk.
 pub type Observer = Arc<dyn Fn(Call, &str) + Send + Sync>;
 
 impl DiskState {
@@ -146,7 +146,7 @@ impl DiskState {
             wall_ms: 0,
             locks: BTreeSet::new(),
             open: BTreeMap::new(),
-            links: BTreeMap::from([(ROOT, 1)]), // The root needs no name.
+            links: BTreeMap::from([(ROOT, 1)]), // The root directory is never freed.
             nameless: Vec::new(),
             total_bytes: 1 << 40,
             used_bytes: 0,
@@ -173,7 +173,7 @@ impl DiskState {
         }
     }
 
-    /// Every mutating call goes through here: it may fail by plan, and power may fail inside it.
+    /// Runs a mutating call: counts it, notifies the observer, and triggers a planned power loss.
     pub fn mutate<T>(&mut self, call: Call, path: &str, act: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         self.check_power()?;
         let number = self.operations;
@@ -183,7 +183,7 @@ impl DiskState {
         }
         let crash = self.crash.as_mut().is_some_and(|crash| crash.strikes(number, call, path));
         let result = match call {
-            // Power failed before the sync was done: it has promised nothing, and what it covers may be there or not.
+            // The power fails before the sync completes, so the data that it covers may or may not survive.
             Call::SyncData | Call::SyncDir if crash => Err(io::ErrorKind::Other.into()),
             _ => act(self),
         };
@@ -196,8 +196,6 @@ impl DiskState {
         }
         result
     }
-
-    // Names.
 
     pub fn create(&mut self, path: &Path, dir: bool) -> io::Result<InodeId> {
         let text = path_text(path)?;
@@ -289,12 +287,12 @@ impl DiskState {
             let Inode::Dir(dir) = self.inode_mut(*dir) else { unreachable!("the parent of an entry is a directory") };
             let before = set_name(&mut dir.visible, name, *inode);
             self.relink(before, *inode);
-            self.relink(None, *inode); // The pending change leads to it too.
+            self.relink(None, *inode); // The pending change also refers to the inode.
         }
         self.push(path.into(), Change::Names(names));
     }
 
-    /// A directory that is itself gone from the medium takes no names.
+    /// Applies changes to the durable directory entries, skipping directories that no longer exist.
     fn set_durable_names(&mut self, names: &[(InodeId, String, Option<InodeId>)]) {
         for (dir, name, inode) in names {
             if let Some(Inode::Dir(dir)) = self.inodes.get_mut(dir).map(Arc::make_mut) {
@@ -304,7 +302,7 @@ impl DiskState {
         }
     }
 
-    /// A name leads to another inode than before.
+    /// Updates the link counts when a directory entry changes from inode `before` to inode `now`.
     fn relink(&mut self, before: Option<InodeId>, now: Option<InodeId>) {
         if let Some(now) = now {
             *self.links.entry(now).or_default() += 1;
@@ -360,7 +358,7 @@ impl DiskState {
         self.free_if_unused(inode);
     }
 
-    /// The space of a file is free once it has neither a name nor a handle, whatever the medium still holds.
+    /// Frees a file's disk space once it has been unlinked and closed, even if the unlink is not durable yet.
     fn free_if_unused(&mut self, inode: InodeId) {
         if let Some(Inode::File(file)) = self.inodes.get(&inode).map(|inode| &**inode)
             && !file.named
@@ -372,13 +370,12 @@ impl DiskState {
         }
     }
 
-    /// Drops inodes to which no visible, durable or pending name leads any more. Has the result of [`DiskState::sweep`], but
-    /// costs only as much as it drops.
+    /// Frees the inodes that no directory entry refers to. This is the incremental form of [`DiskState::sweep`].
     fn sweep_nameless(&mut self) {
         let mut held_open = Vec::new();
         while let Some(inode) = self.nameless.pop() {
             if self.links.contains_key(&inode) {
-                continue; // It has got another name meanwhile.
+                continue; // The inode has been linked again.
             }
             self.pending.content.remove(&inode);
             if self.open.contains_key(&inode) {
@@ -390,7 +387,7 @@ impl DiskState {
         self.nameless = held_open;
     }
 
-    /// Counts the names that lead to each inode, and drops all to which none does.
+    /// Recomputes all link counts, and frees the inodes that no directory entry refers to.
     fn sweep(&mut self) {
         self.links.clear();
         let mut to_visit = vec![ROOT];
@@ -413,7 +410,7 @@ impl DiskState {
         self.nameless = self.inodes.keys().copied().filter(|inode| !self.links.contains_key(inode)).collect();
     }
 
-    /// Leaves the state that a boot after a power loss finds. `fates` says how much of each pending change survives.
+    /// Simulates a power loss and a reboot. `fates` says how much of each unsynced change survives.
     pub fn lose_power(&mut self, fates: &[Fate]) {
         let pending = self.pending();
         (self.pending.content, self.pending.names) = Default::default();
@@ -462,27 +459,25 @@ impl DiskState {
         for (id, inode) in &mut self.inodes {
             let hidden = matches!(&**inode, Inode::File(file) if !file.named);
             if !hidden && !touched.contains(id) {
-                continue; // Nothing is pending, so the visible content is that of the medium.
+                continue; // Without unsynced changes, the visible content is already the durable content.
             }
             match Arc::make_mut(inode) {
                 Inode::Dir(dir) => dir.visible = dir.durable.clone(),
                 Inode::File(file) => {
                     file.durable.trim();
                     file.visible = file.durable.clone();
-                    file.named = true; // Files without a name are swept.
+                    file.named = true; // Files that have no durable directory entry are freed afterwards.
                 }
             }
         }
     }
-
-    // Handles and locks.
 
     pub fn opened(&mut self, inode: InodeId) {
         *self.open.entry(inode).or_default() += 1;
     }
 
     pub fn closed(&mut self, inode: InodeId) {
-        // A dead process's handles were forgotten with it.
+        // A handle of a killed process is no longer registered.
         let Some(count) = self.open.get_mut(&inode) else { return };
         *count -= 1;
         if *count == 0 {
@@ -506,8 +501,6 @@ impl DiskState {
     pub fn unlock(&mut self, key: &(InodeId, String)) {
         self.locks.remove(key);
     }
-
-    // Finding.
 
     pub fn find(&self, path: &Path) -> io::Result<InodeId> {
         names(path).try_fold(ROOT, |inode, name| self.child(inode, name?))
@@ -540,7 +533,7 @@ impl DiskState {
         Ok(self.dir(self.find(path)?)?.visible.iter().map(entry).collect())
     }
 
-    /// All files by path, with their true lengths.
+    /// The paths of all files with their correct lengths, ignoring injected faults.
     pub fn files(&self) -> Vec<(String, u64)> {
         let mut found = Vec::new();
         let mut to_visit = vec![(String::new(), ROOT)];
@@ -560,7 +553,7 @@ impl DiskState {
         matches!(*self.inodes[&inode], Inode::Dir(_))
     }
 
-    /// The inode of an open or named file.
+    /// The file with this inode, which must be open or linked.
     pub fn file(&self, inode: InodeId) -> &File {
         match &*self.inodes[&inode] {
             Inode::File(file) => file,
@@ -613,7 +606,7 @@ impl File {
     }
 }
 
-/// Returns the inode that the name led to before.
+/// Sets or removes a directory entry, and returns the inode that it referred to before.
 fn set_name(names: &mut BTreeMap<String, InodeId>, name: &str, inode: Option<InodeId>) -> Option<InodeId> {
     match inode {
         Some(inode) => names.insert(name.to_owned(), inode),
@@ -637,7 +630,7 @@ pub fn components(path: &Path) -> io::Result<Vec<&str>> {
     names(path).collect()
 }
 
-/// Relative paths begin at the root.
+/// Splits a path into its components. A relative path starts at the root directory.
 fn names(path: &Path) -> impl Iterator<Item = io::Result<&str>> {
     path.components().filter_map(|component| match component {
         Component::RootDir | Component::CurDir => None,
@@ -669,7 +662,7 @@ mod tests {
             let mut path = || rng.pick(&dirs).join(*rng.pick(&["c", "x", "y", "z"]));
             let (path, other) = (path(), path());
             let dir = *rng.pick(&dirs);
-            // Many of these calls fail, and change nothing.
+            // Many of these random calls fail, which is fine: they then change nothing.
             match rng.index(12) {
                 0 => drop(state.create(dir, true)),
                 1 => drop(state.create(&path, true)),

@@ -1,7 +1,7 @@
-//! A file system in memory that keeps what a process sees apart from what a power loss leaves. Written bytes, lengths
-//! and names are pending until a sync covers them; a power loss keeps any subset of the pending ones.
+//! A simulated disk: an in-memory file system that distinguishes what a process sees from what is durable. Writes, file
+//! lengths and directory entries are pending until they are synced, and a power loss keeps any subset of them.
 //!
-//! It knows no time and no executor: what its calls cost is counted in [`DiskWork`] for the executor to charge.
+//! Calls take no time here. Their cost is counted in [`DiskWork`], which the simulator turns into latency.
 mod bit_set;
 mod durability_marks;
 mod faults;
@@ -27,7 +27,7 @@ use super::SeededRng;
 use crate::buffer::BLOCK;
 use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
 
-/// One process's view of a simulated disk. A clone is the same view; [`Disk::fork`] makes a disk of its own.
+/// One process's view of a simulated disk. Clones share it; [`Disk::fork`] makes an independent copy.
 #[derive(Clone)]
 pub struct Disk {
     state: Arc<Mutex<DiskState>>,
@@ -42,10 +42,10 @@ pub struct Operation {
     pub path: String,
 }
 
-/// What the disk has done since somebody last asked.
+/// The I/O that the simulated disk has performed since the counters were last taken.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct DiskWork {
-    /// Pages that had to come from the medium.
+    /// The number of pages read that were not in the page cache.
     pub cold_reads: u64,
     pub writes: u64,
     pub written_bytes: u64,
@@ -59,7 +59,7 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// An empty disk of 1 TiB. The seed decides how much a failed write has written.
+    /// An empty disk of 1 TiB. The seed determines how many bytes a failed write leaves behind.
     pub fn new(seed: u64) -> Self {
         Self::of(DiskState::new(seed))
     }
@@ -83,9 +83,7 @@ impl Disk {
         Self::of(state)
     }
 
-    // What ends a process.
-
-    /// Ends the process but not the kernel: every further call of this view fails. The returned view has all that was written.
+    /// Simulates a process kill: this handle fails from now on. The returned disk has all writes, synced or not.
     pub fn kill(&self) -> Disk {
         let mut state = self.state();
         let mut next = state.clone();
@@ -95,8 +93,8 @@ impl Disk {
         Self::of(next)
     }
 
-    /// Cuts the power: every further call of this view fails. The returned view has all that was synced, and by chance a legal
-    /// part of the rest.
+    /// Simulates a power loss: this handle fails from now on. The returned disk has all synced data, and a random part
+    /// of the unsynced data.
     pub fn power_loss(&self, rng: &mut SeededRng) -> Disk {
         let fates = power_loss::random_fates(&self.state().pending(), Tearing::At512, rng);
         self.power_off();
@@ -110,8 +108,6 @@ impl Disk {
     pub fn is_off(&self) -> bool {
         self.state().power == Power::Off
     }
-
-    // Enumeration.
 
     /// How many mutating calls were begun, which is also the number of the next call.
     pub fn operations(&self) -> u64 {
@@ -127,31 +123,30 @@ impl Disk {
         self.state().journal.clone().unwrap_or_default()
     }
 
-    /// Cuts the power inside the mutating call of this number. That call and every later one fail, and its own effects are
-    /// pending; a sync has promised nothing. Whatever a crash between two calls can leave, a crash inside the later one can
-    /// leave too.
+    /// Plans a power loss during the mutating call with this number. That call and all later ones fail, and its own
+    /// changes stay unsynced. This also covers every outcome of a crash just before the call.
     pub fn crash_at(&self, operation: u64) {
         self.state().crash = Some(Crash::At(operation));
     }
 
-    /// Cuts the power inside the next call of this kind on a path that contains `path_part`, after `skip` others.
+    /// Plans a power loss during a `call` on a path that contains `path_part`, after `skip` such calls.
     pub fn crash_in(&self, call: Call, path_part: &str, skip: u64) {
         self.state().crash = Some(Crash::In { call, path_part: path_part.to_owned(), skip });
     }
 
-    /// The changes that no sync has covered, oldest first.
+    /// The unsynced changes, oldest first.
     pub fn unsynced_effects(&self) -> Vec<Effect> {
         self.state().pending().iter().map(Effect::from).collect()
     }
 
-    /// All sets of fates of [`Disk::unsynced_effects`] that leave different images, or `max` of them by chance if there
-    /// are more. The first is that all is lost.
+    /// The distinct ways in which [`Disk::unsynced_effects`] can survive a power loss, or a random sample of `max` if
+    /// there are more. In the first one, all changes are lost.
     pub fn crash_fates(&self, tearing: Tearing, max: usize, rng: &mut SeededRng) -> Vec<Vec<Fate>> {
         power_loss::distinct_fates(&self.state().pending(), tearing, max, rng)
     }
 
-    /// The disk after a power loss in which each of [`Disk::unsynced_effects`] has this fate. The present disk stays as it
-    /// is, so that many others can be made of it.
+    /// A copy of the disk after a power loss, where `fates` says which of [`Disk::unsynced_effects`] survive. This disk
+    /// is not changed, so a test can try many outcomes.
     pub fn restart_with(&self, fates: &[Fate]) -> Disk {
         let mut state = self.state().clone();
         assert_eq!(fates.len(), state.pending_count(), "one fate for each unsynced effect");
@@ -159,33 +154,31 @@ impl Disk {
         Self::of(state)
     }
 
-    /// As [`Disk::restart_with`]; `true` stands for survival.
+    /// Like [`Disk::restart_with`], without torn pages: each unsynced change survives if its flag is true.
     pub fn durable_image_with(&self, survives: &[bool]) -> Disk {
         let fate = |survives: &bool| if *survives { Fate::Survives } else { Fate::Lost };
         self.restart_with(&survives.iter().map(fate).collect::<Vec<_>>())
     }
 
-    /// The least that a power loss now leaves.
+    /// A copy of the disk after a power loss in which all unsynced changes are lost.
     pub fn durable_image(&self) -> Disk {
         let effects = self.state().pending_count();
         self.restart_with(&vec![Fate::Lost; effects])
     }
-
-    // The truth, whatever the faults say.
 
     /// Every file that a process sees, with its length.
     pub fn files(&self) -> Vec<(String, u64)> {
         self.state().files()
     }
 
-    /// What a process reads of this file, without error, rot or cost.
+    /// The current content of a file, bypassing injected faults and I/O accounting.
     pub fn visible(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
         let state = self.state();
         let inode = state.find(path.as_ref()).ok()?;
         (!state.is_dir(inode)).then(|| state.file(inode).visible.to_vec())
     }
 
-    /// The content of this file if power fails now and no pending change survives. `None` if its name is lost then.
+    /// The synced content of a file. `None` if its directory entry is not durable.
     pub fn durable(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
         let state = self.state();
         let mut inode = file_system::ROOT;
@@ -199,18 +192,18 @@ impl Disk {
         }
     }
 
-    /// From now on notes every mark that becomes durable: `prefix` and eight bytes with the mark's number. Copies of this disk
-    /// do so too, and know the marks found so far.
+    /// Starts tracking when marks become durable. A mark is `prefix` followed by an 8-byte number. Copies of this disk
+    /// inherit the tracking.
     pub fn watch_marks(&self, prefix: [u8; 8]) {
         self.state().marks.get_or_insert_with(|| Arc::new(Marks::new(prefix)));
     }
 
-    /// Whether the mark of this number has become durable, in a file whose name is durable.
+    /// Whether the mark with this number has been synced, in a file whose directory entry is durable.
     pub fn is_mark_durable(&self, number: u64) -> bool {
         self.state().is_mark_durable(number)
     }
 
-    /// Calls `observer` after each mutating call that has succeeded, in this view and in those that continue it.
+    /// Calls `observer` after each successful mutating call, also after a kill or a power loss.
     pub fn observe(&self, observer: impl Fn(Call, &str) + Send + Sync + 'static) {
         self.state().observer = Some(Arc::new(observer));
     }
@@ -221,14 +214,12 @@ impl Disk {
         (state.observer, state.marks) = (None, None);
     }
 
-    // Faults.
-
     pub fn inject(&self, fault: Fault) {
         self.state().faults.inject(fault);
     }
 
-    /// From now on a byte of this file reads as XORed with `flip`, until it is overwritten. The medium keeps that
-    /// through restarts; [`Disk::visible`] and [`Disk::durable`] still tell what was written.
+    /// Simulates bit rot: the byte at `at` reads as XORed with `flip` until it is overwritten, also after restarts.
+    /// [`Disk::visible`] and [`Disk::durable`] still return the correct data.
     pub fn rot(&self, path: impl AsRef<Path>, at: u64, flip: u8) {
         let mut state = self.state();
         let inode = state.find(path.as_ref()).expect("only what exists can rot");
@@ -256,7 +247,7 @@ impl Disk {
         state.faults.misreport_len(inode, len);
     }
 
-    /// How probably `read_cached_at` finds nothing although the bytes are cached.
+    /// Sets the probability that `read_cached_at` reports a miss although the pages are cached.
     pub fn set_cold_probability(&self, probability: f64) {
         self.state().faults.cold_probability = probability;
     }
@@ -273,9 +264,7 @@ impl Disk {
         self.state().set_free_bytes(free);
     }
 
-    // For the executor.
-
-    /// Frees the content after the process has ended, since objects that refer to each other may hold this view for ever.
+    /// Frees the disk's memory after the process has ended, since reference cycles may keep this handle alive.
     pub(super) fn forget(&self) {
         let mut empty = DiskState::new(0);
         empty.power = Power::Off;
@@ -291,7 +280,7 @@ impl Disk {
         std::mem::take(&mut self.state().work)
     }
 
-    /// The work of a step, and whether the power failed in it.
+    /// Returns the I/O of the simulation step that has just ended, and whether the power failed during it.
     pub(super) fn step_ended(&self, wall_ms: i64) -> (DiskWork, bool) {
         let mut state = self.state();
         state.wall_ms = wall_ms;
@@ -317,7 +306,7 @@ impl crate::disk::Disk for Disk {
         self.state().create(path, true).map(drop)
     }
 
-    /// Counts only the present step, since a thread does nothing else meanwhile.
+    /// Counts only the reads of the current simulation step, which all belong to the running thread.
     fn bytes_read(&self) -> u64 {
         self.state().work.cold_reads * pages::PAGE as u64
     }
@@ -434,7 +423,7 @@ impl File for OpenFile {
     }
 
     fn start_writeback(&self, _range: Range<u64>) -> io::Result<()> {
-        // Pages that reach the medium early are among the subsets that a power loss may leave anyway.
+        // Writeback needs no simulation, since a power loss may keep any subset of the unsynced pages anyway.
         self.disk.state().check_power()
     }
 

@@ -1,5 +1,5 @@
-//! The content of one simulated file: a length and pages of 4 KiB, shared until written. A page that is not there reads
-//! as zeros. Copying one costs a reference per 64 pages.
+//! The content of a simulated file: a length, and 4 KiB pages that are copied on write. Missing pages read as zeros.
+//! Cloning the content copies one pointer per 64 pages.
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -29,7 +29,7 @@ impl Content {
         self.chunks.get(&(index / CHUNK))?[(index % CHUNK) as usize].as_ref()
     }
 
-    /// Returns the page that was there before.
+    /// Replaces a page, and returns the previous one.
     pub fn set_page(&mut self, index: u64, page: Option<Arc<Page>>) -> Option<Arc<Page>> {
         let empty = || Arc::new([const { None }; CHUNK as usize]);
         let chunk = Arc::make_mut(self.chunks.entry(index / CHUNK).or_insert_with(empty));
@@ -40,7 +40,7 @@ impl Content {
         self.chunks.values().map(|chunk| chunk.iter().flatten().count()).sum()
     }
 
-    /// Reads within the length; returns how much was read.
+    /// Reads up to the end of the file, and returns the number of bytes read.
     pub fn read(&self, bytes: &mut [u8], at: u64) -> usize {
         let len = bytes.len().min(usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX));
         for (index, within, part) in split(at, len) {
@@ -58,14 +58,14 @@ impl Content {
         bytes
     }
 
-    /// Sets the length. Bytes that were cut read as zeros ever after. Returns how many pages are gone.
+    /// Sets the length, and returns how many pages were freed. Truncated bytes read as zeros if the file grows again.
     pub fn set_len(&mut self, len: u64) -> usize {
         let cut = len < self.len;
         self.len = len;
         if cut { self.trim() } else { 0 }
     }
 
-    /// Forgets what lies beyond the length.
+    /// Discards the data beyond the file's length, and returns how many pages were freed.
     pub fn trim(&mut self) -> usize {
         let whole = self.len.div_ceil(PAGE as u64);
         let beyond = self.chunks.split_off(&whole.div_ceil(CHUNK));
@@ -105,7 +105,7 @@ impl Content {
     }
 }
 
-/// Cuts a range of a file at its pages: page, place within the page, place within the range.
+/// Splits a byte range at page boundaries. Yields the page index, the range in that page, and the range in the buffer.
 pub fn split(at: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {
@@ -118,10 +118,10 @@ pub fn split(at: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Ra
     })
 }
 
-/// The bytes that one call writes. They are taken piece by piece.
+/// A cursor over the buffers of one vectored write.
 pub struct WriteCursor<'a> {
     parts: &'a [IoSlice<'a>],
-    /// How many bytes of the first part were taken.
+    /// How many bytes of the first remaining buffer have been consumed.
     taken: usize,
 }
 
@@ -150,13 +150,13 @@ impl<'a> WriteCursor<'a> {
     }
 }
 
-/// All pages of zeros share one `Arc`, since a prepared file has many.
+/// Copies a page into an `Arc`. All-zero pages share one allocation, since preallocated files have many.
 pub fn shared(page: &Page) -> Arc<Page> {
     let zero = zero();
     if page == &**zero { zero.clone() } else { copied(page) }
 }
 
-/// A page of its own. Bytes are copied once, straight to where they stay.
+/// Copies a page directly into a new `Arc`, without an intermediate copy on the stack.
 pub fn copied(page: &Page) -> Arc<Page> {
     Arc::<[u8]>::from(&page[..]).try_into().expect("as long as a page")
 }
@@ -166,7 +166,7 @@ fn zero() -> &'static Arc<Page> {
     ZERO.get_or_init(|| Arc::new([0; PAGE]))
 }
 
-/// The page `before` after these bytes were written into it.
+/// Returns a copy of the page `before`, with `bytes` written into the range `within`.
 pub fn overwritten(before: Option<&Arc<Page>>, within: Range<usize>, bytes: &[u8]) -> Arc<Page> {
     if let Ok(whole) = bytes.try_into() {
         return shared(whole);

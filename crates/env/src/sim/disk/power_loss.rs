@@ -1,18 +1,18 @@
-//! What a power loss may leave: the pending changes, and which sets of them can survive together.
+//! Models which unsynced changes can survive a power loss together.
 //!
-//! Written pages survive or not, each for itself, whole or torn at 512 bytes. A file's length is one number in one inode,
-//! so a later length brings the earlier ones with it. Names are kept by a journaled file system: a name's later change
-//! brings its earlier ones, a rename is whole, and beyond that names survive or not, each for itself.
+//! Pages survive independently of each other, whole or torn at 512-byte sectors. A later file length implies the
+//! earlier ones. Directory entries behave as in a journaling file system: a rename is atomic, changes to the same entry
+//! survive in order, and different entries are independent.
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::file_system::{Change, Pending};
 use super::pages::Sectors;
 use crate::sim::SeededRng;
 
-/// A change that no sync has covered.
+/// An unsynced change to the disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Effect {
-    /// The number of the operation that made it.
+    /// The number of the disk call that made the change.
     pub operation: u64,
     pub path: String,
     pub kind: EffectKind,
@@ -20,23 +20,23 @@ pub struct Effect {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum EffectKind {
-    /// Page `index` of 4 KiB; the operation changed these sectors of 512 bytes, a bit for each.
+    /// A write to the 4 KiB page `index`. `changed` has one bit for each 512-byte sector that it modified.
     Page {
         index: u64,
         changed: Sectors,
     },
     Length(u64),
-    /// A name made, removed or changed.
+    /// A directory entry was created, removed or renamed.
     Name,
 }
 
-/// What becomes of one effect in a power loss. Where fates contradict what a file system promises, more survives: the
-/// earlier changes that a surviving one needs.
+/// What happens to one unsynced change in a power loss. A change marked as lost survives anyway if a surviving change
+/// depends on it.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Fate {
     Lost,
     Survives,
-    /// Only these sectors of a page reach the medium; a length or a name is whole and survives.
+    /// Only these sectors of a page survive. A file length or a directory entry cannot tear, and survives whole.
     Torn(Sectors),
 }
 
@@ -52,7 +52,7 @@ impl Fate {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Tearing {
-    /// A page reaches the medium whole.
+    /// Page writes are atomic.
     Never,
     At512,
 }
@@ -68,7 +68,7 @@ impl From<&Pending> for Effect {
     }
 }
 
-/// Marks the chosen changes, and the earlier changes without which they cannot survive.
+/// Flags the chosen changes, and the earlier changes that they depend on.
 pub fn with_prerequisites(pending: &[Pending], chosen: impl Fn(usize) -> bool) -> Vec<bool> {
     let mut needed = vec![false; pending.len()];
     let mut names = BTreeSet::new();
@@ -94,7 +94,7 @@ pub fn with_prerequisites(pending: &[Pending], chosen: impl Fn(usize) -> bool) -
     needed
 }
 
-/// Draws legal fates. In one power loss nearly everything survives, in another nearly nothing.
+/// Randomly decides which unsynced changes survive. The survival rate itself varies between power losses.
 pub fn random_fates(pending: &[Pending], tearing: Tearing, rng: &mut SeededRng) -> Vec<Fate> {
     const SURVIVAL: [f64; 6] = [0.0, 0.1, 0.5, 0.5, 0.9, 1.0];
     let [pages, lengths, names] = [(); 3].map(|()| *rng.pick(&SURVIVAL));
@@ -114,8 +114,8 @@ pub fn random_fates(pending: &[Pending], tearing: Tearing, rng: &mut SeededRng) 
     pending.iter().map(&mut fate).collect()
 }
 
-/// All sets of fates that leave different images, or `max` of them by chance if there are more. In the first set
-/// everything is lost, in the second everything survives.
+/// All power loss outcomes that leave different disk images, or a sample of `max` if there are more. The first outcome
+/// loses every change, and the second one of a sample keeps every change.
 pub fn distinct_fates(pending: &[Pending], tearing: Tearing, max: usize, rng: &mut SeededRng) -> Vec<Vec<Fate>> {
     let groups = independent_groups(pending, tearing);
     let count = groups.iter().try_fold(1usize, |count, group| count.checked_mul(group.len()));
@@ -143,7 +143,7 @@ pub fn distinct_fates(pending: &[Pending], tearing: Tearing, max: usize, rng: &m
 
 type Choice = Vec<(usize, Fate)>;
 
-/// Sorts the changes into groups that do not touch each other. Each group has all its outcomes, first its loss.
+/// Splits the unsynced changes into independent groups, and lists each group's outcomes, starting with total loss.
 fn independent_groups(pending: &[Pending], tearing: Tearing) -> Vec<Vec<Choice>> {
     let mut versions: BTreeMap<(u64, Option<u64>), Vec<Choice>> = BTreeMap::new();
     let mut names = Vec::new();
@@ -159,7 +159,7 @@ fn independent_groups(pending: &[Pending], tearing: Tearing) -> Vec<Vec<Choice>>
                 continue;
             }
         };
-        // Only the newest version that survives counts.
+        // Only the newest surviving version of a page or a length affects the result.
         let choices = versions.entry(key).or_insert_with(|| vec![Vec::new()]);
         choices.push(vec![(index, Fate::Survives)]);
         choices.extend(torn.into_iter().map(|sectors| vec![(index, Fate::Torn(sectors))]));
@@ -169,8 +169,8 @@ fn independent_groups(pending: &[Pending], tearing: Tearing) -> Vec<Vec<Choice>>
     groups
 }
 
-/// Some ways to tear a page in which these sectors have changed: all ways if the sectors are few, else the halves and
-/// each end.
+/// The sector subsets to try for a torn write: all of them if few sectors changed, and otherwise the halves and the
+/// first and last sector.
 fn tears(changed: Sectors) -> Vec<Sectors> {
     let proper = |sectors: &Sectors| *sectors != 0 && *sectors != changed && sectors & !changed == 0;
     if changed.count_ones() <= 3 {
@@ -182,7 +182,7 @@ fn tears(changed: Sectors) -> Vec<Sectors> {
     BTreeSet::from(candidates).into_iter().filter(proper).collect()
 }
 
-/// Changes of names that share a name, directly or through others.
+/// Groups the directory changes that touch the same entry, directly or transitively.
 fn connected_names(pending: &[Pending], names: &[usize]) -> Vec<Vec<usize>> {
     let keys = |index: usize| match &pending[index].change {
         Change::Names(changed) => changed.iter().map(|(dir, name, _)| (*dir, name.clone())).collect(),
@@ -205,8 +205,8 @@ fn connected_names(pending: &[Pending], names: &[usize]) -> Vec<Vec<usize>> {
     groups.into_iter().map(|group| group.1).collect()
 }
 
-/// All sets of a group's changes that contain the prerequisites of their members. The sets grow one change at a time,
-/// so that a long chain costs its length and not its power set.
+/// All subsets of `group` that include the changes that their members depend on. The subsets grow one change at a time,
+/// so a long dependency chain does not cost exponential time.
 fn closed_sets(pending: &[Pending], group: &[usize]) -> Vec<Choice> {
     const SETS_MAX: usize = 4096;
     let mut sets: BTreeSet<Vec<usize>> = BTreeSet::from([Vec::new()]);

@@ -1,5 +1,5 @@
-//! One connection: two streams of bytes, each with its time in flight, its bound and its end. A killed process's sockets
-//! are closed by its kernel; those of a machine without power fall silent.
+//! A simulated TCP connection: two byte streams with latency and bounded buffers. The sockets of a killed process are
+//! closed, whereas those of a host without power just stop responding.
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::sim::host::HostProcess;
 /// Most bytes that one call of `poll_send_file` moves.
 const COPY_BYTES: usize = 64 * 1024;
 
-/// The side of a connection that connected, or the one that accepted.
+/// The client side or the server side of a connection.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Side {
     Connecting = 0,
@@ -47,20 +47,20 @@ struct LinkEnd {
     sent: VecDeque<u8>,
     sent_max: usize,
     arrived: usize,
-    /// The bytes of `sent` behind the first `arrived`: when they arrive, and how many at a time.
+    /// The arrival time and size of each write that is still in flight.
     in_flight: VecDeque<(u64, usize)>,
     arrives_last: u64,
     delivering: bool,
-    /// No more will be sent; the other side knows once all has arrived.
+    /// This side has shut down its writes. The peer sees end-of-stream after the remaining bytes.
     ended: bool,
     end_arrived: bool,
     waiting_to_write: Option<Waker>,
     waiting_to_read: Option<Waker>,
-    /// Bytes that the other side has read, though a cut holds back the news. They still take up room.
+    /// Bytes that the peer has read, but whose acknowledgement a partition holds back. They still fill the send buffer.
     unacknowledged: usize,
     halves_dropped: u8,
     closed: bool,
-    /// This side has learned that the connection is broken.
+    /// This side has received a TCP reset.
     broken: bool,
 }
 
@@ -71,7 +71,7 @@ impl Link {
         Arc::new(Self { number, ends, state: Mutex::new(state) })
     }
 
-    /// The connection as either side has it.
+    /// Creates the `Connection` of the client side and that of the server side.
     pub fn halves(link: Arc<Self>) -> [Connection; 2] {
         [Side::Connecting, Side::Accepting].map(|side| Connection {
             receiver: Box::new(Half { link: link.clone(), side, sends: false }),
@@ -114,7 +114,7 @@ impl Link {
         let receiver_closed = ends[side.other() as usize].closed;
         let end = &mut ends[side as usize];
         if to.has_lost_power() {
-            end.delivering = false; // A machine without power receives nothing.
+            end.delivering = false; // A host without power receives nothing.
             return;
         }
         let mut wake = [None, None];
@@ -141,7 +141,7 @@ impl Link {
         wake.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// `side` learns that the connection is broken. What it has not read yet is gone, as with TCP.
+    /// Handles a TCP reset that arrives at `side`. As in TCP, unread bytes are discarded.
     pub fn reset_arrived(self: &Arc<Self>, side: Side) {
         if self.core().network.holds(self.route(side.other()), || Event::Reset(self.clone(), side)) {
             return;
@@ -159,7 +159,7 @@ impl Link {
         waiting.into_iter().flatten().chain(other_waiting).for_each(Waker::wake);
     }
 
-    /// `side` learns that what it has sent was read.
+    /// Handles a TCP acknowledgement that arrives at `side`, which frees space in its send buffer.
     pub fn ack_arrived(&self, side: Side) {
         let mut ends = lock(&self.state);
         let end = &mut ends[side as usize];
@@ -216,7 +216,7 @@ impl Link {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         if !self.boot(side).can_act() {
-            return Poll::Pending; // A dead process's last step sends nothing.
+            return Poll::Pending; // A process that has crashed during this step must not send anything.
         }
         let mut ends = lock(&self.state);
         let end = &mut ends[side as usize];
@@ -255,7 +255,7 @@ impl Link {
         }
     }
 
-    /// Makes sure that an event will deliver what is in flight.
+    /// Schedules the delivery of the bytes in flight, unless one is already scheduled.
     fn schedule_delivery(self: &Arc<Self>, end: &mut LinkEnd, side: Side) {
         if !end.delivering {
             end.delivering = true;
@@ -274,7 +274,7 @@ impl Link {
         }
     }
 
-    /// Closes the side of a process that has ended, even if somebody still holds a half of the connection.
+    /// Closes the sockets of a process that has ended, even if a half of its connection is still referenced.
     pub fn process_ended(self: &Arc<Self>, boot: &Arc<HostProcess>) {
         for side in [Side::Connecting, Side::Accepting] {
             if Arc::ptr_eq(self.boot(side), boot) {
@@ -284,7 +284,7 @@ impl Link {
         }
     }
 
-    /// Closes the socket of a side, as its kernel does. Unread bytes in the socket break the connection.
+    /// Closes one side's socket. As in TCP, the peer gets a reset if the socket had unread bytes.
     fn close(self: &Arc<Self>, side: Side) {
         let mut ends = lock(&self.state);
         if std::mem::replace(&mut ends[side as usize].closed, true) {

@@ -1,5 +1,4 @@
-//! The network of a simulated world: which machine listens where, and who can reach whom. The bytes of one connection
-//! are in `link`.
+//! The simulated network: listening sockets, connection setup and name resolution. `connection` transfers the bytes.
 mod connection;
 mod routes;
 
@@ -22,7 +21,7 @@ use super::random::SeededRng;
 use crate::BoxFuture;
 use crate::net::{Connection, ListenOptions};
 
-/// How long a machine tries to reach another that does not answer.
+/// How long a connection attempt to an unreachable host takes to time out.
 const CONNECT_TIMEOUT_NS: u64 = 20_000_000_000;
 const CONNECT_RETRY_NS: u64 = 1_000_000_000;
 const EPHEMERAL_PORTS: std::ops::Range<u16> = 32_768..61_000;
@@ -39,7 +38,7 @@ struct NetworkState {
     next_port: u16,
 }
 
-/// Where a listener is: a machine, a port, and the address it was bound to.
+/// Identifies a listening socket by host id, port and bound IP address.
 type ListenerKey = (usize, u16, IpAddr);
 
 struct Backlog {
@@ -70,7 +69,7 @@ impl Network {
         Self { state: Mutex::new(state), rng: Mutex::new(rng) }
     }
 
-    /// Nothing gets through on this route any more.
+    /// Blocks all traffic on this route until it is healed.
     pub fn cut(&self, route: Route) {
         lock(&self.state).routes.cut(route);
     }
@@ -83,7 +82,7 @@ impl Network {
         lock(&self.state).routes.slow_down(route, by_ns);
     }
 
-    /// Everything gets through again on these routes, and what was held back does so now.
+    /// Removes all faults from the routes that `heals` selects, and delivers the traffic that they held back.
     pub fn heal(&self, core: &SimCore, heals: impl Fn(Route) -> bool) {
         let held = lock(&self.state).routes.heal(heals);
         for (route, event) in held {
@@ -91,12 +90,12 @@ impl Network {
         }
     }
 
-    /// If nothing gets through on this route, keeps the event back and returns true.
+    /// If the route is blocked, holds the event back until it is healed, and returns true.
     pub fn holds(&self, route: Route, event: impl FnOnce() -> Event) -> bool {
         lock(&self.state).routes.holds(route, event)
     }
 
-    /// The time at which something arrives that is sent now. The route may be unknown.
+    /// The arrival time of a packet that is sent now. Without a route, only the default latency applies.
     pub fn arrival(&self, core: &SimCore, route: Option<Route>) -> u64 {
         let settings = &core.settings;
         let (usual, rare) = (&settings.network_ns, &settings.network_hiccup_ns);
@@ -152,7 +151,7 @@ impl Network {
         Ok(Listener { boot: boot.clone(), place, backlog, local: SocketAddr::new(ip, port) })
     }
 
-    /// Connects to the listener at `to`. `None` if nobody answers at all.
+    /// Makes one attempt to connect to `to`. Returns `None` if the attempt gets no response at all.
     fn try_connect(&self, boot: &Arc<HostProcess>, to: SocketAddr) -> io::Result<Option<Connection>> {
         let core = boot.core();
         let own = boot.host.id;
@@ -174,7 +173,7 @@ impl Network {
         let from = SocketAddr::new(from_ip, state.free_port(own));
         drop(state);
         if lock(&backlog.accepting).waiting.len() >= backlog.connections_max {
-            return Ok(None); // Linux drops the attempt; whoever connects tries again.
+            return Ok(None); // Linux drops the SYN when the backlog is full, and the client retries.
         }
         let settings = &core.settings;
         let capacity = || lock(&self.rng).in_range(settings.socket_bytes.clone()) as usize;
@@ -209,7 +208,7 @@ impl NetworkState {
     }
 }
 
-/// Whether a listener bound to `bound` takes what comes for `ip`. `[::]` takes IPv4 too, as everywhere in `env`.
+/// Whether a listener bound to `bound` accepts connections to `ip`. `[::]` also accepts IPv4.
 fn covers(bound: IpAddr, ip: IpAddr) -> bool {
     bound == ip || bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
 }
@@ -317,7 +316,7 @@ impl Drop for Listener {
     fn drop(&mut self) {
         let network = &self.boot.core().network;
         let mut state = lock(&network.state);
-        // After a restart another process may listen in the same place.
+        // After a restart, a new process may already listen on the same address and port.
         if state.listeners.get(&self.place).is_some_and(|backlog| Arc::ptr_eq(backlog, &self.backlog)) {
             state.listeners.remove(&self.place);
         }

@@ -1,11 +1,10 @@
-//! The ways between machines: which are cut, which are slow, and which events wait until they get through. It knows no
-//! connections.
+//! The faults of the routes between simulated hosts: blocked, refused and slow routes, and the traffic they hold back.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::sim::event_queue::Event;
 
-/// The way from one machine to another. The way back is a route of its own.
+/// The network path from one host to another. The opposite direction is a separate route.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Route {
     pub from: usize,
@@ -15,11 +14,11 @@ pub struct Route {
 #[derive(Default)]
 pub struct Routes {
     cut: BTreeSet<Route>,
-    /// Routes on which new connections are refused, though somebody listens.
+    /// Routes on which new connections are refused although a listener exists.
     refused: BTreeSet<Route>,
-    /// How much longer everything takes on a slow route, in nanoseconds.
+    /// The extra latency of each slow route, in nanoseconds.
     slow: BTreeMap<Route, Range<u64>>,
-    /// Events that wait because their route is cut.
+    /// Events that are held back because their route is blocked.
     held: Vec<(Route, Event)>,
 }
 
@@ -54,7 +53,7 @@ impl Routes {
         if self.slow.is_empty() { None } else { self.slow.get(&route).cloned() }
     }
 
-    /// If nothing gets through on this route, keeps the event back and returns true.
+    /// If the route is blocked, holds the event back until it is healed, and returns true.
     pub fn holds(&mut self, route: Route, event: impl FnOnce() -> Event) -> bool {
         let is_cut = self.is_cut(route);
         if is_cut {

@@ -1,7 +1,7 @@
-//! Runs the machine under one lock, and carries out its effects in order. An effect that must be durable first holds
-//! back all later ones. Meanwhile the machine goes on deciding, and its effects wait in the queue.
+//! Drives the Raft state machine under one lock, and executes its effects in order. An effect that must be durable
+//! blocks all later ones, which queue up while the state machine keeps handling events.
 //!
-//! Nothing here waits while the lock is held: the disk answers by a callback, and each request to another node is a task.
+//! No I/O is awaited under the lock: disk writes complete through callbacks, and each outbound request is a task.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -27,9 +27,9 @@ pub struct Driver {
     network: Arc<dyn Network>,
     request_timeout: Duration,
     pub state: Mutex<DriverState>,
-    /// Notified (`notify_waiters`) when more is committed or the role has changed. Register before looking.
+    /// Notifies all waiters when the high watermark or the role changes. Waiters must register before they check.
     pub changed: Notify,
-    /// Notified when the machine wants to be woken earlier.
+    /// Wakes the timer task when the state machine's next deadline has moved earlier.
     rearmed: Notify,
     me: Weak<Driver>,
 }
@@ -37,9 +37,9 @@ pub struct Driver {
 pub struct DriverState {
     pub machine: RaftStateMachine,
     queue: VecDeque<QueuedEffect>,
-    /// An effect is on its way to the disk, and holds back the queue.
+    /// Whether an effect is being written to disk, which blocks the rest of the queue.
     is_storing: bool,
-    /// Cuts and resets that are done.
+    /// The number of completed log truncations and resets.
     truncations: u64,
     waiting: BTreeMap<Token, oneshot::Sender<QuorumResponse>>,
     next_token: Token,
@@ -52,7 +52,7 @@ pub struct DriverState {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Phase {
     Running,
-    /// This node takes part no more, for this reason.
+    /// This node has left the quorum after a fatal error, with this reason.
     Failed(String),
     Closed,
 }
@@ -119,7 +119,7 @@ impl Driver {
         self.me.upgrade().expect("the driver is alive during its own method")
     }
 
-    /// Passes an event to the machine, and carries out the effects.
+    /// Passes an event to the state machine, and executes the resulting effects.
     pub fn event<T>(&self, payload: EventPayload, see: impl FnOnce(&mut RaftStateMachine, Instant) -> T) -> T {
         let now = self.env.clock.now();
         let mut state = self.state.lock();
@@ -149,14 +149,14 @@ impl Driver {
         }
     }
 
-    /// More of the log is synced. The log itself says how much, since a callback may be late.
+    /// Reports a completed sync to the state machine. The offset is read from the log, as the callback may be stale.
     fn synced(&self) {
         let truncations = self.state.lock().truncations;
         let end = self.store.log().ends().durable_end;
         self.event(EventPayload::default(), |machine, now| machine.synced(truncations, end, now));
     }
 
-    /// Ends this node's part in the quorum: nothing more is promised, asked or answered.
+    /// Leaves the quorum after a fatal error. This node sends no further requests or responses.
     pub fn fail(&self, reason: String) {
         let mut state = self.state.lock();
         if state.phase == Phase::Running {
@@ -178,7 +178,7 @@ impl Driver {
         self.changed.notify_waiters();
     }
 
-    /// Answers a request of another node. `None` if the quorum ends before the machine has answered.
+    /// Handles a request from another node. Returns `None` if this node leaves the quorum before it can respond.
     pub async fn handle_request(&self, request: QuorumRequest) -> Option<QuorumResponse> {
         let (sender, response) = oneshot::channel();
         let token = {
@@ -232,7 +232,8 @@ impl Driver {
                     driver.stored(false, saved.map_err(|error| format!("the vote cannot be written: {error}")));
                 });
             }
-            // After a restart only the log remembers what is committed.
+            // After a restart, only the stored log knows the high watermark, so committed records are protected here
+            // too.
             Effect::Truncate { to } if to < self.store.log().high_watermark_learned() => {
                 state.is_storing = true;
                 self.fail_later(format!(
@@ -272,7 +273,7 @@ impl Driver {
             }
             Effect::Respond { token, response } => {
                 if let Some(waiting) = state.waiting.remove(&token) {
-                    let _ = waiting.send(response); // Whoever asked may be gone.
+                    let _ = waiting.send(response); // The requester may have disconnected.
                 }
             }
             Effect::Committed { end } => {
@@ -295,7 +296,7 @@ impl Driver {
                 | Anomaly::Recovered
                 | Anomaly::SecondCluster { .. }),
             ) => self.fail_later(anomaly.to_string()),
-            // The truncation that this announces is refused above.
+            // This truncation of committed records is refused when its effect runs, so it is not logged here.
             Effect::Anomaly(Anomaly::TruncatedAfterAbsence { from, .. })
                 if from < self.store.log().high_watermark_learned() => {}
             Effect::Anomaly(anomaly) => state.problems.log_anomaly(&anomaly, self.env.clock.now()),
@@ -303,7 +304,7 @@ impl Driver {
         }
     }
 
-    /// Logs a trouble once, although each new try may bring it up again.
+    /// Logs a warning once, even if retries keep running into the same problem.
     pub fn warn(&self, problem: &str) {
         self.state.lock().problems.warn(problem, self.env.clock.now());
     }
@@ -314,7 +315,7 @@ impl Driver {
         self.env.spawn.task("quorum-fail", Box::pin(async move { driver.fail(reason) }));
     }
 
-    /// The effect that held back the queue is durable, or has failed.
+    /// Resumes the effect queue after the write that blocked it is durable, or leaves the quorum if it has failed.
     fn stored(&self, is_truncation: bool, outcome: Result<(), String>) {
         if let Err(reason) = outcome {
             return self.fail(reason);
@@ -326,13 +327,13 @@ impl Driver {
             state.truncations += u64::from(is_truncation);
         }
         match is_truncation {
-            // A sync that was reported before the cut was one of the old log.
+            // Syncs reported during the truncation were ignored as stale, so the durable end is read again.
             true => self.synced(),
             false => self.event(EventPayload::default(), |_, _| {}),
         }
     }
 
-    /// Another node has answered, or not.
+    /// Passes a response, or the failure of a request, to the state machine.
     fn handle_response(&self, correlation: u64, received: Result<ReceivedResponse, RequestFailure>) {
         let (response, bytes) = match received {
             Ok(ReceivedResponse { response, bytes }) => (Ok(response), bytes),
@@ -344,8 +345,8 @@ impl Driver {
         );
         let FetchedBatches { batches, ends, damage } =
             if is_fetch { fetched_batches::read(&bytes) } else { FetchedBatches::default() };
-        // An answer that begins with damage counts as a failure, which brings a pause: the next answer would begin in
-        // the same way.
+        // A response whose first batch is corrupt counts as a failure. That causes a backoff, since a retry would most
+        // likely return the same batch.
         let response = if damage.is_some() && batches.is_empty() { Err(RequestFailure::Failed) } else { response };
         if let Some(damage) = damage {
             self.warn(&format!(
@@ -407,7 +408,7 @@ impl Driver {
         self.state.lock().phase == Phase::Running
     }
 
-    /// Whether this node still leads in `epoch`. What was read for a follower counts only in that epoch.
+    /// Whether this node is still the leader of `epoch`. Data read for a follower is valid only in that epoch.
     pub fn leads_in(&self, epoch: LeaderEpoch) -> bool {
         let state = self.state.lock();
         state.phase == Phase::Running && state.machine.epoch() == epoch && state.machine.leads_from().is_some()
@@ -417,6 +418,6 @@ impl Driver {
 impl DriverState {
     fn stop(&mut self) {
         self.queue.clear();
-        self.waiting.clear(); // This tells whoever waits for an answer.
+        self.waiting.clear(); // Dropping the senders fails all requests that wait for a response.
     }
 }

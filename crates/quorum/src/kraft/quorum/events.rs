@@ -1,5 +1,5 @@
-//! The committed records, in order and without gaps, and whether this node leads. Nothing is queued: whoever asks for
-//! the next event reads it from the log, the newest ones from memory. So a slow reader holds back only itself.
+//! The stream of committed batches, snapshots and leadership changes that the controller consumes (like Kafka's
+//! `RaftClient.Listener`). Events are read from the log on demand, so a slow consumer delays only itself.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -13,29 +13,29 @@ use crate::kraft::store::SnapshotReader;
 
 #[derive(Debug)]
 pub enum Event {
-    /// A committed batch, whose first record is at `base`. A batch that the quorum itself wrote comes without records.
+    /// A committed batch that starts at offset `base`. For a KRaft control batch, `records` is empty.
     Batch { base: Offset, end: OffsetAndEpoch, append_time: Timestamp, records: Vec<Bytes> },
-    /// Replaces everything seen so far.
+    /// A snapshot, which replaces the state built from all earlier events.
     Snapshot { id: OffsetAndEpoch, records: SnapshotStream },
-    /// This node leads, and its reader has got everything before `next`. The first record that it proposes will be
-    /// there, unless the quorum itself writes before.
+    /// This node has become the leader, and the consumer has received all records of earlier epochs. The first proposed
+    /// record gets offset `next`, unless a control record is appended before it.
     Leading { epoch: LeaderEpoch, next: Offset },
-    /// This node no longer leads `epoch`: what it proposed may be lost, unless it is committed.
+    /// This node is no longer the leader of `epoch`. Its uncommitted proposals may be lost.
     Resigned { epoch: LeaderEpoch },
-    /// This node takes part no more: for example its disk has failed. No event follows.
+    /// This node has left the quorum, for example because its disk has failed. This is the last event.
     Failed { reason: String },
 }
 
 pub struct Events {
     driver: Arc<Driver>,
-    /// `None` before the first event.
+    /// The next offset to deliver. `None` before the first event.
     next: Option<Offset>,
     leading: Option<LeaderEpoch>,
     ready: VecDeque<Event>,
     is_over: bool,
 }
 
-/// Most bytes of one read.
+/// The maximum size of one read from the metadata log.
 const READ_BYTES: usize = 1 << 20;
 
 struct QuorumStatus {
@@ -43,7 +43,7 @@ struct QuorumStatus {
     log_start: Offset,
     log_end: Offset,
     snapshot: Option<OffsetAndEpoch>,
-    /// The epoch that this node leads, and where its first batch begins.
+    /// If this node is the leader, its epoch and the start offset of that epoch.
     leads: Option<(LeaderEpoch, Offset)>,
     phase: Phase,
 }
@@ -53,7 +53,7 @@ impl Events {
         Self { driver, next: None, leading: None, ready: VecDeque::new(), is_over: false }
     }
 
-    /// `None` once the quorum is closed.
+    /// Waits for the next event. Returns `None` once the quorum is closed.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.ready.pop_front() {
@@ -129,7 +129,7 @@ impl Events {
     async fn read(&mut self, from: Offset, committed: Offset) {
         let read = match self.driver.store.read(from, READ_BYTES, committed).await {
             Ok(read) => read,
-            // The log has just been cut or begun anew, so the caller looks up again where to read.
+            // The log has just been truncated or reset, so the caller must determine the read position again.
             Err(ReadError::OutOfRange { .. } | ReadError::Deleted) => return,
             Err(error) => {
                 let event = self.fail(format!("the metadata log cannot be read at {from}: {error}"));
@@ -148,7 +148,7 @@ impl Events {
                     Ok(Event::Batch { base: batch.base_offset(), end, append_time: batch.max_timestamp(), records })
                 });
                 match event {
-                    Ok(Event::Batch { base, .. }) if Some(base) != self.next => return, // The log was replaced.
+                    Ok(Event::Batch { base, .. }) if Some(base) != self.next => return, // The log was reset meanwhile.
                     Ok(event) => {
                         if let Event::Batch { end, .. } = &event {
                             self.next = Some(end.offset);
@@ -172,7 +172,7 @@ pub struct SnapshotStream {
 }
 
 impl SnapshotStream {
-    /// The values of the next records. `None` at the end of the snapshot.
+    /// The record values of the snapshot's next batch. Returns `None` at the end of the snapshot.
     pub async fn next(&mut self) -> Option<std::io::Result<Vec<Bytes>>> {
         while let Some(mut reader) = self.reader.take() {
             let read = self.driver.store.io_thread.call(move || (reader.read_batch(), reader));

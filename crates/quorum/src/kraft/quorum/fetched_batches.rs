@@ -1,4 +1,4 @@
-//! The batches that an answer to a fetch has brought, up to the first damaged one.
+//! Parses and validates the record batches of a Fetch response, up to the first corrupt one.
 use bytes::Bytes;
 use record::{BatchError, Batches};
 
@@ -8,19 +8,19 @@ use crate::kraft::records;
 #[derive(Default)]
 pub struct FetchedBatches {
     pub batches: Vec<Batch>,
-    /// Where each batch ends in the answer.
+    /// The byte position in the response at which each batch ends.
     pub ends: Vec<usize>,
-    /// Why the batch behind the last sound one is refused.
+    /// The error of the first corrupt batch, if there is one.
     pub damage: Option<String>,
 }
 
-/// Reads the sound batches at the beginning. Everything from the first damaged one on is fetched again.
+/// Parses the leading valid batches. The first corrupt batch and all later ones are fetched again.
 pub fn read(bytes: &Bytes) -> FetchedBatches {
     let mut fetched = FetchedBatches::default();
     let mut walk = Batches::new(bytes);
     while let Some(batch) = walk.next() {
         let summary = match batch {
-            // A leader cuts its answer at the size that was asked for, but never inside the first batch.
+            // A response may end with a partial batch because of the size limit, but its first batch must be whole.
             Err(BatchError::Truncated { .. }) if !fetched.batches.is_empty() => break,
             Err(error) => Err(error.to_string()),
             Ok(batch) => records::summary(&batch, bytes).map_err(|bad| format!("at {}: {}", bad.base, bad.reason)),

@@ -1,4 +1,4 @@
-//! One node's part in the metadata quorum, as the controller above, other nodes and people see it.
+//! `Quorum`, the API of one node's KRaft replica: opening and closing it, proposing records, snapshots and status.
 mod driver;
 mod events;
 mod fetched_batches;
@@ -31,46 +31,46 @@ use super::state_machine::{AppendError, Config, FormationBlocker, InitialVoter, 
 use super::store::{self, BATCH_BYTES_MAX, OpenError, OpenedStore, SnapshotRecords, SnapshotWriter};
 use super::voters::{Voter, VoterSet};
 
-/// Who this node is, and how it finds the others.
+/// The configuration of this node's KRaft replica.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub node_id: BrokerId,
-    /// This node's addresses by the names of their listeners. The controllers' listener must be among them.
+    /// This node's endpoints by listener name. They must include the controller listener.
     pub endpoints: Vec<(String, Address)>,
     /// The first of `controller.listener.names`: the other nodes are reached through their listener of that name.
     pub listener: String,
-    /// This node has the controller's role, so it may become a voter at any time.
+    /// Whether this node has the controller role, and so may become a voter at any time.
     pub is_controller: bool,
-    /// This node makes itself a voter (`controller.quorum.auto.join.enable`).
+    /// Whether this node adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
     pub members: Members,
-    /// The only cluster that this node takes part in (`ottla.cluster.id`).
+    /// The configured cluster id (`ottla.cluster.id`). If it is set, this node joins no other cluster.
     pub cluster_id: Option<String>,
     pub timing: Timing,
 }
 
-/// How to find the other members.
+/// How this node finds the other members of the quorum.
 #[derive(Clone, Debug)]
 pub enum Members {
     /// The configuration names no other node.
     Standalone(Standalone),
-    /// The nodes that found a cluster together, or know the one that exists. A node alone names itself.
+    /// The nodes that form a new cluster together, or through which an existing one is found, including this node.
     InitialVoters(Vec<InitialVoter>),
-    /// Nodes that know the cluster (`controller.quorum.bootstrap.servers`).
+    /// The addresses through which an existing cluster is found (`controller.quorum.bootstrap.servers`).
     BootstrapServers(Vec<Address>),
-    /// The voters of a Kafka cluster with kraft.version 0, as all of its nodes have them in their configuration. Such a
-    /// cluster is never founded here.
+    /// The static voter set of an existing Kafka cluster with kraft.version 0. Ottla can join such a cluster, but never
+    /// forms one.
     Static(Vec<InitialVoter>),
 }
 
-/// Cheap to clone; every clone is the same quorum.
+/// A handle to this node's KRaft replica. Clones are cheap and refer to the same replica.
 #[derive(Clone)]
 pub struct Quorum {
     driver: Arc<Driver>,
     own: ReplicaKey,
 }
 
-/// What this node is in the quorum now, and how far its log reaches.
+/// This node's current role in the quorum, with its log end offset and high watermark.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Role {
     pub epoch: LeaderEpoch,
@@ -79,23 +79,23 @@ pub struct Role {
     pub leads: bool,
     /// The node that this one has voted for in this epoch.
     pub voted_id: Option<BrokerId>,
-    /// Kafka's name of the state.
+    /// The Raft state under Kafka's name, such as `leader`, `follower` or `candidate`.
     pub state: &'static str,
     pub log_end: Offset,
-    /// Everything below is committed, as far as this node knows.
+    /// The high watermark, as far as this node knows it.
     pub committed: Offset,
 }
 
 /// Why records were refused. None of them will ever be committed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ProposeError {
-    /// Kafka's nodes cannot read the record: it would end their processes, and again at each start.
+    /// A record cannot be decoded. In the log, it would crash Kafka's nodes at every start.
     BadRecord {
         index: usize,
         reason: String,
     },
     Empty,
-    /// The log ends at another offset now.
+    /// The log end offset is not the expected one, but `next`.
     Moved {
         next: Offset,
     },
@@ -115,21 +115,21 @@ pub struct Proposal {
     pub end: OffsetAndEpoch,
 }
 
-/// Nobody can say whether the proposal will be committed: another leader decides.
+/// Leadership was lost before the proposal was committed. The next leader may or may not commit it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct OutcomeUnknown;
 
-/// How long a leader that closes waits for the others to hear of it.
+/// How long a leader that shuts down waits for the voters to acknowledge its EndQuorumEpoch requests.
 const CLOSE_WITHIN: Duration = Duration::from_millis(500);
 
 impl Quorum {
-    /// Opens `directory`, or makes it, reads votes, snapshots and log, and begins to take part. Nothing else is touched.
+    /// Opens or creates the metadata directory, recovers votes, snapshots and log, and starts the replica.
     pub async fn open(env: &Env, directory: &Path, settings: Settings) -> Result<(Quorum, Events), OpenError> {
         let network = SocketNetwork::new(env, settings.node_id, &settings.listener, Links::default());
         Self::open_with(env, directory, settings, Arc::new(network)).await
     }
 
-    /// As [`Self::open`], with another way to the other nodes.
+    /// Like [`Self::open`], but with a custom transport to the other nodes.
     pub async fn open_with(
         env: &Env,
         directory: &Path,
@@ -157,8 +157,8 @@ impl Quorum {
         Ok((Quorum { driver: driver.clone(), own }, Events::new(driver)))
     }
 
-    /// Appends one atomic batch, if this node leads in `epoch` and the log ends at `expected`. The controller must know
-    /// the offsets of its records before it makes them.
+    /// Appends one atomic batch, if this node is the leader of `epoch` and the log end offset is `expected`. The
+    /// controller relies on that to know its records' offsets in advance.
     pub fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<Proposal, ProposeError> {
         check_records(&records)?;
         let now = Timestamp(self.driver.env.clock.wall_ms());
@@ -176,17 +176,17 @@ impl Quorum {
         Ok(Proposal { driver: self.driver.clone(), base, end })
     }
 
-    /// Gives up the leadership of `epoch`: the controller here cannot go on, and another node is to lead.
+    /// Resigns as the leader of `epoch`, so that another node takes over when this controller cannot continue.
     pub fn resign(&self, epoch: LeaderEpoch) {
         self.driver.event(EventPayload::default(), |machine, now| machine.resign(epoch, now));
     }
 
-    /// The directory of the metadata log, for the monitor of its disk.
+    /// The log directory that holds the metadata log, for disk health monitoring.
     pub fn directory(&self) -> &storage::LogDir {
         self.driver.store.directory()
     }
 
-    /// Says whether the disk of the metadata log is stuck. Meanwhile a follower goes on reading the log into memory.
+    /// Sets whether the metadata log's disk is stuck. While it is, a follower keeps fetching into memory.
     pub fn set_disk_stuck(&self, is_stuck: bool) {
         if self.driver.state.lock().machine.is_disk_stuck() != is_stuck {
             self.driver.event(EventPayload::default(), |machine, now| machine.set_disk_stuck(is_stuck, now));
@@ -209,12 +209,12 @@ impl Quorum {
         }
     }
 
-    /// The id of the directory `metadata/`. With another directory this node would be another voter.
+    /// The directory id of `metadata/`. Together with the node id, it identifies this voter (KIP-853).
     pub fn directory_id(&self) -> Uuid {
         self.own.directory_id
     }
 
-    /// `None` until this node has a committed record of the cluster. From then on its data directories belong to the
+    /// The cluster id, once this node knows of a committed record. From then on its log directories are bound to that
     /// cluster.
     pub fn cluster_id(&self) -> Option<String> {
         let state = self.driver.state.lock();
@@ -230,19 +230,19 @@ impl Quorum {
         self.driver.state.lock().machine.voters().clone()
     }
 
-    /// Whom a node without a cluster waits for.
+    /// What keeps this node from forming or joining a cluster, for each address that it waits for.
     pub fn waiting(&self) -> Vec<FormationBlocker> {
         self.driver.state.lock().machine.waiting()
     }
 
-    /// Why this node has no leader, or why a replica cannot follow it, in words that name the remedy.
+    /// A message for the operator on why this node has no leader, or replication is stalled, and how to fix that.
     pub fn notice(&self) -> Option<String> {
         let (state, now) = (self.driver.state.lock(), self.driver.env.clock.now());
         let stall = state.problems.stall(now).map(str::to_owned);
         stall.or_else(|| state.machine.notice(now).map(|notice| notice.to_string()))
     }
 
-    /// Why this node takes no part in the quorum any more.
+    /// The fatal error after which this node has left the quorum, if there was one.
     pub fn failure(&self) -> Option<String> {
         match &self.driver.state.lock().phase {
             Phase::Failed(reason) => Some(reason.clone()),
@@ -255,9 +255,9 @@ impl Quorum {
         self.driver.state.lock().machine.is_suspect()
     }
 
-    /// Writes a snapshot in the background. `pieces` are the values of the records that stand for everything below
-    /// `at`, which must be the end of a batch that was given out. The quorum adds its own records. Does nothing while
-    /// another snapshot is being written, or if there is a newer one.
+    /// Writes a snapshot in the background. `records` is the serialized state as of `at`, which must be the end of a
+    /// delivered batch; the control records are added here. Does nothing if another snapshot is being written, or if a
+    /// newer one exists.
     pub fn take_snapshot(&self, at: OffsetAndEpoch, records: SnapshotRecords) {
         let voters = {
             let mut state = self.driver.state.lock();
@@ -299,7 +299,7 @@ impl Quorum {
         });
     }
 
-    /// Hands its leadership over, if it has one, and ends. The log is left so that a start has nothing to repair.
+    /// Resigns if this node is the leader, and closes the log cleanly, so that the next start needs no recovery.
     pub async fn close(&self) {
         self.driver.event(EventPayload::default(), |machine, now| machine.stop(now));
         let until = self.driver.env.clock.now() + CLOSE_WITHIN;
@@ -328,7 +328,7 @@ impl Quorum {
     }
 }
 
-/// The time of the record before `at`, which must be the end of a batch.
+/// The timestamp of the last record before `at`, which must be the end of a batch.
 fn last_record(driver: &Driver, at: OffsetAndEpoch) -> std::io::Result<Timestamp> {
     let invalid = |reason: String| std::io::Error::new(std::io::ErrorKind::InvalidInput, reason);
     let read = driver.store.read_blocking(at.offset - 1, at.offset).map_err(|error| invalid(error.to_string()))?;
@@ -344,7 +344,7 @@ fn check_records(records: &[Bytes]) -> Result<(), ProposeError> {
         return Err(ProposeError::Empty);
     }
     let size_bytes: usize = records.iter().map(Bytes::len).sum();
-    // Room for the fields around each record.
+    // Allow 32 bytes for each record's framing overhead.
     if size_bytes + records.len() * 32 > BATCH_BYTES_MAX {
         return Err(ProposeError::TooLarge { size_bytes });
     }
@@ -355,7 +355,7 @@ fn check_records(records: &[Bytes]) -> Result<(), ProposeError> {
 }
 
 impl Proposal {
-    /// Waits until the batch is committed, or until nobody can say any more whether it will be.
+    /// Waits until the batch is committed. Fails if this node loses its leadership first.
     pub async fn committed(self) -> Result<(), OutcomeUnknown> {
         loop {
             let changed = self.driver.changed.notified();
@@ -423,7 +423,7 @@ struct OpenWorker {
 impl Worker for OpenWorker {
     fn step(&mut self) -> Next {
         if let Some(response) = self.response.take() {
-            // Whoever asked may have given up.
+            // The caller may have stopped waiting for the result.
             let _ = response.send(store::open(&self.env, &self.directory, self.node_id, self.others));
         }
         Next::Stop

@@ -1,5 +1,4 @@
-//! The way to other replicas: Kafka's protocol over connections of `client`. A trait, so that tests can put something else in
-//! its place.
+//! Sends KRaft requests to other replicas over pooled connections. `Network` is a trait so that tests can replace it.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,14 +16,14 @@ use crate::kraft::message::{QuorumRequest, QuorumResponse, RequestBody};
 use crate::kraft::state_machine::RequestFailure;
 use crate::kraft::wire::outbound;
 
-/// An answer, and the bytes that came with it: batches, or a piece of a snapshot.
+/// A response with its payload: record batches, or a chunk of a snapshot.
 pub struct ReceivedResponse {
     pub response: QuorumResponse,
     pub bytes: Bytes,
 }
 
 pub trait Network: Send + Sync {
-    /// The answer or an error comes after `within` at the latest, or not long after.
+    /// Sends a request. The future yields the response, or fails after a timeout of about `within`.
     fn send(
         &self,
         address: Address,
@@ -33,9 +32,9 @@ pub trait Network: Send + Sync {
     ) -> BoxFuture<Result<ReceivedResponse, RequestFailure>>;
 }
 
-/// Most bytes of one fetch, and of one piece of a snapshot (`controller.quorum.fetch.max.bytes`).
+/// The size limit of Fetch and FetchSnapshot requests (`controller.quorum.fetch.max.bytes`).
 const FETCH_BYTES: i32 = 1 << 20;
-/// A single batch may be larger than what was asked for.
+/// The largest accepted response. It exceeds the fetch size, since a single batch may be larger than that.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// At most this many idle connections are kept for each address.
 const IDLE_MAX: usize = 2;
@@ -43,11 +42,11 @@ const IDLE_MAX: usize = 2;
 /// The versions of Fetch that Kafka's controllers use among themselves.
 const FETCH: RangeInclusive<i16> = 12..=18;
 
-/// How long a request waits for a new connection. An election must not wait for a dead address, so the setup then goes on
-/// in the background, and a later request gets the connection.
+/// How long a request waits for a new connection, since an election must not wait for a dead address. After that the
+/// connection setup continues in the background, for a later request.
 const SETUP_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Connections, used again and again; one request at a time on each.
+/// The production `Network`. It reuses connections, with one request in flight on each.
 pub struct SocketNetwork {
     pool: Arc<ConnectionPool>,
 }
@@ -56,10 +55,10 @@ struct ConnectionPool {
     env: Env,
     links: Links,
     options: ConnectionOptions,
-    /// The name of the listener whose addresses answers carry.
+    /// The name of the controller listener, to which the endpoints in responses belong.
     listener: String,
     idle: Mutex<BTreeMap<Address, Vec<Connection>>>,
-    /// The addresses to which a setup goes on in the background. There is at most one for each.
+    /// The addresses to which a connection is being set up in the background, at most one each.
     slow_setups: Mutex<BTreeSet<Address>>,
 }
 
@@ -110,7 +109,7 @@ impl Network for SocketNetwork {
     }
 }
 
-/// Requests that need different permissions, or fail for different reasons, are different links.
+/// The category under which failures are tracked. Each needs other permissions, or fails for other reasons.
 fn purpose_of(request: &QuorumRequest) -> &'static str {
     match request.body {
         RequestBody::Identify => "discovery",
@@ -144,14 +143,14 @@ async fn note_outcome(
             )),
         },
         Ok(_) => attempt.succeeded(),
-        // A voter of Kafka 3.9 knows no pre-vote, and is asked for a real vote next.
+        // A Kafka 3.9 voter does not support pre-vote. That is no failure, since a standard vote follows.
         Err(CallError::Encode { .. }) if matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. }) => {}
         Err(error) => attempt.failed(error),
     }
 }
 
-/// A controller with an empty disk may refuse requests with the same error as one of another cluster, so it is asked
-/// which of the two it is.
+/// Explains an INCONSISTENT_CLUSTER_ID error. It can come from a controller with an empty disk or from one of another
+/// cluster, so DescribeCluster is used to tell which.
 async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest, within: Duration) -> String {
     const REMEDY: &str = "correct the list of controllers, or log.dirs on the node that has the wrong directory";
     let ours = request.cluster_id.as_deref().unwrap_or_default();
@@ -252,7 +251,7 @@ impl ConnectionPool {
                 return Ok(ReceivedResponse { response, bytes });
             }
             RequestBody::AddVoter { voter, waits_for_commit } => {
-                // Before Kafka 4.2 a leader always waits for the commit, and the request cannot ask for anything else.
+                // Before Kafka 4.2, AddRaftVoter always waits for the commit, and has no field to turn that off.
                 let must_wait = connection.version_of(ApiKey::AddRaftVoter, ApiKey::AddRaftVoter.versions())? == 0;
                 let wire =
                     outbound::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
@@ -277,7 +276,7 @@ impl ConnectionPool {
             RequestBody::Identify => {
                 let (cluster, quorum) = outbound::identify();
                 let cluster = connection.call_within(&cluster, 1..=2, within).await?;
-                // A node that cannot answer this request has no part in a founding.
+                // A node without DescribeQuorum version 2 can still report its cluster id, but not form a cluster.
                 let quorum = match connection.call_within(&quorum, 2..=2, within).await {
                     Err(CallError::Unsupported { .. }) => None,
                     response => Some(response?),

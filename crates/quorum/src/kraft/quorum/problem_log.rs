@@ -1,5 +1,5 @@
-//! Tells people of troubles with other nodes and with files. A request that fails is sent again, so each trouble is
-//! told once, however often it comes up, and again only if it comes back after a while.
+//! Logs problems with other nodes and with files without flooding the log. Failed requests are retried, so each problem
+//! is logged once, and again only if it returns after having ended.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,18 +9,17 @@ use crate::kraft::state_machine::Anomaly;
 
 #[derive(Default)]
 pub struct ProblemLog {
-    /// When each trouble last came up, by its text.
+    /// When each problem last occurred, keyed by its message.
     problems: BTreeMap<String, Instant>,
-    /// The last trouble that keeps a replica from following its leader, and when it came up.
+    /// The last problem that keeps a replica from following its leader, and when it occurred.
     stall: Option<(String, Instant)>,
 }
 
-/// A trouble that did not come up for this time is over. The longest pause between two requests to a node is far
-/// shorter.
+/// A problem that has not occurred for this long has ended. The maximum retry backoff is much shorter.
 const OVER_AFTER: Duration = Duration::from_secs(60);
-/// A replica that is stalled tries again far more often than this.
+/// A replication stall has ended if its error has not recurred for this long. Retries are much more frequent.
 const STALL_OVER_AFTER: Duration = Duration::from_secs(10);
-/// At most this many troubles are remembered, and further ones are not told: other nodes have a say in their texts.
+/// The maximum number of remembered problems, since peers influence the messages. Further ones are not logged.
 const PROBLEMS_MAX: usize = 1_000;
 
 impl ProblemLog {
@@ -41,7 +40,7 @@ impl ProblemLog {
             self.stall = Some((problem.clone(), now));
         }
         match anomaly {
-            // These surprises come from somebody's configuration, and end with it.
+            // These anomalies are configuration mistakes, so they are warnings and not errors.
             Anomaly::InvalidRequest { .. }
             | Anomaly::OtherVoters { .. }
             | Anomaly::VoterHasOtherDisk { .. }
@@ -52,12 +51,12 @@ impl ProblemLog {
         }
     }
 
-    /// What keeps a replica from following its leader at present.
+    /// The problem that currently keeps a replica from following its leader, if there is one.
     pub fn stall(&self, now: Instant) -> Option<&str> {
         self.stall.as_ref().filter(|(_, at)| now - *at < STALL_OVER_AFTER).map(|(problem, _)| problem.as_str())
     }
 
-    /// Whether people are to hear of it now.
+    /// Records an occurrence of the problem, and returns whether it should be logged.
     fn is_new(&mut self, problem: &str, now: Instant) -> bool {
         self.problems.retain(|_, at| now - *at < OVER_AFTER);
         if let Some(at) = self.problems.get_mut(problem) {

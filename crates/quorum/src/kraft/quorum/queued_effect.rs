@@ -1,18 +1,18 @@
-//! What the machine wants done, together with the bytes that belong to it, in the order in which it is to be done.
+//! Pairs the Raft state machine's effects with the bytes that they write, for the driver's queue.
 use bytes::Bytes;
 use record::{OffsetAndEpoch, Timestamp};
 
 use crate::kraft::records;
 use crate::kraft::state_machine::{Append, Effect};
 
-/// What the event that caused the effects has brought along.
+/// The bytes that came with the current event. The state machine never sees them, but its effects refer to them.
 #[derive(Default)]
 pub struct EventPayload {
-    /// Batches that were fetched, or a piece of a snapshot.
+    /// The fetched record batches, or the fetched chunk of a snapshot.
     pub bytes: Bytes,
     /// Where each of the fetched batches ends in `bytes`.
     pub ends: Vec<usize>,
-    /// A batch that was proposed.
+    /// The serialized batch that the controller has proposed.
     pub proposed: Bytes,
 }
 

@@ -1,5 +1,5 @@
-//! Requests of other nodes, typed as they come from the server. The machine answers each; the records or the bytes of a
-//! snapshot that an answer names are read here.
+//! The handlers of the KRaft APIs. The Raft state machine decides on each response, and the handlers read the records
+//! or snapshot bytes that it refers to.
 use bytes::{Bytes, BytesMut};
 use protocol::ErrorCode;
 use protocol::add_raft_voter_request::AddRaftVoterRequest;
@@ -28,7 +28,7 @@ use crate::kraft::store::{BATCH_BYTES_MAX, is_damage};
 use crate::kraft::wire::inbound::{self, RequestContext, WallClock};
 
 impl Quorum {
-    /// While the quorum closes, the answer is that the broker is not available, as Kafka's is.
+    /// Passes a request to the state machine. During shutdown the response is BROKER_NOT_AVAILABLE, as in Kafka.
     async fn handle_request(&self, request: QuorumRequest) -> QuorumResponse {
         self.driver.handle_request(request).await.unwrap_or(QuorumResponse::Error(ErrorCode::BrokerNotAvailable))
     }
@@ -53,7 +53,7 @@ impl Quorum {
         inbound::end_epoch_response(self.handle_request(inbound::end_epoch(request)).await, context)
     }
 
-    /// May take as long as the request allows, if there is nothing new.
+    /// Handles a Fetch of the metadata log. If there is nothing new, it waits for up to the request's `max_wait_ms`.
     pub async fn fetch(&self, request: &FetchRequest, context: RequestContext<'_>) -> FetchResponse {
         let response = self.handle_request(inbound::fetch(request, context.version)).await;
         let without_records = |response| inbound::fetch_response(response, Bytes::new(), context);
@@ -67,7 +67,7 @@ impl Quorum {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(BATCH_BYTES_MAX);
         let up_to = self.driver.state.lock().machine.log().end;
         let read = self.driver.store.read(from, bytes_max, up_to).await;
-        // During the read this node may have lost its leadership, and its log may have been cut.
+        // During the read, this node may have lost its leadership and truncated its log.
         if !self.driver.leads_in(*epoch) {
             return without_records(QuorumResponse::Error(ErrorCode::BrokerNotAvailable));
         }
@@ -130,7 +130,7 @@ impl Quorum {
         inbound::update_voter_response(self.handle_request(inbound::update_voter(request)).await, context)
     }
 
-    /// Only the leader knows how far the others are.
+    /// Handles DescribeQuorum. The leader reports each replica's progress, and other nodes only identify themselves.
     pub fn describe_quorum(
         &self,
         request: &DescribeQuorumRequest,
@@ -143,7 +143,7 @@ impl Quorum {
         let clock = &self.driver.env.clock;
         let (description, identity, now) =
             self.driver.event(EventPayload::default(), |machine, now| (machine.describe(now), machine.identity(), now));
-        // The node's next process may ask before this one has ended, and must not think that this one goes on.
+        // A stopped replica hides its identity, so that the node's next process does not take it for a duplicate.
         let identity = if self.driver.is_running() {
             identity
         } else {

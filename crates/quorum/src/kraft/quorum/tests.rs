@@ -1,4 +1,4 @@
-//! A quorum on a simulated machine, whose other nodes answer as a test says, and the warnings that people get.
+//! Tests of `Quorum` on a simulated host with scripted peers: corrupt batches and snapshots, and the warnings logged.
 use std::fmt::Debug;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -28,7 +28,7 @@ const LISTENER: &str = "CONTROLLER";
 const DIRECTORY: &str = "/metadata";
 const OTHER: ReplicaKey = ReplicaKey { id: BrokerId(2), directory_id: Uuid([2; 16]) };
 
-/// Warnings and errors, in the words in which people read them.
+/// A tracing subscriber that collects the messages of warnings and errors.
 #[derive(Clone, Default)]
 struct LogCapture(Arc<Mutex<Vec<String>>>);
 
@@ -66,7 +66,7 @@ impl Subscriber for LogCapture {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// What people hear while the scenario runs.
+/// Runs a scenario in the simulator, and returns the warnings and errors that it has logged.
 fn logged<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(World) -> F) -> Vec<String> {
     let logged = LogCapture::default();
     tracing::subscriber::with_default(logged.clone(), || simulate(env::sim::Settings::seed(1), scenario));
@@ -74,11 +74,11 @@ fn logged<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(World) 
     std::mem::take(&mut *logged)
 }
 
-/// Answers in the place of all other nodes.
+/// A `Network` that returns scripted responses on behalf of all other nodes.
 struct FakePeers {
     env: Env,
     respond: fn(&QuorumRequest) -> Result<ReceivedResponse, RequestFailure>,
-    /// All requests so far, except for those that ask who is there.
+    /// All requests sent so far, except for `Identify` requests.
     requests: Arc<Mutex<Vec<RequestBody>>>,
 }
 
@@ -154,7 +154,7 @@ fn a_peer_that_cannot_serve_this_node_is_logged_once() {
     assert!(line.starts_with("the active controller at n2:9093 refuses this node's fetches"), "{line}");
 }
 
-/// A leader whose log begins with a batch that has lost a bit.
+/// Responds like a leader whose first batch has a flipped bit.
 fn leads_with_damage(request: &QuorumRequest) -> Result<ReceivedResponse, RequestFailure> {
     let mut batch = records::data_batch(Offset(0), LeaderEpoch(5), Timestamp(9), &[Bytes::from_static(b"x")]).to_vec();
     *batch.last_mut().expect("it has a record") ^= 1;
@@ -185,7 +185,7 @@ fn a_damaged_batch_is_logged_once_and_fetched_again_with_backoff() {
     assert!(line.starts_with("the leader of the metadata log has sent a damaged batch"), "{line}");
 }
 
-/// Asks a leader as a follower would.
+/// Builds a request to the leader `quorum`, as a follower in the same epoch would send it.
 fn request(quorum: &Quorum, body: RequestBody) -> QuorumRequest {
     let cluster_id = quorum.cluster_id().map(Arc::from);
     QuorumRequest { from: OTHER, cluster_id, epoch: quorum.role().epoch, body }
@@ -200,7 +200,7 @@ async fn fetch_snapshot(quorum: &Quorum, id: OffsetAndEpoch, position: i64, byte
     )
 }
 
-/// Fetches with an empty log, for which a snapshot is the shorter way.
+/// Sends a Fetch from offset 0, to which a leader with a snapshot responds with the snapshot's id.
 async fn fetch(quorum: &Quorum) -> QuorumResponse {
     let fetch = Fetch { offset: Offset(0), last_epoch: LeaderEpoch(0), high_watermark: Offset(0), wait_ms_max: 0 };
     let wire = outbound::fetch(&request(quorum, RequestBody::Fetch(fetch)), &fetch, 1 << 20, 18);
@@ -218,12 +218,12 @@ fn path_of(id: OffsetAndEpoch) -> String {
     format!("{DIRECTORY}/{:020}-{:010}.checkpoint", id.offset.0, id.epoch.0)
 }
 
-/// Enough for several batches.
+/// Snapshot records that are large enough to fill several batches.
 fn snapshot_records() -> Box<dyn Iterator<Item = Bytes> + Send> {
     Box::new((0..20).map(|number| Bytes::from(vec![number; 100 << 10])))
 }
 
-/// A node alone that leads, with a snapshot of all that it has committed.
+/// Starts a single-node quorum, waits until it leads, and takes a snapshot at its high watermark.
 async fn with_snapshot(world: &World, host: &Host) -> (Quorum, Events, OffsetAndEpoch) {
     let (quorum, events, _) = open(host, standalone(), nobody).await;
     world.sleep(Duration::from_secs(1)).await;
@@ -260,7 +260,7 @@ fn a_snapshot_comes_in_whole_batches_whatever_is_asked_for() {
     assert_eq!(logged, [""; 0]);
 }
 
-/// A Kafka node with a damaged snapshot would end its process, and again at each start.
+/// A Kafka follower that received a corrupt snapshot would crash, and again at every restart.
 #[test]
 fn nobody_gets_a_damaged_snapshot_and_the_log_serves_instead() {
     let logged = logged(|world| async move {
@@ -295,7 +295,7 @@ fn nobody_gets_a_damaged_snapshot_and_the_log_serves_instead() {
     assert!(line.starts_with("cannot serve the metadata snapshot at offset 3: "), "{line}");
 }
 
-/// The file has lost its last batch, and all that is left of it is sound.
+/// The snapshot file has lost its footer batch, but all remaining batches are valid.
 #[test]
 fn nobody_gets_a_snapshot_without_its_end() {
     let logged = logged(|world| async move {
@@ -317,7 +317,7 @@ fn nobody_gets_a_snapshot_without_its_end() {
     assert_eq!(logged, ["cannot serve the metadata snapshot at offset 3: the snapshot ends early"]);
 }
 
-/// The log begins behind the damaged snapshot, so there is nothing else to serve.
+/// The log starts at the end of the corrupt snapshot, so the leader has nothing else to serve.
 #[test]
 fn a_damaged_snapshot_that_is_needed_is_refused_until_there_is_another() {
     let logged = logged(|world| async move {
@@ -331,7 +331,7 @@ fn a_damaged_snapshot_that_is_needed_is_refused_until_there_is_another() {
         host.disk().rot(path_of(end), 100, 0x10);
         for _ in 0..10 {
             let (response, _) = fetch_snapshot(&quorum, end, 0, 1 << 20).await;
-            // The error is one of the whole request: after one of the partition a Kafka node would ask again at once.
+            // The error must be a top-level one: after a partition-level error, Kafka retries without a backoff.
             assert_eq!(response, QuorumResponse::Error(ErrorCode::UnknownServerError));
             assert_eq!(fetch(&quorum).await, QuorumResponse::Error(ErrorCode::UnknownServerError));
         }

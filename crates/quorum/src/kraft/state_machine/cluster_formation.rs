@@ -1,8 +1,8 @@
-//! How a cluster begins without a format step. The founders ask one another who is there. Once all see the same
-//! founders, the cluster's id follows from these, and the founder with the smallest node id asks for the votes of all.
-//! From then on a majority is enough. A node that finds a cluster joins it instead.
+//! Forms a new cluster without a format step. The initial voters (`controller.quorum.voters`) discover each other, and
+//! derive the cluster id from their replica keys. The one with the lowest node id then needs the votes of all; later
+//! elections need only a majority. A node that discovers an existing cluster joins it instead.
 //!
-//! A majority could not found a cluster safely: two of three disks may be new while the third has everything.
+//! A majority could not form a cluster safely: two of three disks may be new while the third has all the data.
 use std::sync::Arc;
 
 use client::Address;
@@ -27,7 +27,7 @@ pub struct InitialVoter {
     pub address: Address,
 }
 
-/// Why there is no cluster yet: what is wrong at the address of one founder.
+/// A problem at one configured address that keeps this node from forming or joining a cluster.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct FormationBlocker {
     pub address: Address,
@@ -37,17 +37,17 @@ pub struct FormationBlocker {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum BlockerReason {
     NoResponse,
-    /// The configuration names another node for this address.
+    /// The node at this address does not have the node id that the configuration gives for it.
     OtherNode {
         replica: ReplicaKey,
     },
-    /// The node belongs to a cluster that is not ours.
+    /// The node at this address belongs to a different cluster.
     OtherCluster {
         cluster_id: Arc<str>,
     },
-    /// The node is not a founder either, and has no cluster to join.
+    /// The node at this bootstrap address has no cluster yet that could be joined.
     NoCluster,
-    /// The node does not see the same founders as this one.
+    /// The node at this address has discovered a different set of initial voters than this node.
     SeesOthers {
         seen: Vec<ReplicaKey>,
     },
@@ -61,13 +61,13 @@ pub(super) struct Discovery {
 
 #[derive(Clone, Debug)]
 struct DiscoveryTarget {
-    /// The founder that should be at this address. `None` for an address that is not a founder's.
+    /// The id of the initial voter that is configured at this address. `None` for a bootstrap server.
     id: Option<BrokerId>,
     address: Address,
     identity: Option<Identity>,
 }
 
-/// A node that knows its cluster looks around this many times less often.
+/// The factor by which the discovery interval grows once this node knows its cluster id.
 const SLOWDOWN: u32 = 10;
 
 impl Discovery {
@@ -86,8 +86,8 @@ impl Discovery {
         self.targets.iter().filter_map(|target| target.identity.as_ref()?.cluster_id.as_ref())
     }
 
-    /// The replicas that answer at the founders' addresses. A node that cannot reach its own address counts as seen if
-    /// another one sees it there.
+    /// The replicas that have responded at the initial voters' addresses. A node that cannot reach its own address is
+    /// included if another node has reached it there.
     fn seen(&self, own: ReplicaKey) -> Vec<ReplicaKey> {
         let at_target = |target: &DiscoveryTarget| {
             let key = target.identity.as_ref().and_then(|identity| identity.own);
@@ -101,8 +101,8 @@ impl Discovery {
     }
 }
 
-/// The id of the cluster that these founders begin: 16 bytes of SHA-256 over their ids and directories, written as
-/// Kafka writes ids. `initial_voters` must be sorted, so that all founders get the same id.
+/// Derives a new cluster's id from the SHA-256 hash of its initial voters' node and directory ids, in Kafka's UUID
+/// format. `initial_voters` must be sorted, so that all of them derive the same id.
 pub(super) fn cluster_id_of(initial_voters: &[ReplicaKey]) -> Arc<str> {
     let mut hash = Sha256::new();
     for voter in initial_voters {
@@ -112,7 +112,7 @@ pub(super) fn cluster_id_of(initial_voters: &[ReplicaKey]) -> Arc<str> {
     let mut digest = hash.finalize();
     loop {
         let id = Uuid(digest[..16].try_into().expect("a digest has 32 bytes")).to_string();
-        // A command line would take an id that begins with a hyphen for an option.
+        // An id that starts with a hyphen would be mistaken for a command-line option.
         if !id.starts_with('-') {
             return id.into();
         }
@@ -121,7 +121,7 @@ pub(super) fn cluster_id_of(initial_voters: &[ReplicaKey]) -> Arc<str> {
 }
 
 impl RaftStateMachine {
-    /// What this node tells whoever asks which node and which cluster is here.
+    /// This node's response to an `Identify` request.
     pub fn identity(&self) -> Identity {
         let own = self.config.own.key;
         let cluster_id = self.cluster_id.clone().filter(|_| self.log.end > Offset::ZERO);
@@ -129,7 +129,7 @@ impl RaftStateMachine {
         Identity { own: Some(own), process, cluster_id, seen: self.discovery.seen(own), log }
     }
 
-    /// This replica knows no leader, or no address of it.
+    /// Whether this replica knows no leader, or none of the leader's endpoints.
     pub(super) fn has_no_reachable_leader(&self) -> bool {
         matches!(
             self.state,
@@ -141,25 +141,25 @@ impl RaftStateMachine {
         self.log.end == Offset::ZERO
     }
 
-    /// The founders have found one another, and none of them has a log yet.
+    /// Whether the initial voters have discovered each other, but the new cluster's first batch is not written yet.
     pub(super) fn is_forming(&self) -> bool {
         self.is_log_empty() && self.voters.latest_offset() == Some(BEFORE_THE_LOG)
     }
 
-    /// Founders need all votes: a majority of empty logs proves nothing.
+    /// The first election of a new cluster must be unanimous, since a majority of empty logs proves nothing.
     pub(super) fn needs_all_votes(&self) -> bool {
         self.is_forming()
     }
 
-    /// Only one of the founders tries, so that they do not outvote each other.
+    /// Whether this replica may start an election. In a new cluster only the lowest node id may, to avoid split votes.
     pub(super) fn may_form(&self) -> bool {
         !self.is_forming() || self.voters.latest().iter().next().is_some_and(|first| self.is_own(first.key.id))
     }
 
-    /// At the start: finds out which cluster this node belongs to, as far as it can know.
+    /// Determines the cluster id at startup, or begins to form a single-node cluster if the log is empty.
     pub(super) fn begin_cluster(&mut self, now: Instant) {
         if !self.is_log_empty() {
-            // The id is saved after the first batch. If the process ended between the two, the same id is found again.
+            // The cluster id is saved after the first batch. After a crash between the two, it is derived again.
             let derive = |voters: &VoterSet| cluster_id_of(&voters.iter().map(|voter| voter.key).collect::<Vec<_>>());
             let given = self.config.cluster_id.clone();
             self.cluster_id = self.cluster_id.take().or(given).or_else(|| Some(derive(self.voters.latest())));
@@ -177,7 +177,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Asks who is at each known address, if that is due and may bring anything. Returns when to ask again.
+    /// Sends `Identify` requests to the configured addresses, if they are due. Returns the time of the next round.
     pub(super) fn discover(&mut self, now: Instant) -> Instant {
         if self.log.has_records || self.discovery.targets.is_empty() || self.is_forming() || self.is_stopping {
             return Instant::NEVER;
@@ -208,7 +208,7 @@ impl RaftStateMachine {
         if self.has_no_reachable_leader() && !self.is_forming() {
             self.evaluate_discovery(now);
         }
-        NextRequest::Now // `look` decides when to ask again.
+        NextRequest::Now // `discover` schedules the next request itself.
     }
 
     fn evaluate_discovery(&mut self, now: Instant) {
@@ -220,7 +220,7 @@ impl RaftStateMachine {
         };
         let is_complete = wanted > 0 && seen.len() >= wanted;
         if !self.is_log_empty() {
-            // The log has no records yet, and too few of its voters are left for a majority.
+            // Discard a log without metadata records if most of its voters have new disks, so the cluster can re-form.
             let left = seen.iter().filter(|key| self.voters.latest().contains(**key)).count();
             if is_complete && self.kraft_version() > 0 && left <= self.voters.latest().len() / 2 {
                 self.give_up_log(now);
@@ -246,7 +246,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// All founders see the same founders. These are the voters of the new cluster, if all of them vote for it.
+    /// Adopts the initial voters that all nodes have discovered as the new cluster's voter set, pending the election.
     pub(super) fn adopt_initial_voters(&mut self, initial_voters: Vec<ReplicaKey>, now: Instant) {
         self.cluster_id = Some(self.config.cluster_id.clone().unwrap_or_else(|| cluster_id_of(&initial_voters)));
         let voter = |key: ReplicaKey| {
@@ -259,19 +259,19 @@ impl RaftStateMachine {
                 .iter()
                 .find(|it| it.id == key.id)
                 .expect("only configured voters are discovered");
-            // The other voter names its further endpoints once there is a leader.
+            // The other voter reports its remaining endpoints with UpdateRaftVoter once there is a leader.
             let endpoints = Endpoints::new([(self.config.listener.to_string(), listed.address.clone())]);
             Voter { key, endpoints, kraft_versions: self.config.own.kraft_versions.clone() }
         };
         let voters = VoterSet::new(initial_voters.iter().map(|key| voter(*key)));
         self.voters.note(BEFORE_THE_LOG, &VoterChange::KRaftVersion(1));
         self.voters.note(BEFORE_THE_LOG, &VoterChange::Voters(voters));
-        // The founder that asks for votes does so at once. The others wait for it until the election timeout.
+        // The voter with the lowest id starts the election at once. The others wait for the election timeout.
         let until = if self.may_form() { now } else { self.election_timeout(now) };
         self.state = EpochState::Unattached { until };
     }
 
-    /// Forgets the cluster that the founders had agreed on, so that they look for one another again.
+    /// Abandons the attempt to form a cluster, so that the initial voters discover each other again.
     pub(super) fn forget_cluster(&mut self) {
         self.cluster_id = None;
         self.voters = VoterHistory::new(self.config.static_voters.clone());
@@ -289,8 +289,8 @@ impl RaftStateMachine {
         self.effects.push(Effect::Reset { to: None });
     }
 
-    /// Saves the cluster's id once the log has a record of the cluster: an id beside an empty log says that the log was
-    /// lost.
+    /// Saves the cluster id only once the log has a durable record, so a saved id beside an empty log implies data
+    /// loss.
     pub(super) fn note_cluster(&mut self) {
         let has_log = self.log.durable_end > Offset::ZERO && (self.is_voter() || self.committed > Offset::ZERO);
         if has_log && self.saved.cluster_id != self.cluster_id {
@@ -299,8 +299,8 @@ impl RaftStateMachine {
         }
     }
 
-    /// Whether this node makes itself a voter. It does not replace a voter with its id at another address, which may
-    /// still live, unless the configuration names the cluster.
+    /// Whether this node adds itself to the voter set. It replaces a voter with its id at another address, which may
+    /// still be running, only if a cluster id is configured.
     pub(super) fn joins(&self) -> bool {
         let (own, listener) = (&self.config.own, &self.config.listener);
         let is_free = self.voters.latest().get(own.key.id).is_none_or(|known| {
@@ -309,8 +309,8 @@ impl RaftStateMachine {
         self.config.joins && self.config.may_become_voter && is_free
     }
 
-    /// Warns if the configuration lists other voters than the log. The log counts, but whoever has listed three voters
-    /// relies on three, and one of them may have founded the cluster alone.
+    /// Warns if the configured voters differ from those in the log. The log takes precedence, but an operator who lists
+    /// three voters expects three, although one of them may have formed the cluster alone.
     pub(super) fn compare_voters(&mut self) {
         let mut listed = self.config.initial_voters.clone();
         listed.sort_unstable_by_key(|voter| voter.id);
@@ -329,7 +329,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Whom a node without a cluster waits for.
+    /// What keeps this node from forming or joining a cluster, for each address that it waits for.
     pub fn waiting(&self) -> Vec<FormationBlocker> {
         if !self.is_log_empty() || self.cluster_id.is_some() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! What the leader knows of the quorum, for people (`DescribeQuorum`).
+//! The leader's view of the voters and observers, for the DescribeQuorum API.
 use env::Instant;
 use record::{LeaderEpoch, Offset};
 
@@ -23,7 +23,7 @@ pub struct ReplicaDescription {
 }
 
 impl RaftStateMachine {
-    /// `None` if this replica does not lead.
+    /// Describes the replication progress of all replicas. Returns `None` if this replica is not the leader.
     pub fn describe(&mut self, now: Instant) -> Option<QuorumDescription> {
         let voters = self.voters.latest().clone();
         let own = self.config.own.key;

@@ -1,7 +1,6 @@
-//! Whether this process may act for its node. A copied directory turns one voter into two: both would vote in the same
-//! epoch, and records of one would count as if the other had them. Directory ids tell a new disk from an old one, but
-//! not a copy from its original. So a replica asks at each address where others look for it, and takes part only if no
-//! other process answers as this node.
+//! Detects another process that runs with this node's id. A copied directory turns one voter into two, which could both
+//! vote in the same epoch, and directory ids cannot tell a copy from its original. So a replica sends `Identify` to
+//! each of its own advertised addresses, and joins the quorum only if no other process responds as this node.
 use client::Address;
 use env::Instant;
 
@@ -13,18 +12,18 @@ use crate::kraft::replica::ReplicaKey;
 
 #[derive(Debug)]
 pub(super) struct DuplicateCheck {
-    /// Tells this process from others.
+    /// A random id that distinguishes this process from others with the same node id.
     process: i64,
-    /// The address from which an answer is waited for.
+    /// The address to which an `Identify` request is in flight.
     pending: Option<Address>,
-    /// Addresses at which no other process acts as this node.
+    /// The addresses that have been checked without finding a duplicate of this node.
     cleared: Vec<Address>,
     is_displaced: bool,
 }
 
 impl DuplicateCheck {
     pub fn new(config: &Config) -> Self {
-        let process = (config.seed >> 1) as i64; // Never negative: -1 stands for no process.
+        let process = (config.seed >> 1) as i64; // Non-negative, since -1 means "no process id" on the wire.
         Self { process, pending: None, cleared: Vec::new(), is_displaced: false }
     }
 
@@ -32,7 +31,7 @@ impl DuplicateCheck {
         self.process
     }
 
-    /// This process takes no further part in the quorum.
+    /// Permanently excludes this process from the quorum.
     pub fn displace(&mut self) {
         self.is_displaced = true;
     }
@@ -41,27 +40,26 @@ impl DuplicateCheck {
         self.pending.as_ref()
     }
 
-    /// Whether another process may act as this node. Until that is known, this one neither votes nor says how far its
-    /// log reaches.
+    /// Whether another process may be running with this node's id. Until that is ruled out, this replica neither votes
+    /// nor fetches.
     pub fn may_have_duplicate(&self) -> bool {
         self.pending.is_some() || self.is_displaced
     }
 }
 
 impl RaftStateMachine {
-    /// Whether this process must not take part now. Asks one address after the other whether another process acts as
-    /// this node.
+    /// Whether this replica must stay passive because a duplicate of it may be running. Checks its addresses in turn.
     pub(super) fn is_blocked_by_duplicate_check(&mut self, now: Instant) -> bool {
         if self.duplicate_check.is_displaced {
             return true;
         }
         if matches!(self.state, EpochState::Leader(_)) {
-            return false; // A leader was elected, and refuses any other process with its id.
+            return false; // An elected leader needs no check: it rejects other processes that use its id.
         }
         if self.peers.has_request_in_flight(Peer::Duplicate) {
             return true;
         }
-        // The address that was asked has not answered in time.
+        // If a request was pending, it has timed out, so no duplicate is running at that address.
         self.duplicate_check.cleared.extend(self.duplicate_check.pending.take());
         let Some(address) = self.unchecked_address() else { return false };
         self.duplicate_check.pending = Some(address.clone());
@@ -69,8 +67,8 @@ impl RaftStateMachine {
         true
     }
 
-    /// The next address at which others look for this node, by its own word or by the log's. `None` for the only voter,
-    /// which nobody looks for.
+    /// The next address to check for a duplicate: this node's configured endpoint, or its endpoint in the voter set.
+    /// The sole voter of a quorum needs no check.
     fn unchecked_address(&self) -> Option<Address> {
         let (own, listener, voters) = (&self.config.own, &self.config.listener, self.voters.latest());
         if voters.is_only(own.key) || self.has(Bug::SkipDuplicateCheck) {
@@ -93,8 +91,8 @@ impl RaftStateMachine {
         }
     }
 
-    /// The other process that acts as this node, if there is one. A node of another cluster only has an address that
-    /// was this node's before.
+    /// The responder's replica key, if it is another process with this node's id. A node of another cluster is no
+    /// duplicate: it has only taken over this node's former address.
     fn duplicate(&self, identity: &Identity) -> Option<ReplicaKey> {
         let by =
             identity.own.filter(|by| self.is_own(by.id) && identity.process != Some(self.duplicate_check.process))?;

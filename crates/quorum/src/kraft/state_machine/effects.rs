@@ -1,4 +1,4 @@
-//! What the machine wants done, and what it refuses.
+//! The outputs of the Raft state machine: effects for the driver to execute, and anomalies to report.
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,38 +10,38 @@ use crate::kraft::message::{QuorumRequest, QuorumResponse};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::VoterChange;
 
-/// What is synced before another node hears of it: a replica votes only once in an epoch, and never forgets its leader.
+/// The state that is synced to disk before other nodes learn of it, so that a replica never votes twice in an epoch.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ElectionState {
     pub epoch: LeaderEpoch,
     pub leader: Option<BrokerId>,
     pub voted: Option<ReplicaKey>,
-    /// Something that was acknowledged may be lost here: no vote and no candidacy until the log reaches what a leader
-    /// knows to be committed.
+    /// Whether this replica may have lost acknowledged records. It neither votes nor runs for election until it has
+    /// caught up to a leader's high watermark.
     pub is_suspect: bool,
-    /// This directory has been the voter of its node. If it is none any more, it was removed and does not join again.
+    /// Whether this directory has ever been a voter. If it is not one now, it was removed, and must not auto-join.
     pub was_voter: bool,
-    /// Saved once the log has a record of that cluster.
+    /// The cluster id, which is saved once the log has a record of that cluster.
     pub cluster_id: Option<Arc<str>>,
 }
 
-/// Names a request that is to be answered.
+/// Identifies an inbound request until its response is sent.
 pub type Token = u64;
 
-/// What the caller must do, in order; the module `machine` says why.
+/// An action that the state machine's driver must execute. Effects are executed in order.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Effect {
     Save(ElectionState),
     Append(Append),
-    /// Removes everything from `to` on.
+    /// Truncates the log to offset `to`.
     Truncate {
         to: Offset,
     },
-    /// Removes the whole log. The new one begins behind this snapshot, or at 0 without one.
+    /// Replaces the log with an empty one that starts at the end of this snapshot, or at offset 0 without one.
     Reset {
         to: Option<OffsetAndEpoch>,
     },
-    /// Removes log and snapshots below `snapshot`.
+    /// Deletes the log records and the snapshots that precede `snapshot`.
     AdvanceLogStart {
         snapshot: OffsetAndEpoch,
     },
@@ -54,32 +54,32 @@ pub enum Effect {
         token: Token,
         response: QuorumResponse,
     },
-    /// Stores the bytes at hand: they belong at `position` of a snapshot that has `size_bytes`.
+    /// Writes the fetched snapshot chunk at `position`. The complete snapshot has `size_bytes`.
     StoreChunk {
         snapshot: OffsetAndEpoch,
         position: i64,
         size_bytes: i64,
     },
-    /// Removes what was fetched of `snapshot`.
+    /// Deletes the partial download of `snapshot`.
     DropDownload {
         snapshot: OffsetAndEpoch,
     },
-    /// Everything below `end` is committed.
+    /// The high watermark has advanced to `end`.
     Committed {
         end: Offset,
     },
-    /// This replica has another role or another leader.
+    /// This replica's role, epoch or leader has changed.
     RoleChanged,
     Anomaly(Anomaly),
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Append {
-    /// The first `batches` batches of the answer at hand.
+    /// Appends the first `batches` batches of the Fetch response that is being handled.
     Fetched { batches: usize },
-    /// The records at hand, as one batch.
+    /// Appends the batch that the controller is proposing.
     Proposed { base: Offset, epoch: LeaderEpoch },
-    /// Records of the quorum itself.
+    /// Appends a batch of KRaft control records.
     Control { base: Offset, epoch: LeaderEpoch, records: Vec<ControlRecord> },
 }
 
@@ -89,37 +89,37 @@ pub enum ControlRecord {
     Voters(VoterChange),
 }
 
-/// Something that a peer has said and that cannot be true. A Kafka node ends its process at most of these.
+/// A protocol violation or misconfiguration that this replica has detected. Kafka treats most of these as fatal.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Anomaly {
-    /// A batch that does not continue the log, or comes from the future.
+    /// A fetched batch does not start at the log end offset, or has an older epoch than the log's last record.
     BadBatch {
         base: Offset,
         epoch: LeaderEpoch,
         end: Offset,
     },
-    /// A part of a snapshot that was not asked for.
+    /// A FetchSnapshot response has the wrong snapshot id or position, or the downloaded snapshot is invalid.
     BadSnapshotChunk {
         snapshot: OffsetAndEpoch,
         position: i64,
     },
-    /// The leader's log lacks what is known to be committed.
+    /// Following the leader would require truncating committed records.
     TruncationBelowCommitted {
         to: Offset,
         committed: Offset,
     },
-    /// Another process answers as this node at `at`, where others look for this node. This process takes part no more.
+    /// Another process responds with this node's id at this node's address `at`. This process leaves the quorum.
     Displaced {
         by: ReplicaKey,
         at: Address,
         /// The other process has a copy of this replica's directory, or the same disk.
         has_our_directory: bool,
     },
-    /// The leader cannot serve this replica, and only its log says why.
+    /// The leader rejects this replica's fetches with UNKNOWN_SERVER_ERROR. The leader's own log output has the cause.
     FetchRefused {
         at: Address,
     },
-    /// This leader's log lacks something that a follower knows to be committed.
+    /// A follower's high watermark shows that this leader lacks committed records.
     FollowerKnowsMore {
         from: ReplicaKey,
         committed: Offset,
@@ -132,35 +132,36 @@ pub enum Anomaly {
     InvalidRequest {
         at: Address,
     },
-    /// A peer calls this replica the leader of an epoch that it does not lead.
+    /// A peer names this replica as the leader of an epoch that it has no record of leading.
     NotLeading {
         epoch: LeaderEpoch,
     },
-    /// This node's configuration lists other voters than the log. The log counts.
+    /// The configured voters differ from the voter set in the log, which takes precedence.
     OtherVoters {
         listed: Vec<InitialVoter>,
         voters: Vec<BrokerId>,
     },
-    /// The leader lacks metadata that this replica knows to be committed. This process takes part no more: it would go on
-    /// leading partitions by metadata that the cluster has forgotten.
+    /// The leader lacks metadata that this replica knows to be committed. This process leaves the quorum, since it
+    /// would otherwise keep leading partitions based on metadata that the cluster has lost.
     LeaderLacksCommitted {
         at: Address,
         committed: Offset,
     },
-    /// The leader's log comes from a recovery, and this replica's from before it. This process takes part no more.
+    /// The cluster was restored with `ottla quorum recover`, and this log predates that. This process leaves the
+    /// quorum.
     Recovered,
-    /// This node has founded a cluster, but `peer` knows it as a voter of another. This process takes part no more.
+    /// This node has formed its own cluster, but `peer` knows it as a voter of another. This process leaves the quorum.
     SecondCluster {
         own: BrokerId,
         peer: BrokerId,
         cluster_id: Arc<str>,
     },
-    /// A leader that was elected without this replica lacks the end of its log, which is truncated.
+    /// A leader elected during this replica's absence lacks the last records of its log, so they are truncated.
     TruncatedAfterAbsence {
         from: Offset,
         end: Offset,
     },
-    /// The voter with this node's id has another directory, and this node does not take its place by itself.
+    /// The voter with this node's id has another directory id, and this node will not replace it automatically.
     VoterHasOtherDisk {
         id: BrokerId,
         address: Address,
@@ -170,7 +171,7 @@ pub enum Anomaly {
         known: BrokerId,
         named: BrokerId,
     },
-    /// The voter has no address under the name of our listener.
+    /// The voter has no endpoint for this node's controller listener.
     UnreachableVoter {
         id: BrokerId,
     },
@@ -230,7 +231,7 @@ impl fmt::Display for Anomaly {
             Anomaly::OtherVoters { listed, voters } => {
                 let ids: Vec<BrokerId> = listed.iter().map(|voter| voter.id).collect();
                 let added = listed.iter().filter(|voter| !voters.contains(&voter.id));
-                let added = added.map(|InitialVoter { id, address }| format!("`ottla cluster voter add {id} {address}`"));
+                let added = added.map(|it| format!("`ottla cluster voter add {} {}`", it.id, it.address));
                 let removed = voters.iter().filter(|id| !ids.contains(id));
                 let commands = added.chain(removed.map(|id| format!("`ottla cluster voter remove {id}`")));
                 write!(
@@ -288,12 +289,12 @@ impl fmt::Display for Anomaly {
     }
 }
 
-/// What to do when a leader was elected that lacks committed metadata.
+/// The advice to the operator when a leader has been elected that lacks committed metadata.
 pub const DIVERGED_REMEDY: &str = "A leader was elected with an older copy of a disk. To go on with the leader's \
     metadata, stop the node that has more and run `ottla quorum rejoin --config FILE` there. To go on with that node's \
     metadata instead, stop all nodes and run `ottla quorum recover --config FILE` there. Both keep all partitions";
 
-/// What to do when controllers that have forgotten an epoch have used it again.
+/// The advice to the operator when controllers restored from backups have used an epoch twice.
 const EPOCH_USED_TWICE_REMEDY: &str = "If controllers were restored from older copies of their disks, stop this node and \
     run `ottla quorum rejoin --config FILE` on it; its partitions are kept";
 
@@ -304,7 +305,7 @@ pub(super) fn names(nodes: &[BrokerId]) -> String {
 /// Why records were not appended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AppendError {
-    /// The log ends elsewhere: the quorum itself has appended a change of voters.
+    /// The log end offset is not the expected one, because a voter change was appended meanwhile.
     Moved {
         next: Offset,
     },

@@ -12,14 +12,14 @@ pub struct EpochElection {
 }
 
 impl EpochElection {
-    /// The candidate's own vote is granted.
+    /// Starts counting votes, with the candidate's own vote already granted.
     pub fn new(voters: &VoterSet, own: BrokerId, needs_all: bool) -> Self {
         let votes: Vec<_> = voters.iter().map(|voter| (voter.key, (voter.key.id == own).then_some(true))).collect();
         let needed = if needs_all { votes.len() } else { votes.len() / 2 + 1 };
         Self { votes, needed }
     }
 
-    /// Only the first answer of a voter counts. False if `id` is no voter.
+    /// Records a voter's first response, and ignores later ones. Returns false if `id` is not a voter.
     pub fn note(&mut self, id: BrokerId, is_granted: bool) -> bool {
         let vote = self.votes.iter_mut().find(|(voter, _)| voter.id == id);
         vote.map(|(_, vote)| vote.get_or_insert(is_granted)).is_some()

@@ -1,5 +1,5 @@
-//! The leader's answers to a fetch: batches, the point where both logs part, or a snapshot. A fetch tells how far the
-//! follower's log reaches, and so what is committed.
+//! The leader's handling of Fetch requests. It responds with records, a diverging epoch or a snapshot id, and advances
+//! the high watermark from the followers' fetch offsets.
 use std::time::Duration;
 
 use env::Instant;
@@ -13,17 +13,17 @@ use crate::kraft::log_view::FetchValidation;
 use crate::kraft::message::{Fetch, FetchOutcome, QuorumResponse, ResponseBody};
 use crate::kraft::replica::ReplicaKey;
 
-/// How a leader refuses a follower that knows more to be committed than the leader has. Kafka's leaders never send this
-/// error for the metadata log, and its followers only log it.
+/// The error for a follower whose high watermark shows that the leader lacks committed records. Kafka's leaders never
+/// send this code for the metadata log, and its followers only log it.
 pub(super) const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange;
 
-/// A fetch is answered after this time at the latest, whatever wait it asks for.
+/// The upper limit on a fetch's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// At most this many fetches wait. Further ones are answered at once.
+/// The maximum number of delayed fetches. Further fetches get an immediate response.
 const DELAYED_FETCHES_MAX: usize = 10_000;
 
 impl RaftStateMachine {
-    /// `validateLeaderOnlyRequest`
+    /// Checks that this replica is the leader of `epoch` (Kafka's `validateLeaderOnlyRequest`).
     pub(super) fn check_leads(&self, epoch: LeaderEpoch) -> ErrorCode {
         match () {
             () if epoch < self.epoch => ErrorCode::FencedLeaderEpoch,
@@ -63,14 +63,14 @@ impl RaftStateMachine {
         leading.delayed.push(DelayedFetch { token, from, fetch, until });
     }
 
-    /// Notes how far the follower has come, and says what comes next.
+    /// Validates a fetch, records the follower's progress, and builds the response.
     fn serve(&mut self, from: ReplicaKey, fetch: Fetch, now: Instant) -> QuorumResponse {
         let found = match self.log.validate_fetch(fetch.offset, fetch.last_epoch) {
             FetchValidation::Valid => FetchOutcome::Records { from: fetch.offset },
             FetchValidation::Diverges(end) => FetchOutcome::Diverges(end),
             FetchValidation::NeedsSnapshot(id) => FetchOutcome::Snapshot(id),
         };
-        // Up to version 17 a fetch has no high watermark, and the field reads as the greatest offset.
+        // Up to version 17, Fetch has no high watermark field, and it reads as the maximum offset.
         let knows = Some(fetch.high_watermark).filter(|known| known.0 != i64::MAX).unwrap_or(Offset::ZERO);
         let keeps = match found {
             FetchOutcome::Records { .. } => fetch.offset,
@@ -78,7 +78,7 @@ impl RaftStateMachine {
             FetchOutcome::Snapshot(id) => id.offset,
         };
         if keeps < knows {
-            // A Kafka node ends its process when it is told to cut committed records.
+            // The fetch is rejected, since a Kafka follower crashes when told to truncate committed records.
             self.report_anomaly(Anomaly::FollowerKnowsMore { from, committed: knows, keeps });
             return QuorumResponse::Error(LEADER_LACKS_COMMITTED);
         }
@@ -100,12 +100,12 @@ impl RaftStateMachine {
         ResponseBody::Fetched { log_start: self.log.start, high_watermark: leading.high_watermark, found }
     }
 
-    /// The answer to a fetch that has waited in vain.
+    /// The response to a valid fetch at `offset`. The request handler adds any records that exist.
     pub(super) fn empty_fetch_response(&self, to: ReplicaKey, offset: Offset) -> QuorumResponse {
         self.response_for(to, ErrorCode::None, self.fetched(FetchOutcome::Records { from: offset }))
     }
 
-    /// Answers the fetches that wait for records: some were appended.
+    /// Completes the delayed fetches after the leader has appended records.
     pub(super) fn log_grew(&mut self, now: Instant) {
         if self.has(Bug::LeaderCountsUnsynced) {
             self.log.durable_end = self.log.end;
@@ -115,7 +115,7 @@ impl RaftStateMachine {
         self.own_end_moved(now);
     }
 
-    /// Counts this leader's own log again: more of it is synced, or the voters have changed.
+    /// Recomputes the high watermark after the leader's own log was synced, or the voter set has changed.
     pub(super) fn own_end_moved(&mut self, now: Instant) {
         let (durable_end, commits_old) = (self.log.durable_end, self.has(Bug::CommitOldEpochs));
         if let EpochState::Leader(leading) = &mut self.state {
@@ -136,7 +136,7 @@ impl RaftStateMachine {
         self.complete_delayed_fetches(now);
     }
 
-    /// Everything below `end` is committed: tells whoever reads committed records.
+    /// Advances this replica's high watermark to `end`, and notifies the consumers of committed records.
     pub(super) fn learn_committed(&mut self, end: Offset) {
         assert!(end <= self.log.end, "the high watermark is within the log");
         if end > self.committed {
@@ -146,11 +146,11 @@ impl RaftStateMachine {
         }
     }
 
-    /// Answers all fetches that wait: there is more to read, or more is committed.
+    /// Completes all delayed fetches, because there are new records or the high watermark has advanced.
     fn complete_delayed_fetches(&mut self, now: Instant) {
         let EpochState::Leader(leading) = &mut self.state else { return };
         for delayed in std::mem::take(&mut leading.delayed) {
-            // How far the follower's log reaches was noted when its fetch came.
+            // The follower's progress was already recorded when its fetch arrived.
             let fit = self.log.validate_fetch(delayed.fetch.offset, delayed.fetch.last_epoch);
             let response = match fit {
                 FetchValidation::Valid => self.empty_fetch_response(delayed.from, delayed.fetch.offset),

@@ -1,5 +1,5 @@
-//! What a leader knows of the other replicas: how far their logs reach, who has fetched lately, whose fetches wait. The
-//! high watermark follows from that, and whether this replica may go on leading (`LeaderState`).
+//! The leader's state (Kafka's `LeaderState`): each replica's progress, and the delayed fetches. It computes the high
+//! watermark, and checks that a majority of the voters is still fetching.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,26 +15,26 @@ use crate::kraft::voters::VoterSet;
 #[derive(Clone, Debug)]
 pub struct LeaderState {
     own: ReplicaKey,
-    /// Where this leader's first batch begins. Nothing is committed before that batch is (Raft, 5.4.2).
+    /// The start offset of this epoch. The high watermark advances only once it can pass this offset (Raft, 5.4.2).
     pub epoch_start: Offset,
     pub high_watermark: Option<Offset>,
     pub voters: BTreeMap<BrokerId, ReplicaProgress>,
     pub observers: BTreeMap<ReplicaKey, ReplicaProgress>,
-    /// Voters that have fetched since `quorum_until` last moved.
+    /// The voters that have fetched since the check-quorum deadline, `quorum_until`, was last extended.
     fetched: BTreeSet<BrokerId>,
-    /// The leader resigns at this time, unless a majority has fetched before.
+    /// The check-quorum deadline: the leader resigns unless a majority of the voters has fetched by then.
     pub quorum_until: Instant,
     quorum_timeout: Duration,
-    /// When voters that do not fetch are told again who leads.
+    /// When to send BeginQuorumEpoch again to voters that are not fetching.
     pub begin_at: Instant,
     pub delayed: Vec<DelayedFetch>,
     pub change: Option<PendingVoterChange>,
-    /// With kraft.version 0, whose log has no directories: what the voters have said of themselves.
+    /// With kraft.version 0, the directory ids and endpoints from UpdateRaftVoter, which the log cannot store.
     pub reported: Option<VoterSet>,
     pub is_resigning: bool,
 }
 
-/// How far a replica is, as its fetches show.
+/// A replica's replication progress, as derived from its fetches.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaProgress {
     pub key: ReplicaKey,
@@ -42,7 +42,7 @@ pub struct ReplicaProgress {
     pub end: Option<Offset>,
     pub fetched_at: Option<Instant>,
     pub caught_up_at: Option<Instant>,
-    /// The leader's end when the replica last fetched.
+    /// The leader's log end offset when the replica last fetched.
     leader_end: Offset,
 }
 
@@ -57,7 +57,7 @@ pub struct DelayedFetch {
 
 /// An observer that has not fetched for this time is forgotten (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`).
 const OBSERVER_FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
-/// At most this many observers are remembered, so that requests under ever new ids cost no more memory.
+/// The maximum number of tracked observers, so that fetches with ever-changing ids cannot exhaust the memory.
 const OBSERVERS_MAX: usize = 10_000;
 /// A new voter must have fetched within this time, and have reached the log's end once
 /// (`LeaderState.isReplicaCaughtUp`).
@@ -65,7 +65,7 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3600);
 
 impl LeaderState {
     pub fn new(own: ReplicaKey, voters: &VoterSet, epoch_start: Offset, timing: &Timing, now: Instant) -> Self {
-        // Half as long again as a follower waits for its leader.
+        // As in Kafka, the check-quorum timeout is 1.5 times the fetch timeout.
         let quorum_timeout = timing.fetch_timeout * 3 / 2;
         let progress = |key: ReplicaKey| (key.id, ReplicaProgress { key, ..ReplicaProgress::default() });
         Self {
@@ -94,7 +94,7 @@ impl LeaderState {
         self.voters.get(&self.own.id).is_some_and(|own| own.key.matches(self.own))
     }
 
-    /// Notes how far this leader's own log is synced. Returns whether the high watermark moved.
+    /// Records the synced end offset of the leader's own log. Returns whether the high watermark has advanced.
     pub fn own_end(&mut self, durable_end: Offset) -> bool {
         if let Some(own) = self.voters.get_mut(&self.own.id).filter(|own| own.key.matches(self.own)) {
             own.end = Some(durable_end);
@@ -102,8 +102,8 @@ impl LeaderState {
         self.advance()
     }
 
-    /// Notes a fetch from `offset`, which proves that the replica holds everything below. After the loss of a disk
-    /// `offset` may be lower than before (KAFKA-12181). Returns whether the high watermark moved.
+    /// Records a replica's fetch offset, which may be lower than before if it has lost its disk (KAFKA-12181). Returns
+    /// whether the high watermark has advanced.
     pub fn fetched(&mut self, from: ReplicaKey, offset: Offset, log_end: Offset, now: Instant) -> bool {
         self.heard_from(from, now);
         let is_voter = self.voters.get(&from.id).is_some_and(|voter| voter.key.matches(from));
@@ -126,7 +126,7 @@ impl LeaderState {
         is_voter && self.advance()
     }
 
-    /// Notes a sign of life. With those of a majority this replica may lead on for a while.
+    /// Records contact with a voter. Once a majority has been in contact, the check-quorum deadline is extended.
     pub fn heard_from(&mut self, from: ReplicaKey, now: Instant) {
         if self.voters.get(&from.id).is_some_and(|voter| voter.key.matches(from)) {
             self.fetched.insert(from.id);
@@ -138,7 +138,7 @@ impl LeaderState {
         }
     }
 
-    /// Takes over the voters that the log names now. What is known of each replica is kept.
+    /// Switches to a new voter set, and keeps each replica's progress as it moves between voters and observers.
     pub fn set_voters(&mut self, voters: &VoterSet) {
         let mut before = std::mem::take(&mut self.voters);
         for voter in voters.iter() {
@@ -152,8 +152,8 @@ impl LeaderState {
         self.fetched.retain(|id| self.voters.contains_key(id));
     }
 
-    /// Moves the high watermark to the offset that a majority holds, if that lies behind the start of this epoch. It
-    /// never moves back.
+    /// Advances the high watermark to the offset that a majority has replicated, if that is beyond the start of this
+    /// epoch. Returns whether it has advanced.
     fn advance(&mut self) -> bool {
         let mut ends: Vec<Option<Offset>> = self.voters.values().map(|voter| voter.end).collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
@@ -189,7 +189,7 @@ impl LeaderState {
         others.filter(is_silent).map(|voter| voter.key).collect()
     }
 
-    /// Who should lead next, the best first.
+    /// The preferred successors for EndQuorumEpoch: the other voters, ordered by descending log end offset.
     pub fn successors(&self) -> Vec<ReplicaKey> {
         let mut voters: Vec<&ReplicaProgress> =
             self.voters.values().filter(|voter| !voter.key.matches(self.own)).collect();

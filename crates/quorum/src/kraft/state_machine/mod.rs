@@ -1,10 +1,9 @@
-//! KRaft's decisions as a machine: an event and the time go in, what is to be stored, sent, answered and told comes out.
-//! There is no socket, no disk and no clock in here. The rules are those of Kafka's `KafkaRaftClient`; where they end the
-//! process, this one refuses and says why ([`Anomaly`]).
+//! The KRaft protocol as a state machine without I/O: it takes events and the current time, and returns [`Effect`]s.
+//! The rules are those of Kafka's `KafkaRaftClient`, but where Kafka would crash, this one reports an [`Anomaly`].
 //!
-//! Effects are carried out in order. [`Effect::Save`], [`Effect::Truncate`] and [`Effect::Reset`] hold back all later ones
-//! until they are durable. So the machine may be ahead of its disk, but nobody hears of a vote or a leader that a power
-//! loss could still undo.
+//! Effects are executed in order. [`Effect::Save`], [`Effect::Truncate`] and [`Effect::Reset`] block all later ones
+//! until they are durable. So the state machine may be ahead of its disk, but no other node learns of a vote or a
+//! leader that a power loss could still undo.
 mod cluster_formation;
 mod describe_quorum;
 mod duplicate_check;
@@ -54,47 +53,46 @@ use super::message::{Leader, QuorumResponse};
 use super::replica::ReplicaKey;
 use super::voters::{Voter, VoterChange, VoterHistory, VoterSet};
 
-/// A recovery from the loss of a majority continues the log this many epochs later. Elections never get that far, so a
+/// How many epochs `ottla quorum recover` skips after the loss of a majority. Elections never advance that far, so a
 /// replica can tell a recovered log from the one that it replaces.
 pub const RECOVERY_EPOCH_GAP: i32 = 1 << 20;
 
-/// Who this replica is, and how it behaves.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub own: Voter,
-    /// The name of the listener through which the others are reached.
+    /// The name of the controller listener, through which the other replicas are reached.
     pub listener: Arc<str>,
-    /// This replica may become a voter at any time, so it syncs what it has before it fetches more (KAFKA-17332).
+    /// Whether this replica may become a voter, and so must sync its log before each fetch (KAFKA-17332).
     pub may_become_voter: bool,
-    /// An observer makes itself a voter (`controller.quorum.auto.join.enable`).
+    /// Whether an observer adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
-    /// Nodes that may know the leader.
+    /// The bootstrap servers, through which the leader is discovered.
     pub bootstrap: Vec<Address>,
-    /// The nodes that found the cluster together if there is none yet.
+    /// The nodes that form the cluster together if it does not exist yet.
     pub initial_voters: Vec<InitialVoter>,
-    /// Set if the configuration names no other node.
+    /// The settings for a standalone start, if the configuration names no other node.
     pub standalone: Option<Standalone>,
-    /// `controller.quorum.voters` of a Kafka cluster with kraft.version 0: counts as long as the log names no others.
+    /// The static voter set of a Kafka cluster with kraft.version 0. It applies until the log has a voter set.
     pub static_voters: VoterSet,
-    /// The only cluster that this replica takes part in.
+    /// The configured cluster id. If it is set, this replica joins no other cluster.
     pub cluster_id: Option<Arc<str>>,
     pub timing: Timing,
-    /// Another number in each process: it decides the random part of election timeouts, and tells processes apart.
+    /// A random number for each process. It seeds the jitter of election timeouts, and identifies the process.
     pub seed: u64,
 }
 
-/// Kafka's `controller.quorum.*`.
+/// The timeouts and backoffs of Kafka's `controller.quorum.*` configs.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// A random time of up to the same length is added.
+    /// The minimum election timeout. A random jitter of up to the same length is added.
     pub election_timeout: Duration,
     pub election_backoff_max: Duration,
     pub fetch_timeout: Duration,
     pub request_timeout: Duration,
     pub retry_backoff: Duration,
-    /// How long a leader may hold back the answer to a fetch.
+    /// The `max_wait_ms` of this replica's Fetch requests.
     pub fetch_wait: Duration,
-    /// The pause between two questions to the same founder.
+    /// The interval between the `Identify` requests that discover other nodes.
     pub discovery_interval: Duration,
 }
 
@@ -120,12 +118,12 @@ impl Default for Timing {
     }
 }
 
-/// What the log and the files beside it say at the start.
+/// The election state, log and voter changes that were read from disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveredState {
     pub election: ElectionState,
     pub log: LogView,
-    /// In the order of their offsets. The changes that the newest snapshot names have the last offset below its end.
+    /// The voter changes in offset order. Those from the newest snapshot have the last offset that it covers.
     pub changes: Vec<(Offset, VoterChange)>,
 }
 
@@ -133,27 +131,27 @@ pub struct RecoveredState {
 pub struct RaftStateMachine {
     config: Config,
     log: LogView,
-    /// How often the log was cut or reset. A sync that is reported with another number is one of an older log.
+    /// The number of log truncations and resets so far. A sync reported with another count is stale.
     truncations: u64,
     voters: VoterHistory,
     cluster_id: Option<Arc<str>>,
     discovery: Discovery,
-    /// Until when a controller that is alone and has an empty disk listens for former peers.
+    /// Until when a standalone controller with an empty disk waits for requests from its former cluster.
     listens_until: Option<Instant>,
     duplicate_check: DuplicateCheck,
     probes: Option<Probes>,
-    /// `None` once this replica has caught up with a leader, or has given up comparing logs.
+    /// The comparison of voters' logs after a start. `None` once this replica has caught up or given up waiting.
     start_check: Option<StartupLogCheck>,
     epoch: LeaderEpoch,
     leader: Option<Leader>,
     voted: Option<ReplicaKey>,
     state: EpochState,
-    /// Everything below this offset is committed. It only grows.
+    /// The high watermark, which never decreases.
     committed: Offset,
     is_suspect: bool,
-    /// The damaged snapshot that the log begins behind. No follower may get it.
+    /// A corrupt snapshot that is kept because the log starts at its end. It must not be sent to followers.
     damaged_snapshot: Option<OffsetAndEpoch>,
-    /// The newest state that was given out to be saved.
+    /// The election state of the most recent `Effect::Save`.
     saved: ElectionState,
     peers: RequestTracker,
     rng: u64,
@@ -166,11 +164,11 @@ pub struct RaftStateMachine {
 
 #[derive(Debug)]
 enum EpochState {
-    /// Knows no leader, or no address of it.
+    /// The replica knows no leader, or none of the leader's endpoints.
     Unattached {
         until: Instant,
     },
-    /// Asks the voters whether it could win an election (KIP-996).
+    /// The replica sends pre-vote requests, to find out whether it could win an election (KIP-996).
     Prospective {
         tally: EpochElection,
         until: Instant,
@@ -180,8 +178,8 @@ enum EpochState {
         until: Instant,
     },
     Leader(Box<LeaderState>),
-    /// Has led this epoch, and must not lead it again: unsynced records may be lost, and their offsets would get other
-    /// records in the same epoch.
+    /// The replica has led this epoch, and must not lead it again: it may have lost unsynced records, and would reuse
+    /// their offsets within the same epoch.
     Resigned {
         until: Instant,
         notified: Vec<BrokerId>,
@@ -194,12 +192,12 @@ enum EpochState {
 struct FollowerState {
     until: Instant,
     has_fetched: bool,
-    /// When to compare the voter set with what this replica is.
+    /// When to check next whether this replica must update or add its entry in the voter set.
     update_at: Instant,
-    /// With kraft.version 0: the leader has heard this replica's directory and endpoints.
+    /// With kraft.version 0, whether the leader has acknowledged this replica's UpdateRaftVoter request.
     has_updated: bool,
     download: Option<Download>,
-    /// The leader's high watermark, as of its last answer.
+    /// The high watermark in the leader's last Fetch response.
     leader_committed: Option<Offset>,
 }
 
@@ -207,7 +205,7 @@ struct FollowerState {
 struct Download {
     id: OffsetAndEpoch,
     position: i64,
-    /// A chunk is on its way to the disk.
+    /// Whether a snapshot chunk is being written to disk.
     is_storing: bool,
 }
 
@@ -256,7 +254,7 @@ impl RaftStateMachine {
         machine
     }
 
-    /// Takes the effects that are to be carried out now.
+    /// Removes and returns the effects that the driver must execute next.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
@@ -270,7 +268,7 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// Everything below `end` is synced, in the log as it was after `truncations` cuts and resets.
+    /// Reports that the log is synced up to `end`. The report is ignored if `truncations` shows that it is stale.
     pub fn synced(&mut self, truncations: u64, end: Offset, now: Instant) {
         if truncations != self.truncations {
             return;
@@ -282,8 +280,8 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// Appends one batch of `records` records, if this replica leads in `epoch` and the log ends at `expected`. Returns
-    /// where the batch begins.
+    /// Appends one batch of `records` records, if this replica is the leader of `epoch` and the log end offset is
+    /// `expected`. Returns the batch's base offset.
     pub fn propose(
         &mut self,
         epoch: LeaderEpoch,
@@ -317,13 +315,13 @@ impl RaftStateMachine {
         }
     }
 
-    /// Hands over the leadership, if this replica has it, and begins nothing new.
+    /// Begins a graceful shutdown: a leader resigns, and no new elections or fetches are started.
     pub fn stop(&mut self, now: Instant) {
         self.is_stopping = true;
         self.poll(now);
     }
 
-    /// Whether a replica that stops may end: no other node waits to hear from it.
+    /// Whether the shutdown can complete. A former leader waits until all voters have acknowledged EndQuorumEpoch.
     pub fn may_end(&self) -> bool {
         let has_told = match &self.state {
             EpochState::Leader(_) => false,
@@ -339,12 +337,12 @@ impl RaftStateMachine {
         self.epoch
     }
 
-    /// Who leads this epoch, and where it is reached.
+    /// The leader of the current epoch with its endpoints, if it is known.
     pub fn leader(&self) -> Option<&Leader> {
         self.leader.as_ref()
     }
 
-    /// Where the leader's first batch begins. `None` if this replica does not lead.
+    /// The start offset of the current epoch, or `None` if this replica is not the leader.
     pub fn leads_from(&self) -> Option<Offset> {
         match &self.state {
             EpochState::Leader(leading) => Some(leading.epoch_start),
@@ -409,7 +407,7 @@ impl RaftStateMachine {
         self.effects.push(Effect::Anomaly(anomaly));
     }
 
-    /// Reports what is wrong with the answer of a peer. A peer without an address is of no interest any more.
+    /// Reports an anomaly in a peer's response, unless the peer's address is no longer known.
     fn report_peer_anomaly(&mut self, peer: Peer, anomaly: impl FnOnce(Address) -> Anomaly) {
         if let Some(at) = self.address_of(peer) {
             self.report_anomaly(anomaly(at));
@@ -429,7 +427,7 @@ impl RaftStateMachine {
         ((u128::from(mixed ^ (mixed >> 31)) * u128::from(bound)) >> 64) as u64
     }
 
-    /// Whether this bug is planted. Never, but in tests.
+    /// Whether a test has planted this bug. Always false outside of tests.
     fn has(&self, bug: Bug) -> bool {
         cfg!(test) && self.bug == Some(bug)
     }

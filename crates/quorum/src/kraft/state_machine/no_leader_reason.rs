@@ -28,7 +28,7 @@ pub enum NoLeaderReason {
     NoMajority {
         voters: Vec<BrokerId>,
         silent: Vec<BrokerId>,
-        /// These nodes run, but their metadata log is lost or damaged.
+        /// The voters that are running, but whose metadata log is lost or damaged.
         without_log: Vec<BrokerId>,
     },
 }
@@ -46,7 +46,7 @@ impl RaftStateMachine {
                 .filter(|_| is_looking)
                 .map(|cluster_id| NoLeaderReason::AwaitsLeader { cluster_id });
         }
-        // A shorter time without a leader is an election, or nodes that start one after the other.
+        // A period without a leader that is shorter than the fetch timeout is normal, and is not reported.
         let probes = self.active_probes().filter(|probes| now >= probes.began_at + self.config.timing.fetch_timeout)?;
         let responding = || probes.targets.iter().filter(|target| target.responds == Some(true));
         let reports = || responding().filter_map(|target| target.identity.as_ref()?.log);

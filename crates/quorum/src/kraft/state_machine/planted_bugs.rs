@@ -1,29 +1,29 @@
-//! Bugs that tests plant, to prove that the tests find them. Only tests can plant one.
+//! Deliberate bugs that tests can switch on, to prove that the invariant checks detect them.
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Bug {
-    /// A replica does not ask whether another process acts as its node.
+    /// A replica does not check whether another process is running with its node id.
     SkipDuplicateCheck,
     /// The high watermark moves before a record of the leader's own epoch is committed (Raft, 5.4.2).
     CommitOldEpochs,
-    /// A follower asks for more before it has synced what it has.
+    /// A follower sends its next fetch before it has synced the previous records.
     FetchBeforeSync,
-    /// An epoch's vote is not saved.
+    /// A replica does not save its vote to disk.
     ForgetVote,
-    /// A leader goes on in its epoch after a restart.
+    /// A leader keeps leading in the same epoch after a restart.
     LeadOnAfterRestart,
-    /// The leader counts what it has not synced.
+    /// The leader counts its own unsynced records towards the high watermark.
     LeaderCountsUnsynced,
-    /// A replica with a new disk votes in the name of the one that was there before.
+    /// A replica with a new disk votes on behalf of its former directory id.
     VoteAsAnother,
     /// A voter that has just started votes without comparing the logs of all voters.
     VoteAtOnceAfterStart,
-    /// A candidate's log is not looked at.
+    /// A voter does not check that the candidate's log is up to date.
     VoteForAnyLog,
-    /// A replica that may have lost something votes.
+    /// A replica votes although it may have lost acknowledged records.
     VoteThoughSuspect,
     /// A change of voters begins before the last one is committed.
     TwoChangesAtOnce,
-    /// The founders begin without waiting for all of them.
+    /// A majority of the initial voters forms the cluster, without waiting for the rest.
     FormByMajority,
 }

@@ -1,5 +1,5 @@
-//! What the machine does without being asked: timeouts, and requests to others (`KafkaRaftClient.poll*`). Each event
-//! ends with a turn, which goes on until nothing more is due.
+//! Handles timeouts and sends outbound requests for each Raft state (`KafkaRaftClient.poll*`). Every event ends with a
+//! poll, which repeats until the state is stable.
 use std::time::Duration;
 
 use client::Address;
@@ -13,11 +13,11 @@ use super::{Anomaly, Effect, EpochState, RaftStateMachine};
 use crate::kraft::message::{Fetch, FetchSnapshot, Leader, QuorumRequest, QuorumResponse, RequestBody};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 
-/// A turn changes the state at most this often. More changes in a row would be a bug.
+/// The maximum number of state transitions in one poll. More would indicate an endless loop.
 const TRANSITIONS_MAX: usize = 16;
 
 enum PollResult {
-    /// The state has changed.
+    /// The Raft state has changed, so the new state must be polled.
     Transitioned,
     At(Instant),
 }
@@ -27,7 +27,7 @@ impl RaftStateMachine {
         self.peers.expire(now);
         let found_at = self.listen_for_former_peers(now);
         if self.is_blocked_by_duplicate_check(now) {
-            // The nodes may find one another meanwhile.
+            // Discovery continues during the duplicate check, so that the nodes can find each other meanwhile.
             self.wake_at = found_at.min(self.discover_and_probe(now)).min(self.peers.next_at(now));
             return;
         }
@@ -49,7 +49,7 @@ impl RaftStateMachine {
         panic!("no state is stable: {:?}", self.state);
     }
 
-    /// Asks who is at the known addresses, if this replica has no leader. Returns when to ask again.
+    /// Sends `Identify` requests to the known addresses while there is no leader. Returns the time of the next round.
     fn discover_and_probe(&mut self, now: Instant) -> Instant {
         let discover_at = if self.has_no_reachable_leader() { self.discover(now) } else { Instant::NEVER };
         discover_at.min(self.probe(now))
@@ -82,7 +82,7 @@ impl RaftStateMachine {
     pub(super) fn give_up_candidacy(&mut self, now: Instant) {
         let epoch = self.epoch;
         if self.is_forming() {
-            // Another founder may have a new disk by now, so all ask again who is there.
+            // Another initial voter may have a new disk by now, so the discovery starts over.
             self.become_unattached(epoch, None, now);
             self.forget_cluster();
             return;
@@ -95,7 +95,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// A candidate that has lost waits out its time: an early second try takes others' votes away (KAFKA-18345).
+    /// Even a defeated candidate waits for its election timeout, since an early retry splits votes (KAFKA-18345).
     fn poll_candidate(&mut self, until: Instant, now: Instant) -> PollResult {
         if until <= now {
             match self.may_campaign() && !self.is_forming() {
@@ -157,8 +157,8 @@ impl RaftStateMachine {
         PollResult::At(at.min(change_until).min(parked_until))
     }
 
-    /// Tells the other voters until all have answered. After the timeout the next epoch begins, since nobody may lead
-    /// this one again.
+    /// Sends EndQuorumEpoch until all voters have responded. After the election timeout the replica moves to the next
+    /// epoch, since this one must not have a leader again.
     fn poll_resigned(&mut self, until: Instant, now: Instant) -> PollResult {
         if until <= now && !self.is_stopping {
             let Some(next) = self.epoch.0.checked_add(1) else { return PollResult::At(Instant::NEVER) };
@@ -188,7 +188,7 @@ impl RaftStateMachine {
             if self.may_campaign() {
                 self.become_prospective(now);
             } else {
-                // Another node may know a new leader, or another address of this one.
+                // Become unattached, since another node may know a new leader, or a new address of this one.
                 let id = self.leader.as_ref().expect("a follower has a leader").id;
                 let leader = Leader { id, endpoints: Endpoints::default() };
                 self.become_unattached(self.epoch, Some(leader), now);
@@ -226,7 +226,7 @@ impl RaftStateMachine {
             return Instant::NEVER;
         }
         if self.peers.is_busy() {
-            return Instant::NEVER; // The answer wakes the machine, or the request's deadline.
+            return Instant::NEVER; // The response or the request timeout triggers the next poll.
         }
         if self.peers.may_send(leader, now) {
             match download {
@@ -244,8 +244,8 @@ impl RaftStateMachine {
         if self.peers.is_failing(leader) { self.fetch_from_any(now) } else { Instant::NEVER }
     }
 
-    /// A voter, or a replica that may become one, fetches more only once it has synced everything: its fetch tells the
-    /// leader so.
+    /// Whether this replica may fetch. A current or potential voter must sync its log first, since the leader treats
+    /// the fetch offset as durable.
     pub(super) fn may_fetch(&self) -> bool {
         let is_synced = self.log.durable_end == self.log.end || self.has(Bug::FetchBeforeSync);
         is_synced || !(self.config.may_become_voter || self.is_voter())
@@ -273,7 +273,7 @@ impl RaftStateMachine {
         places.extend(bootstrap.map(|(index, _)| Peer::Bootstrap(index)));
         places.retain(|peer| self.peers.may_send(*peer, now));
         if places.is_empty() {
-            return Instant::NEVER; // `next_at` knows when a pause ends.
+            return Instant::NEVER; // The request tracker schedules a poll for the end of the backoff.
         }
         let peer = places[self.random_below(places.len() as u64) as usize];
         let fetch = RequestBody::Fetch(self.next_fetch());
@@ -295,7 +295,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Sends a request, unless one is under way or has just failed. Returns whether it did.
+    /// Sends a request, unless the peer has one in flight or is in backoff. Returns whether it was sent.
     pub(super) fn send_to_peer(
         &mut self,
         peer: Peer,
@@ -354,7 +354,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Answers with an error of the whole request.
+    /// Responds with a top-level error.
     pub(super) fn respond_with_error(&mut self, token: super::Token, error: ErrorCode) {
         self.respond(token, QuorumResponse::Error(error));
     }

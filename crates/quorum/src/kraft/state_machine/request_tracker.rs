@@ -1,26 +1,26 @@
-//! Which requests are under way: one at a time to each peer, with a deadline, and a pause after each failure. Sends
-//! nothing itself.
+//! Tracks outbound requests (Kafka's `RequestManager`): at most one in flight per peer, with a timeout, and exponential
+//! backoff after failures.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Instant;
 use record::BrokerId;
 
-/// Where a request can go.
+/// The destination of an outbound request.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Peer {
     Replica(BrokerId),
-    /// An address of `Config::bootstrap`, by its index. Which node answers there is not known before.
+    /// A bootstrap server, by its index in `Config::bootstrap`. Its node id is not known in advance.
     Bootstrap(usize),
-    /// Another process that may act as this node.
+    /// One of this node's own addresses, where a duplicate process may be running.
     Duplicate,
-    /// An address where a founder should be, by its index.
+    /// A configured address that is queried during cluster formation, by its index.
     Discovery(usize),
     /// An address that is probed while there is no leader, by its index.
     Probe(usize),
 }
 
-/// What a request asks for. The answer must fit it.
+/// The API of an outbound request, which its response must match.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RequestKind {
     AddVoter,
@@ -39,7 +39,7 @@ pub enum RequestKind {
 pub struct RequestTracker {
     states: BTreeMap<Peer, PeerState>,
     next_correlation: u64,
-    /// The pause after the first failure. Each further failure in a row doubles it.
+    /// The backoff after the first failure. Each consecutive failure doubles it.
     backoff: Duration,
 }
 
@@ -57,7 +57,7 @@ struct InFlight {
     until: Instant,
 }
 
-/// A pause is doubled at most this often: from 20 ms to 640.
+/// How often the retry backoff is doubled at most: from the default of 20 ms to 640 ms.
 const DOUBLINGS_MAX: u32 = 5;
 
 impl RequestTracker {
@@ -69,24 +69,23 @@ impl RequestTracker {
         self.states.get(&peer).is_none_or(|state| state.in_flight.is_none() && state.backoff_until <= now)
     }
 
-    /// Whether any request is under way, except for those that look for founders.
+    /// Whether any request other than `Identify` is in flight.
     pub fn is_busy(&self) -> bool {
         self.states
             .values()
             .any(|state| state.in_flight.is_some_and(|in_flight| in_flight.kind != RequestKind::Identify))
     }
 
-    /// Whether this peer may still answer a request.
     pub fn has_request_in_flight(&self, peer: Peer) -> bool {
         self.states.get(&peer).is_some_and(|state| state.in_flight.is_some())
     }
 
-    /// Whether the last request to this peer failed, or was not answered.
+    /// Whether the last request to this peer failed or timed out.
     pub fn is_failing(&self, peer: Peer) -> bool {
         self.states.get(&peer).is_some_and(|state| state.failures > 0)
     }
 
-    /// Notes a request. Returns the number that its answer will have.
+    /// Registers a request as in flight, and returns its correlation id.
     pub fn register(&mut self, peer: Peer, kind: RequestKind, until: Instant) -> u64 {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
@@ -95,7 +94,7 @@ impl RequestTracker {
         correlation
     }
 
-    /// The peer and the request that an answer belongs to, if it is still waited for.
+    /// Completes the in-flight request with this correlation id. Returns `None` if it has expired or was abandoned.
     pub fn take(&mut self, correlation: u64) -> Option<(Peer, RequestKind)> {
         let is_it = |state: &PeerState| state.in_flight.is_some_and(|in_flight| in_flight.correlation == correlation);
         let (peer, state) = self.states.iter_mut().find(|(_, state)| is_it(state))?;
@@ -115,13 +114,13 @@ impl RequestTracker {
         state.failures = state.failures.saturating_add(1);
     }
 
-    /// Asks this peer nothing until then: its last answer was of no use.
+    /// Delays the next request to this peer, without counting a failure.
     pub fn delay(&mut self, peer: Peer, until: Instant) {
         let state = self.states.entry(peer).or_default();
         state.backoff_until = state.backoff_until.max(until);
     }
 
-    /// Requests that were not answered in time have failed. Returns whether there were any.
+    /// Fails the in-flight requests that have timed out. Returns whether there were any.
     pub fn expire(&mut self, now: Instant) -> bool {
         let late = |state: &PeerState| state.in_flight.is_some_and(|in_flight| in_flight.until <= now);
         let expired: Vec<Peer> = self.states.iter().filter(|(_, state)| late(state)).map(|(peer, _)| *peer).collect();
@@ -132,8 +131,8 @@ impl RequestTracker {
         !expired.is_empty()
     }
 
-    /// Forgets all requests, so that their answers will be ignored. Only those stay that ask who is at an address:
-    /// they do not depend on the epoch.
+    /// Abandons the in-flight requests, so that their responses are ignored. Probes and duplicate checks are kept,
+    /// since they do not depend on the epoch.
     pub fn forget_requests(&mut self) {
         self.states.retain(|peer, _| matches!(peer, Peer::Duplicate | Peer::Probe(_)));
     }
@@ -142,7 +141,7 @@ impl RequestTracker {
         self.states.retain(|peer, _| !matches!(peer, Peer::Probe(_)));
     }
 
-    /// When the next request expires or the next pause ends.
+    /// The time of the next request timeout or end of a backoff.
     pub fn next_at(&self, now: Instant) -> Instant {
         let at = |state: &PeerState| match state.in_flight {
             Some(in_flight) => in_flight.until,

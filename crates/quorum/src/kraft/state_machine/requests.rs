@@ -1,6 +1,6 @@
-//! Requests of other nodes about who leads: Vote, BeginQuorumEpoch, EndQuorumEpoch. Checks and errors are those of
-//! Kafka's handlers, in their order. A Kafka node ends its process at an unexpected error of the partition, but only
-//! logs an error of the whole request. So checks that Kafka does not have answer with the latter.
+//! Dispatches inbound KRaft requests, and handles Vote, BeginQuorumEpoch and EndQuorumEpoch with Kafka's checks in
+//! Kafka's order. Ottla's additional checks use top-level errors, which a Kafka node only logs, whereas an unexpected
+//! partition-level error crashes it.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::kraft::message::{Leader, QuorumRequest, QuorumResponse, RequestBody, 
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 
 impl RaftStateMachine {
-    /// Takes a request. The answer comes as an effect, at once or later.
+    /// Handles an inbound request. The response is emitted as an effect, immediately or later.
     pub fn request(&mut self, token: Token, request: QuorumRequest, now: Instant) {
         if self.meet_former_peer(&request) {
             return self.respond_with_error(token, ErrorCode::InconsistentClusterId);
@@ -27,7 +27,7 @@ impl RaftStateMachine {
             body,
             RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. }
         );
-        // Founders have no cluster id until they have found one another. That makes them no other cluster.
+        // An initial voter has no cluster id until discovery is complete, which must not look like a mismatch.
         let may_become_ours = cluster_id.is_some()
             && self.config.cluster_id.as_ref().is_none_or(|given| Some(given) == cluster_id.as_ref());
         if is_of_replicas && self.cluster_id.is_none() && may_become_ours {
@@ -47,7 +47,7 @@ impl RaftStateMachine {
             _ => is_of_replicas.then_some(from),
         };
         if let Some(by) = sender.filter(|sender| self.is_own(sender.id)) {
-            // A Kafka node with our id would end its process at an answer that names its own id as leader.
+            // The sender uses this node's id. A Kafka node would crash on a response that names its id as leader.
             if by != self.config.own.key {
                 self.report_anomaly(Anomaly::IdTaken { by });
             }
@@ -80,7 +80,7 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// Whether the request is meant for this cluster. Replicas must name it; tools may not know its id.
+    /// Whether the request's cluster id matches. Replicas must send one, but admin tools may omit it.
     fn is_of_cluster(&self, cluster_id: Option<&Arc<str>>, must_say: bool) -> bool {
         match cluster_id {
             None => !must_say,
@@ -88,14 +88,14 @@ impl RaftStateMachine {
         }
     }
 
-    /// The answer with the present epoch and its leader. A node is never told that it leads itself: if it does not know
-    /// that, its disk was replaced, and a Kafka node would end its process.
+    /// Builds a response with the current epoch and leader. It never names the recipient as the leader: a node that
+    /// does not know of its own leadership has a new disk, and a Kafka node would crash.
     pub(super) fn response_for(&self, to: ReplicaKey, error: ErrorCode, body: ResponseBody) -> QuorumResponse {
         let leader = self.leader.clone().filter(|leader| leader.id != to.id);
         QuorumResponse::Partition { error, epoch: self.epoch, leader, body }
     }
 
-    /// `validateVoterOnlyRequest`
+    /// Rejects a stale epoch or an invalid sender id (Kafka's `validateVoterOnlyRequest`).
     fn check_epoch(&self, from: ReplicaKey, epoch: LeaderEpoch) -> ErrorCode {
         match () {
             () if epoch < self.epoch => ErrorCode::FencedLeaderEpoch,
@@ -104,7 +104,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Whether the request is meant for this replica. A request that names no voter is meant for any.
+    /// Whether the request's voter key matches this replica. A request without a voter key always matches.
     fn is_meant(&self, voter: Option<ReplicaKey>) -> bool {
         voter.is_none_or(|voter| voter.matches(self.config.own.key)) || self.has(Bug::VoteAsAnother)
     }
@@ -119,8 +119,7 @@ impl RaftStateMachine {
         now: Instant,
     ) -> QuorumResponse {
         let refused = ResponseBody::Vote { is_granted: false };
-        // A candidate has raised its epoch, so its log has no record of that epoch. Before a pre-vote nothing is
-        // raised.
+        // A candidate has bumped its epoch, so its log cannot have records of that epoch. A pre-vote has no bump.
         let is_beyond = if is_pre_vote { last.epoch > epoch } else { last.epoch >= epoch };
         if last.offset.is_none() || last.epoch.is_none() || is_beyond {
             return self.response_for(from, ErrorCode::InvalidRequest, refused);
@@ -140,7 +139,7 @@ impl RaftStateMachine {
         let is_granted = self.grants(from, is_fresh, is_pre_vote) && !self.withholds_vote(last);
         if is_granted && !is_pre_vote && self.voted.is_none() {
             self.voted = Some(from);
-            // The candidate has at least as good a log as this replica: it gets time to win.
+            // Granting a vote resets the election timeout, which gives the candidate time to win.
             let next = self.election_timeout(now);
             if let EpochState::Unattached { until } | EpochState::Prospective { until, .. } = &mut self.state {
                 *until = next;
@@ -151,7 +150,7 @@ impl RaftStateMachine {
     }
 
     fn grants(&self, from: ReplicaKey, is_fresh: bool, is_pre_vote: bool) -> bool {
-        // The candidate may lack what this replica has lost. And another process may have given this replica's vote.
+        // Do not vote if this replica may have lost records, or if a duplicate process may already have voted.
         if self.is_suspect && !self.has(Bug::VoteThoughSuspect) || self.duplicate_check.may_have_duplicate() {
             return false;
         }
@@ -167,7 +166,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// The leader `from`, with the endpoints that it names, or else those of the voter set.
+    /// The sender as leader, with the endpoints from its request, or else those from the voter set.
     fn named_leader(&self, from: ReplicaKey, endpoints: Endpoints) -> Option<Leader> {
         let endpoints = if endpoints.is_empty() { self.voters.latest().endpoints(from.id) } else { endpoints };
         Some(Leader { id: from.id, endpoints })
@@ -192,7 +191,7 @@ impl RaftStateMachine {
         self.response_for(from, error, ResponseBody::Nothing)
     }
 
-    /// The leader gives up. The successor with the most of its log asks for votes first.
+    /// Handles EndQuorumEpoch. The resigning leader's first preferred successor starts an election first.
     fn end_epoch(
         &mut self,
         from: ReplicaKey,
@@ -220,8 +219,8 @@ impl RaftStateMachine {
     }
 }
 
-/// How long a successor waits before it asks for votes: the first not at all, each further one twice as long as the one
-/// before, and a voter that is not named the longest.
+/// The backoff before a preferred successor starts an election: none for the first, then doubling with each position. A
+/// voter that is not listed waits the longest.
 fn wait_of_successor(place: Option<usize>, successors: usize, longest: Duration) -> Duration {
     match place {
         Some(0) => Duration::ZERO,

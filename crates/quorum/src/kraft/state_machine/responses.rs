@@ -1,5 +1,5 @@
-//! Handles the answers to this replica's requests (`KafkaRaftClient.handle*Response`). The epoch and the leader that an
-//! answer names come first, whatever the request was.
+//! Handles the responses to this replica's requests (`KafkaRaftClient.handle*Response`). The epoch and leader in a
+//! response are processed first, whatever the API.
 use std::time::Duration;
 
 use env::Instant;
@@ -11,31 +11,30 @@ use super::request_tracker::{Peer, RequestKind};
 use super::{Anomaly, Append, Download, Effect, EpochState, FollowerState, RaftStateMachine};
 use crate::kraft::message::{Batch, FetchOutcome, Identity, Leader, QuorumResponse, ResponseBody};
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RequestFailure {
-    /// No connection, no answer in time, or none that could be read.
+    /// The connection failed, the request timed out, or the response could not be decoded.
     Failed,
     /// The peer's host refuses the connection: the peer's process is gone.
     ConnectionRefused,
-    /// The peer knows no version of the request that can say this.
+    /// The peer supports no API version that can express this request.
     Unsupported,
 }
 
-/// Time for one successor to win an election, two synced votes included, on a disk that is not busy.
+/// The time that one voter needs to win an election on an idle disk, including two syncs of a vote.
 const SUCCESSION_DELAY: Duration = Duration::from_millis(80);
 
-/// When the peer may be asked again.
+/// When the next request may be sent to the peer that has just responded.
 pub(super) enum NextRequest {
-    /// The next request may follow at once.
     Now,
-    /// After a short pause: the answer was of no use, and two nodes that know no leader must not keep each other busy.
+    /// After a short delay, so that two nodes that know no leader do not query each other in a busy loop.
     AfterDelay,
     AfterBackoff,
 }
 
 impl RaftStateMachine {
-    /// Takes the answer to a request, or the reason why there is none. `batches` came with the answer to a fetch.
+    /// Handles a response, or the failure of a request. `batches` are the record batches of a Fetch response.
     pub fn handle_response(
         &mut self,
         correlation: u64,
@@ -43,13 +42,13 @@ impl RaftStateMachine {
         batches: &[Batch],
         now: Instant,
     ) {
-        // This request was given up, so nobody needs its answer.
+        // A response to a request that has expired or was abandoned is ignored.
         let Some((peer, kind)) = self.peers.take(correlation) else { return };
         let then = match (response, kind) {
             (Err(RequestFailure::Unsupported), RequestKind::Vote)
                 if matches!(self.state, EpochState::Prospective { .. }) =>
             {
-                // The voter knows no pre-vote (KIP-996), so it is asked for a real one.
+                // The voter does not support pre-vote (KIP-996), so a standard election starts instead.
                 self.become_candidate(now);
                 NextRequest::Now
             }
@@ -65,7 +64,7 @@ impl RaftStateMachine {
             (Ok(QuorumResponse::Identity(identity)), RequestKind::Identify) => {
                 self.identified(peer, Some(identity), now)
             }
-            // The node runs, but does not tell who it is.
+            // An error response to a probe still shows that the node is running.
             (Ok(QuorumResponse::Error(_)), RequestKind::Identify) if matches!(peer, Peer::Probe(_)) => {
                 self.identified(peer, Some(Identity::default()), now)
             }
@@ -104,8 +103,8 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// The leader's process is gone, so nobody waits for the fetch timeout. The voters try one after the other, in the
-    /// order of their ids: two at once would take each other's votes away.
+    /// Starts a failover without waiting for the fetch timeout, because the leader refuses connections. The voters
+    /// start their elections staggered by node id, to avoid split votes.
     fn leader_is_gone(&mut self, peer: Peer, now: Instant) {
         let Peer::Replica(leader) = peer else { return };
         let own = self.config.own.key.id;
@@ -113,7 +112,7 @@ impl RaftStateMachine {
         let jitter = Duration::from_nanos(self.random_below(SUCCESSION_DELAY.as_nanos() as u64 / 4));
         let at = now + SUCCESSION_DELAY / 4 + SUCCESSION_DELAY * before as u32 + jitter;
         if let EpochState::Follower(follower) = &mut self.state {
-            // Only the first refusal sets the time: the leader is asked again meanwhile, and refuses again.
+            // Only the first refused connection sets the deadline, since the retries are refused as well.
             if follower.has_fetched {
                 follower.until = follower.until.min(at);
             }
@@ -123,7 +122,7 @@ impl RaftStateMachine {
 
     fn handle_error_response(&mut self, peer: Peer, kind: RequestKind, error: ErrorCode) -> NextRequest {
         if kind == RequestKind::FetchSnapshot && error == ErrorCode::UnknownServerError {
-            // The leader cannot serve this snapshot any more. The next fetch tells which one it has.
+            // The leader can no longer serve this snapshot. The next Fetch response names the one that it has.
             self.drop_download();
         }
         if kind == RequestKind::Fetch && error == ErrorCode::UnknownServerError {
@@ -136,7 +135,7 @@ impl RaftStateMachine {
         NextRequest::AfterBackoff
     }
 
-    /// Handles error, epoch and leader (`maybeHandleCommonResponse`). `None` if the reply is still to be handled.
+    /// Handles the error, epoch and leader (`maybeHandleCommonResponse`). `None` means the body is still to be handled.
     fn handle_common_response(
         &mut self,
         peer: Peer,
@@ -161,8 +160,8 @@ impl RaftStateMachine {
         let is_reachable = |leader: &Leader| !leader.endpoints.is_empty();
         if leader.as_ref().is_some_and(is_reachable) && !self.leader.as_ref().is_some_and(is_reachable) {
             let is_possible = self.maybe_transition(epoch, leader, now);
-            // The same answer may bring batches: then an observer finds the leader and its first records with one
-            // request.
+            // A Fetch response that reveals the leader may also contain records, which an observer then appends without
+            // another request.
             let is_fetched =
                 error == ErrorCode::None && kind == RequestKind::Fetch && matches!(self.state, EpochState::Follower(_));
             return (!is_possible || !is_fetched).then_some(NextRequest::AfterDelay);
@@ -234,7 +233,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Whether this replica follows `peer`. The leader may also answer at an address of the configuration.
+    /// Whether this replica is a follower, and `peer` may be its leader, which includes any bootstrap server.
     fn follows(&self, peer: Peer) -> bool {
         let is_leader = |id| self.leader.as_ref().is_some_and(|leader| leader.id == id);
         matches!(self.state, EpochState::Follower(_)) && !matches!(peer, Peer::Replica(id) if !is_leader(id))
@@ -271,9 +270,8 @@ impl RaftStateMachine {
         NextRequest::Now
     }
 
-    /// Appends the batches that continue the log. After a change of leader a batch may be of a later epoch than the
-    /// request (KAFKA-18723): it is left out, and comes again once this replica is in that epoch. False if a batch is
-    /// wrong.
+    /// Appends the fetched batches, and returns false if one does not continue the log. Batches from a later epoch than
+    /// this replica's are skipped (KAFKA-18723), and fetched again once it has reached that epoch.
     fn append_fetched(&mut self, batches: &[Batch]) -> bool {
         let mut count = 0;
         let mut is_good = true;
@@ -304,14 +302,13 @@ impl RaftStateMachine {
             follower.leader_committed = Some(high_watermark);
         }
         if high_watermark <= self.log.end {
-            self.start_check = None; // Whatever disk this replica started with, it has every committed record now.
+            self.start_check = None; // This replica has all committed records now, even if it was restored.
         }
         self.learn_committed(high_watermark.min(self.log.end));
         self.maybe_trust();
     }
 
-    /// A replica that may have lost records is trusted again once it has synced everything that the leader calls
-    /// committed.
+    /// Lets a replica that may have lost records vote again, once it has synced up to the leader's high watermark.
     pub(super) fn maybe_trust(&mut self) {
         if !self.is_suspect {
             return;
@@ -324,7 +321,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Cuts the log where the leader's log parts from it. Committed records are never cut.
+    /// Truncates the log to where it diverges from the leader's. Returns false if that would remove committed records.
     fn truncate_to_leader(&mut self, end: OffsetAndEpoch) -> bool {
         let to = self.log.truncation_offset(end);
         if to < self.committed || to >= self.log.end || to < self.log.start {

@@ -1,4 +1,4 @@
-//! Snapshots: made here of committed records, or fetched from the leader if its log begins too late for this replica.
+//! The Raft state machine's handling of snapshots: taking them, serving them, and fetching them from the leader.
 use env::Instant;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
@@ -9,10 +9,10 @@ use crate::kraft::message::{FetchSnapshot, ResponseBody};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::voters::{VoterChange, VoterSet};
 
-/// The newest snapshot and the one before it, so that a follower that lags a little need not begin anew.
+/// The previous snapshot and the log after it are kept too, so that a slightly lagging follower needs no snapshot.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// What a snapshot says of voters.
+/// The `kraft.version` and the voter set that a snapshot stores.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SnapshotVoters {
     pub kraft_version: i16,
@@ -20,8 +20,8 @@ pub struct SnapshotVoters {
 }
 
 impl RaftStateMachine {
-    /// What a snapshot with this id must say of voters. `None` if it may not be made: it is not committed, or not newer
-    /// than the last one.
+    /// The voter state to store in a snapshot with this id. Returns `None` if the offset is not committed, or is not
+    /// beyond the last snapshot.
     pub fn may_snapshot(&self, id: OffsetAndEpoch) -> Option<SnapshotVoters> {
         let is_newer = self.log.snapshots.last().is_none_or(|newest| *newest < id);
         if id.offset > self.committed || !is_newer || !self.log.holds(id) {
@@ -31,10 +31,10 @@ impl RaftStateMachine {
         Some(SnapshotVoters { kraft_version, voters })
     }
 
-    /// A snapshot of this log is complete and durable.
+    /// Registers a local snapshot that has become durable, and deletes older snapshots and records.
     pub fn snapshot_taken(&mut self, id: OffsetAndEpoch, now: Instant) {
         if id.offset <= self.log.start || !self.log.holds(id) {
-            return; // The log has begun anew meanwhile, behind a later one.
+            return; // The log was reset to a later snapshot meanwhile.
         }
         self.log.snapshots.insert(id);
         let oldest = self.log.snapshots.iter().rev().nth(SNAPSHOTS_KEPT - 1).copied();
@@ -48,8 +48,8 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// Notes that the file of a snapshot is damaged, so that no follower gets it. Returns whether followers can do
-    /// without it: from the log, or with another snapshot.
+    /// Marks a snapshot as corrupt, so that it is not sent to followers. Returns whether they can catch up without it,
+    /// from the log or from another snapshot.
     pub fn snapshot_damaged(&mut self, id: OffsetAndEpoch) -> bool {
         let is_needed = self.log.start > Offset::ZERO && self.log.snapshots.iter().all(|other| *other == id);
         if is_needed {
@@ -60,8 +60,8 @@ impl RaftStateMachine {
         !is_needed
     }
 
-    /// The answer only names the snapshot. Whoever sends it adds the bytes, or an error if the position is beyond the
-    /// end.
+    /// Handles a FetchSnapshot request. The request handler then adds the bytes to the response, or an error if the
+    /// position is out of range.
     pub(super) fn fetch_snapshot(
         &mut self,
         token: Token,
@@ -86,11 +86,11 @@ impl RaftStateMachine {
         self.respond(token, self.response_for(from, error, ResponseBody::Snapshot { id, position, size_bytes: 0 }));
     }
 
-    /// Begins to fetch a snapshot, since the leader's log begins later than this one ends.
+    /// Starts to download the snapshot that the leader has named in a Fetch response. Returns false if it is invalid.
     pub(super) fn begin_download(&mut self, id: OffsetAndEpoch) -> bool {
         if !self.is_log_empty() && id.epoch.0.saturating_sub(self.log.last_epoch().0) > RECOVERY_EPOCH_GAP / 2 {
-            // This log may have topics that the recovered one lacks, and the snapshot would make them look deleted. As
-            // a suspect, this replica cannot form a second quorum with other voters from before the recovery.
+            // The cluster was recovered, and its snapshot could make topics of this log look deleted. Marking this log
+            // as suspect also keeps the voters from before the recovery from forming a second quorum.
             self.is_suspect = true;
             self.save();
             self.duplicate_check.displace();
@@ -102,7 +102,7 @@ impl RaftStateMachine {
             return false;
         }
         if self.log.snapshots.contains(&id) && self.damaged_snapshot != Some(id) {
-            // The snapshot is here already, so only the log must go.
+            // This replica already has the snapshot, so it only resets its log.
             self.log.reset(id);
             self.truncations += 1;
             self.voters.truncate(id.offset);
@@ -123,7 +123,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Checks a part of the snapshot that has come. Whoever carries out the effect has its bytes.
+    /// Validates a fetched snapshot chunk, and emits the effect that writes it to disk.
     pub(super) fn handle_snapshot_chunk(
         &mut self,
         id: OffsetAndEpoch,
@@ -143,7 +143,7 @@ impl RaftStateMachine {
         NextRequest::Now
     }
 
-    /// A chunk is written; the next one begins at `position`.
+    /// Continues the download at `position`, after the previous chunk has been written.
     pub fn chunk_stored(&mut self, snapshot: OffsetAndEpoch, position: i64, now: Instant) {
         if let Some(download) = self.download().filter(|download| download.id == snapshot) {
             (download.position, download.is_storing) = (position, false);
@@ -151,7 +151,8 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// The whole snapshot was fetched. `voters` is `None` if it is damaged; otherwise the log begins anew behind it.
+    /// Completes a snapshot download, and resets the log to the snapshot. `voters` is `None` if the snapshot is
+    /// corrupt.
     pub fn snapshot_stored(&mut self, id: OffsetAndEpoch, voters: Option<SnapshotVoters>, now: Instant) {
         let is_wanted = self.download().is_some_and(|download| download.id == id);
         match voters {

@@ -1,6 +1,6 @@
-//! A controller whose configuration names no other node founds a cluster when its disk is empty. But the disk may be the
-//! replacement of one whose cluster has grown since. The other nodes of that cluster still send requests to this address:
-//! the controller listens for them before it founds anything, and stops if one appears later.
+//! Startup of a standalone controller, whose configuration names no other node. On an empty disk it forms a new
+//! cluster. But the disk may be a replacement, in a cluster that has grown since and still sends requests here. So the
+//! controller first waits for such requests, and stops if one arrives after it has formed a cluster.
 use std::time::Duration;
 
 use env::Instant;
@@ -12,14 +12,14 @@ use crate::kraft::message::{QuorumRequest, RequestBody};
 /// The settings of a controller whose configuration names no other node.
 #[derive(Clone, Copy, Debug)]
 pub struct Standalone {
-    /// How long the controller listens for former peers before it founds a cluster.
+    /// How long the controller waits for requests from a former cluster before it forms a new one.
     pub listen_for: Duration,
-    /// The operator has named the cluster, so the nodes of any other are strangers.
+    /// Whether the operator has configured a cluster id. Requests from other clusters are then ignored.
     pub has_configured_cluster_id: bool,
 }
 
 impl RaftStateMachine {
-    /// Founds the cluster once nobody has come for long enough. Returns when to call it again.
+    /// Forms a single-node cluster once the wait for former peers is over. Returns when to call this again.
     pub(super) fn listen_for_former_peers(&mut self, now: Instant) -> Instant {
         if self.listens_until.take_if(|until| *until <= now).is_some() {
             self.adopt_initial_voters(vec![self.config.own.key], now);
@@ -27,8 +27,8 @@ impl RaftStateMachine {
         self.listens_until.unwrap_or(Instant::NEVER)
     }
 
-    /// Joins the sender's cluster if this node has none yet. Returns whether this node has founded a second cluster
-    /// beside the sender's, and stops for that reason.
+    /// Joins the sender's cluster if this node has none yet. Returns true if this node has already formed a second
+    /// cluster beside the sender's, and must stop.
     pub(super) fn meet_former_peer(&mut self, request: &QuorumRequest) -> bool {
         let (Some(standalone), Some(theirs)) = (self.config.standalone, &request.cluster_id) else { return false };
         if standalone.has_configured_cluster_id && self.config.cluster_id.as_ref() != Some(theirs) {
@@ -46,7 +46,7 @@ impl RaftStateMachine {
             self.cluster_id = Some(theirs.clone());
             return false;
         }
-        // A recovery has replaced the quorum that such a voter remembers.
+        // A sender whose epoch is this far behind predates `ottla quorum recover`, so its voter set is obsolete.
         let is_outdated = self.cluster_id.as_ref() == Some(theirs)
             && self.epoch.0.saturating_sub(request.epoch.0) > RECOVERY_EPOCH_GAP / 2;
         let is_second = names_old_disk && !is_outdated && self.voters.latest().is_only(own);

@@ -1,7 +1,6 @@
-//! Protects elections from a voter that runs on an older copy of its disk. Such a voter has forgotten records that it
-//! helped to commit, and cannot know that. So every voter that has just started, and has not caught up with a leader
-//! yet, compares the logs of all voters and supports only a candidate whose log is as good as the best. It waits a
-//! limited time for voters that are absent.
+//! Protects elections from a voter that was restored from an older copy of its disk, and has unknowingly lost committed
+//! records. Until it has caught up with a leader, every newly started voter compares the logs of all voters, and votes
+//! only for a candidate with the most complete one. It waits a limited time for absent voters.
 use std::time::Duration;
 
 use env::Instant;
@@ -13,18 +12,18 @@ use crate::kraft::message::{Identity, LogReport};
 
 #[derive(Debug)]
 pub(super) struct StartupLogCheck {
-    /// The epoch that the disk had at the start.
+    /// The epoch that was found on disk at startup.
     epoch: LeaderEpoch,
-    /// When another voter was first heard. The wait begins then, since no election was possible before.
+    /// When another voter first responded. The wait for absent voters starts then, as no election was possible before.
     contact_at: Option<Instant>,
-    /// The wait is over, and only the voters that respond are compared.
+    /// Whether the wait for absent voters is over, so that only the responding ones are compared.
     has_timed_out: bool,
-    /// This replica's log was found to be the best, and its election was scheduled.
+    /// Whether this replica has the most complete log, and has scheduled its candidacy.
     is_scheduled: bool,
 }
 
-/// An election without some voters skips this many epochs. This replica may have forgotten a vote, and an epoch that
-/// had two leaders would have different records at the same offsets, which no fetch could tell apart.
+/// How many epochs an election skips if some voters are absent. A restored replica may have forgotten a vote, and two
+/// leaders in one epoch would write different records at the same offsets, which fetches cannot detect.
 const EPOCHS_SKIPPED: i32 = 100;
 
 impl StartupLogCheck {
@@ -34,7 +33,7 @@ impl StartupLogCheck {
 }
 
 impl RaftStateMachine {
-    /// What this replica tells a controller that probes it.
+    /// The state of this replica's log, for a controller that probes it.
     pub(super) fn log_report(&self) -> LogReport {
         LogReport {
             last: self.log.last(),
@@ -46,11 +45,11 @@ impl RaftStateMachine {
         }
     }
 
-    /// Whether this replica must not support, for now, a candidate whose log ends at `last`.
+    /// Whether this replica must withhold its vote, for now, from a candidate whose log ends at `last`.
     pub(super) fn withholds_vote(&self, last: OffsetAndEpoch) -> bool {
         let Some(check) = &self.start_check else { return false };
         let Some(probes) = self.active_probes() else { return true };
-        // The copy may be from before the quorum grew, so the only voter awaits one probe of each configured address.
+        // A restored disk may predate the quorum's growth, so even a sole voter probes each configured address once.
         let is_only = self.voters.latest().is_only(self.config.own.key);
         let is_pending = is_only && probes.targets.iter().any(|target| target.responds.is_none());
         let is_waiting = !check.has_timed_out && !self.unheard_voters().is_empty();
@@ -62,7 +61,7 @@ impl RaftStateMachine {
         self.start_check.is_some() && self.epoch.0 - self.log.last_epoch().0 > EPOCHS_SKIPPED / 2
     }
 
-    /// The voters that this replica waits for.
+    /// The absent voters whose logs this replica is waiting to compare.
     pub(super) fn awaited_voters(&self) -> Vec<BrokerId> {
         let is_waiting =
             self.start_check.as_ref().is_some_and(|check| check.contact_at.is_some() && !check.has_timed_out);
@@ -75,7 +74,7 @@ impl RaftStateMachine {
         others.filter(|id| probes.targets.iter().all(|target| target.node() != Some(*id))).collect()
     }
 
-    /// The responses that count: all during the wait, since a voter may be restarting, and later only the current ones.
+    /// The probe responses to compare: all of them during the wait, and afterwards only those of reachable nodes.
     fn responses(&self) -> impl Iterator<Item = &Identity> {
         let has_timed_out = self.start_check.as_ref().is_some_and(|check| check.has_timed_out);
         let counts = move |target: &&Target| !has_timed_out || target.responds == Some(true);
@@ -83,12 +82,12 @@ impl RaftStateMachine {
         targets.filter(counts).filter_map(|target| target.identity.as_ref())
     }
 
-    /// Kafka's nodes and older builds of Ottla send no report unless they lead.
+    /// The log reports in the probe responses. Kafka's nodes and older Ottla releases send one only as leaders.
     fn reports(&self) -> impl Iterator<Item = (Option<BrokerId>, LogReport)> {
         self.responses().filter_map(|identity| Some((identity.own.map(|own| own.id), identity.log?)))
     }
 
-    /// A candidate has asked for a vote: an election is possible, even if no probe gets through.
+    /// Starts the wait for absent voters when a Vote request arrives, even if this replica's probes all fail.
     pub(super) fn note_candidate(&mut self, now: Instant) {
         if let Some(check) = &mut self.start_check {
             check.contact_at.get_or_insert(now);
@@ -96,19 +95,19 @@ impl RaftStateMachine {
         }
     }
 
-    /// The leader was lost before this replica had caught up with it, so the logs are compared again.
+    /// Restarts the comparison of logs, because the leader was lost before this replica had caught up.
     pub(super) fn restart_check(&mut self) {
         self.start_check = self.start_check.take().map(|check| StartupLogCheck::new(check.epoch));
     }
 
-    /// False for a replica that has been alone for long, which need not probe often.
+    /// Whether to probe at the fast rate. A replica that has reached no other voter for a long time slows down.
     pub(super) fn start_check_is_urgent(&self, now: Instant) -> bool {
         let is_early =
             self.active_probes().is_none_or(|probes| now < probes.began_at + self.config.timing.start_wait());
         self.start_check.as_ref().is_some_and(|check| check.contact_at.is_some() || is_early)
     }
 
-    /// Ends the wait when its time has come, and schedules the election of the best log. Returns when to call it again.
+    /// Handles the timeouts of the log comparison, and schedules an election. Returns when to call this again.
     pub(super) fn advance_start_check(&mut self, now: Instant) -> Instant {
         let has_contact = self.responses().next().is_some();
         let is_probing = self.active_probes().is_some() && !self.has_live_leader();
@@ -118,7 +117,8 @@ impl RaftStateMachine {
             check.contact_at.get_or_insert(now);
         }
         let Some(contact_at) = check.contact_at else { return Instant::NEVER };
-        // The voter with the best log may be unable to win, for example behind a broken link. Then Raft alone decides.
+        // The voter with the best log may be unable to win, for example in a partition. After `end_at`, plain Raft
+        // decides.
         let (timeout_at, end_at) = (contact_at + wait, contact_at + wait * 3 / 2);
         if now >= end_at {
             self.start_check = None;
@@ -126,7 +126,7 @@ impl RaftStateMachine {
         }
         let times_out = now >= timeout_at && !std::mem::replace(&mut check.has_timed_out, true);
         let epoch = LeaderEpoch(check.epoch.0.saturating_add(EPOCHS_SKIPPED));
-        // A voter that has lost its log is as absent as one that does not respond: nobody knows which epochs it has seen.
+        // A voter that has lost its log counts as absent, since the epochs that it has seen are unknown.
         let has_lost_its_log = |(id, report): (Option<BrokerId>, LogReport)| {
             !report.is_electable && id.is_some_and(|id| self.voters.latest().get(id).is_some())
         };
@@ -140,8 +140,8 @@ impl RaftStateMachine {
         if now < timeout_at { timeout_at } else { end_at }
     }
 
-    /// If all voters have just started there is no leader to wait for, so the best log asks for votes soon. Voters
-    /// with equal logs take turns in the order of their ids.
+    /// Schedules an early election if all voters have just started, so that there is no leader to wait for. Voters with
+    /// equally complete logs are staggered by node id.
     fn schedule_election(&mut self, now: Instant) {
         let is_leaderless = |identity: &Identity| {
             identity.log.is_some_and(|report| !report.has_leader && (report.is_starting || !report.is_electable))
@@ -152,7 +152,7 @@ impl RaftStateMachine {
         }
         let (own, last) = (Some(self.config.own.key.id), self.log.last());
         let before = self.reports().filter(|(id, report)| report.is_electable && report.last == last && *id < own);
-        // The other voters need one more probe to hear this one.
+        // The delay gives the other voters time to probe this one first.
         let delay: Duration = self.config.timing.discovery_interval * (2 + 4 * before.count() as u32);
         match &mut self.state {
             EpochState::Unattached { until } | EpochState::Resigned { until, .. } => *until = now + delay,

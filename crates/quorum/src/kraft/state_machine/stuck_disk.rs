@@ -1,6 +1,6 @@
-//! A voter whose disk is stuck must not fetch, since its fetch says what it has synced. But its broker must still learn that
-//! others lead its partitions now. So it reads on as a consumer would, without a replica id: no leader counts such a fetch
-//! (`LeaderState.updateReplicaState`). This ends with the next election, whose vote cannot be saved.
+//! Keeps a node's metadata current while its disk is stuck. The voter cannot fetch normally, since its fetch offset
+//! claims durability, but its broker must still learn of leader changes. So it fetches without a replica id, which the
+//! leader does not count (`LeaderState.updateReplicaState`). This ends at the next election, which needs a sync.
 use env::Instant;
 use protocol::Uuid;
 use record::BrokerId;
@@ -9,7 +9,7 @@ use super::RaftStateMachine;
 use super::request_tracker::RequestKind;
 use crate::kraft::replica::ReplicaKey;
 
-/// Reading stops when this many records wait in memory for the disk. An idle cluster writes them in 14 hours.
+/// Fetching stops when this many unsynced records wait in memory. An idle cluster writes that many in 14 hours.
 const UNSYNCED_RECORDS_MAX: i64 = 100_000;
 
 impl RaftStateMachine {
@@ -27,7 +27,7 @@ impl RaftStateMachine {
         self.is_disk_stuck && self.log.end - self.log.durable_end < UNSYNCED_RECORDS_MAX
     }
 
-    /// The replica that a request names as its sender.
+    /// The replica key to send in a request. A fetch from an unsynced log is anonymous, so it does not count.
     pub(super) fn sender_of(&self, request: RequestKind) -> ReplicaKey {
         match request == RequestKind::Fetch && !self.may_fetch() {
             true => ReplicaKey::new(BrokerId::NONE, Uuid::ZERO),

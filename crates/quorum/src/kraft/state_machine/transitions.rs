@@ -1,5 +1,5 @@
-//! The changes from one state to the next (`QuorumState`). Epoch, leader and vote change only in here, and each change
-//! is saved.
+//! The transitions between Raft states (Kafka's `QuorumState`). Epoch, leader and vote change only here, and every
+//! change is saved to disk.
 use env::Instant;
 use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch, Offset};
@@ -14,8 +14,8 @@ use crate::kraft::replica::Endpoints;
 use crate::kraft::voters::{BEFORE_THE_LOG, VoterChange};
 
 impl RaftStateMachine {
-    /// Goes on from the saved state, except that a leader resigns: records that it had not synced may be lost, and
-    /// their offsets must not come back in the same epoch.
+    /// Restores the saved state at startup. A former leader resigns, since it may have lost unsynced records, and must
+    /// not reuse their offsets in the same epoch.
     pub(super) fn begin(&mut self, leader: Option<BrokerId>, now: Instant) {
         self.begin_cluster(now);
         let has_peers = self.config.may_become_voter && !self.is_log_empty() && !self.targets().is_empty();
@@ -24,7 +24,7 @@ impl RaftStateMachine {
         }
         let until = self.election_timeout(now);
         if self.epoch < self.log.last_epoch() {
-            // The vote files are older than the log.
+            // The saved election state is older than the log, so the log's last epoch applies.
             (self.epoch, self.voted) = (self.log.last_epoch(), None);
             self.state = EpochState::Unattached { until };
         } else if leader.is_some_and(|leader| self.is_own(leader)) {
@@ -46,7 +46,7 @@ impl RaftStateMachine {
             self.state = EpochState::Unattached { until };
         }
         self.save();
-        // The only voter needs nobody else's vote.
+        // The sole voter of a quorum can elect itself immediately.
         if self.voters.latest().is_only(self.config.own.key) && self.may_campaign() {
             match self.state {
                 EpochState::Candidate { .. } => self.maybe_win(now),
@@ -56,7 +56,7 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
-    /// Whether this replica may vote and ask for votes.
+    /// Whether this replica may start an election.
     pub(super) fn may_campaign(&self) -> bool {
         let is_needed = self.voters.may_lead(self.config.own.key, self.committed);
         let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
@@ -68,8 +68,8 @@ impl RaftStateMachine {
         now + timeout + std::time::Duration::from_nanos(self.random_below(timeout.as_nanos() as u64 + 1))
     }
 
-    /// Has epoch, leader and vote saved, if they have changed. If no other effect follows the last save, the new one
-    /// replaces it.
+    /// Emits an effect that saves epoch, leader and vote, if they have changed. It replaces a pending save that no
+    /// externally visible effect follows.
     pub(super) fn save(&mut self) {
         let election = ElectionState {
             epoch: self.epoch,
@@ -98,7 +98,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Leaves the present state, and answers those who wait for something that only this state could give.
+    /// Switches to a new state, and fails the delayed fetches, voter change or snapshot download of the old one.
     fn enter(&mut self, state: EpochState, epoch: LeaderEpoch, leader: Option<Leader>) {
         let leads = matches!(state, EpochState::Leader(_));
         let before = std::mem::replace(&mut self.state, state);
@@ -131,10 +131,10 @@ impl RaftStateMachine {
         }
     }
 
-    /// `leader` may be known without an address. Then this replica votes for nobody in this epoch.
+    /// Becomes unattached. If `leader` is known without endpoints, this replica grants no vote in this epoch.
     pub(super) fn become_unattached(&mut self, epoch: LeaderEpoch, leader: Option<Leader>, now: Instant) {
-        // The time that remains is kept. Otherwise a candidate with a log that nobody wants could hold back all others
-        // for ever.
+        // The running election timeout is kept. Otherwise a candidate with a stale log could postpone all other
+        // elections forever.
         let remaining = match &self.state {
             EpochState::Candidate { until, .. }
             | EpochState::Unattached { until }
@@ -192,7 +192,7 @@ impl RaftStateMachine {
         self.maybe_win(now);
     }
 
-    /// With enough votes a prospective candidate becomes one, and a candidate leads.
+    /// Advances a prospective replica to candidate, or a candidate to leader, if it has enough votes.
     pub(super) fn maybe_win(&mut self, now: Instant) {
         match &self.state {
             EpochState::Prospective { tally, .. } if tally.is_won() => self.become_candidate(now),
@@ -230,7 +230,7 @@ impl RaftStateMachine {
         self.append_control(records, now);
     }
 
-    /// Appends one batch of the quorum's own records, as the leader.
+    /// Appends a batch of KRaft control records as the leader, and returns the offset of its last record.
     pub(super) fn append_control(&mut self, records: Vec<ControlRecord>, now: Instant) -> Offset {
         let (base, epoch) = (self.log.end, self.epoch);
         for (index, record) in records.iter().enumerate() {
@@ -248,7 +248,7 @@ impl RaftStateMachine {
         self.log.end - 1
     }
 
-    /// Ends the leadership, and tells the others so in the same epoch.
+    /// Resigns as leader. The replica stays in this epoch, and sends EndQuorumEpoch to the other voters.
     pub(super) fn resign_now(&mut self, successors: Vec<crate::kraft::ReplicaKey>, now: Instant) {
         let until = self.election_timeout(now);
         let own = &self.config.own;
@@ -257,8 +257,8 @@ impl RaftStateMachine {
         self.enter(EpochState::Resigned { until, notified: Vec::new(), successors }, epoch, Some(leader));
     }
 
-    /// Takes note of an epoch that somebody names, and perhaps of its leader (`KafkaRaftClient.maybeTransition`). False
-    /// if that cannot be true.
+    /// Adopts a newer epoch or leader that a peer has reported (`KafkaRaftClient.maybeTransition`). Returns false if
+    /// the report contradicts this replica's state.
     pub(super) fn maybe_transition(&mut self, epoch: LeaderEpoch, leader: Option<Leader>, now: Instant) -> bool {
         if epoch < self.epoch {
             return true;
@@ -291,8 +291,8 @@ impl RaftStateMachine {
         true
     }
 
-    /// Somebody says that this replica leads `epoch`. If it does not know of that, its vote files were lost, and nobody
-    /// may lead that epoch again.
+    /// Handles a peer's claim that this replica leads `epoch`. If this replica has no record of that, its vote files
+    /// were lost, and that epoch must not have a leader again.
     fn handle_own_leadership_claim(&mut self, epoch: LeaderEpoch, now: Instant) -> bool {
         let knows = epoch == self.epoch && self.leader.as_ref().is_some_and(|leader| self.is_own(leader.id));
         if !knows {
@@ -306,7 +306,7 @@ impl RaftStateMachine {
     }
 }
 
-/// Whether a value that was known is not replaced by another one. It may be forgotten.
+/// Whether `new` is compatible with `known`: they are equal, or one of them is unset.
 fn keeps<T: PartialEq>(known: &Option<T>, new: &Option<T>) -> bool {
     known.is_none() || new.is_none() || known == new
 }

@@ -1,6 +1,5 @@
-//! Changes of the voter set, one voter at a time (KIP-853). A leader begins a change only after it has committed a
-//! record of its own epoch and the change before. Otherwise two voter sets could be in use, each with a majority that
-//! does not need the other.
+//! Adds, removes and updates voters, one at a time (KIP-853). A leader starts a change only after it has committed a
+//! record of its own epoch, and the previous change. Otherwise two voter sets could have disjoint majorities.
 use std::ops::RangeInclusive;
 
 use client::Address;
@@ -16,10 +15,10 @@ use crate::kraft::message::{QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::{KafkaDisplay, ReplicaKey};
 use crate::kraft::voters::{Voter, VoterChange, VoterSet};
 
-/// A change that is under way.
+/// A voter change that the leader has started, but not yet committed.
 #[derive(Clone, Debug)]
 pub struct PendingVoterChange {
-    /// The request that waits for the change. `None` once it is answered, which may be before the commit.
+    /// The request that waits for this change. `None` once it has its response, which may be before the commit.
     pub token: Option<Token>,
     pub until: Instant,
     stage: Stage,
@@ -27,13 +26,13 @@ pub struct PendingVoterChange {
 
 #[derive(Clone, Debug)]
 enum Stage {
-    /// The new voter is asked which levels of `kraft.version` it knows.
+    /// The leader is asking the new voter for its supported `kraft.version` range with ApiVersions.
     CheckingVersions { voter: Voter, waits_for_commit: bool },
-    /// The record with the new set is appended at this offset.
+    /// The new voter set has been appended at this offset, and waits to be committed.
     Appended { at: Offset },
 }
 
-/// Error and text. The text is Kafka's where Kafka has one (`AddVoterHandler`, `RemoveVoterHandler`).
+/// An error code and message. The message is Kafka's where it has one (`AddVoterHandler`, `RemoveVoterHandler`).
 type Rejection = (ErrorCode, String);
 
 fn timed_out(reason: impl Into<String>) -> Rejection {
@@ -46,7 +45,7 @@ fn listed(voters: &VoterSet) -> String {
 }
 
 impl RaftStateMachine {
-    /// The voter set that a change begins with, or why no change may begin.
+    /// Returns the current voter set if a voter change may start now, and otherwise the reason why not.
     fn changeable_voters(&self, doing: &str) -> Result<VoterSet, Rejection> {
         let EpochState::Leader(leading) = &self.state else { unreachable!("checked before") };
         if self.has(Bug::TwoChangesAtOnce) {
@@ -76,7 +75,7 @@ impl RaftStateMachine {
         self.respond(token, QuorumResponse::VoterChanged { error, message: Some(message) });
     }
 
-    /// Whether this replica leads and the request names a voter. If not, the request is answered here.
+    /// Checks that this replica is the leader and that the voter key is valid. If not, responds with an error.
     fn may_change(&mut self, token: Token, request: &str, voter: ReplicaKey) -> bool {
         let error = self.check_leads(self.epoch);
         if error != ErrorCode::None {
@@ -135,8 +134,8 @@ impl RaftStateMachine {
         }
     }
 
-    /// Takes the levels of `kraft.version` that the new voter supports. It must support the one in use, and hold nearly
-    /// all of the log: otherwise every commit would wait for it.
+    /// Continues AddRaftVoter with the new voter's ApiVersions response. The voter must support the finalized
+    /// `kraft.version` and be caught up, or else it would delay commits.
     pub(super) fn handle_new_voter_versions(
         &mut self,
         versions: Result<Option<RangeInclusive<i16>>, ()>,
@@ -185,7 +184,7 @@ impl RaftStateMachine {
     }
 
     fn append_voters(&mut self, voters: VoterSet, token: Option<Token>, until: Instant, now: Instant) {
-        // Set before the append, which commits at once if the set has one voter.
+        // The pending change is registered first, since the append may commit immediately with a single voter.
         let at = self.log.end;
         if let EpochState::Leader(leading) = &mut self.state {
             leading.change = Some(PendingVoterChange { token, until, stage: Stage::Appended { at } });
@@ -207,8 +206,8 @@ impl RaftStateMachine {
             return self.reject_change(token, (ErrorCode::VoterNotFound, message));
         };
         if !self.is_majority_alive(&left, now) {
-            // The new set counts from its append on: without a majority nothing would be committed again. Kafka does
-            // not check this.
+            // The new voter set applies as soon as it is appended, so without a live majority of it nothing could be
+            // committed again. Kafka does not check this.
             return self.reject_change(token, timed_out("Fewer than a majority of the remaining voters are alive"));
         }
         let until = now + self.config.timing.request_timeout;
@@ -222,7 +221,7 @@ impl RaftStateMachine {
         voters.iter().filter(is_there).count() > voters.len() / 2
     }
 
-    /// A voter says where it is reached now, and what it supports.
+    /// Handles UpdateRaftVoter, in which a voter reports its endpoints and its supported `kraft.version` range.
     pub(super) fn update_voter(&mut self, token: Token, epoch: LeaderEpoch, voter: Voter, now: Instant) {
         let error = match self.check_leads(epoch) {
             ErrorCode::None => self.try_update_voter(&voter, now),
@@ -245,7 +244,7 @@ impl RaftStateMachine {
         }
         let voters = match self.changeable_voters("updating") {
             Ok(voters) => voters,
-            // With kraft.version 0 the log has no place for this, so the leader only remembers it.
+            // With kraft.version 0 the log has no voter records, so the leader keeps the update in memory.
             Err((ErrorCode::UnsupportedVersion, _)) => return self.note_report(voter),
             Err((error, _)) => return error,
         };
@@ -269,7 +268,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Ends the change whose record is committed now. A leader that is no voter any more resigns.
+    /// Completes the pending voter change once it is committed. A leader that is no longer a voter resigns.
     pub(super) fn change_committed(&mut self, high_watermark: Offset) {
         let is_voter = self.is_voter();
         let EpochState::Leader(leading) = &mut self.state else { return };
@@ -279,7 +278,7 @@ impl RaftStateMachine {
             let response = QuorumResponse::VoterChanged { error: ErrorCode::None, message: None };
             self.effects.push(Effect::Respond { token, response });
         }
-        // A leader that was removed resigns, whether or not somebody waits for the answer.
+        // A leader that was removed resigns, even if the RemoveRaftVoter request has already timed out.
         leading.is_resigning |= !is_voter && self.voters.latest_offset().is_some_and(|at| at < high_watermark);
     }
 
@@ -292,8 +291,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Saves whether this directory is, or was until its removal, the voter of its node. The log forgets that with its
-    /// next snapshot.
+    /// Saves whether this directory is or has been a voter. The log loses that history with its next snapshot.
     pub(super) fn note_membership(&mut self) {
         let was_voter = self.voters.was_voter(self.config.own.key, self.committed);
         if let Some(was_voter) = was_voter.filter(|was_voter| *was_voter != self.saved.was_voter) {
@@ -302,7 +300,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// The request that a follower must send: to correct its entry in the voter set, or to become a voter.
+    /// The request, if any, that this follower must send to update its entry in the voter set, or to auto-join it.
     pub(super) fn wanted_change(&self) -> Option<(RequestKind, RequestBody)> {
         let own = &self.config.own;
         let voters = self.voters.latest();
@@ -315,7 +313,7 @@ impl RaftStateMachine {
         if self.kraft_version() < 1 || !self.joins() || self.saved.was_voter {
             return None;
         }
-        // This node's entry names another directory, whose disk is gone: it is removed first.
+        // If the voter set has this node with a former directory id, that entry must be removed first.
         Some(match voters.get(own.key.id) {
             Some(old) => (RequestKind::RemoveVoter, RequestBody::RemoveVoter { voter: old.key }),
             None => (RequestKind::AddVoter, RequestBody::AddVoter { voter: own.clone(), waits_for_commit: false }),

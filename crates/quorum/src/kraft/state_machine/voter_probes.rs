@@ -1,5 +1,5 @@
-//! A controller that has no leader probes every address that the log or the configuration names: which node is there,
-//! and how far its log reaches. That finds voters that have moved, and tells why no leader can be elected.
+//! While a controller has no leader, it probes every address in the voter set and the configuration for the node's id
+//! and log end offset. That finds voters whose address has changed, and explains why no leader can be elected.
 use client::Address;
 use env::Instant;
 use record::BrokerId;
@@ -8,14 +8,14 @@ use super::request_tracker::{Peer, RequestKind};
 use super::{EpochState, RaftStateMachine};
 use crate::kraft::message::{Identity, RequestBody};
 
-/// The probes of one period without a leader.
+/// The state of the probing during one period without a leader.
 #[derive(Debug)]
 pub(super) struct Probes {
-    /// The addresses of the log come first, then those of the configuration.
+    /// The addresses to probe: first those from the voter set, and then the configured ones.
     pub targets: Vec<Target>,
     pub began_at: Instant,
     pub next_at: Instant,
-    /// False as soon as this replica has a leader again. The addresses that were found stay in use.
+    /// Whether probing is in progress. Once there is a leader it stops, but the discovered addresses stay in use.
     pub is_active: bool,
 }
 
@@ -24,17 +24,17 @@ pub(super) struct Target {
     address: Address,
     /// The node that the log or the configuration names for this address.
     expected: Option<BrokerId>,
-    /// The last response of a node that may be of this cluster.
+    /// The last probe response from this address, unless it came from another cluster.
     pub identity: Option<Identity>,
-    /// Whether the last probe got such a response. `None` until the first probe has ended.
+    /// Whether the last probe got a response, other than from another cluster. `None` until the first one has ended.
     pub responds: Option<bool>,
 }
 
-/// Probes that nobody waits for are sent this many times less often.
+/// The factor by which the probe interval grows when no election is waiting for the results.
 const SLOWDOWN: u32 = 10;
 
 impl Target {
-    /// The node that has responded. A Kafka node names itself only if it leads.
+    /// The id of the node that has responded. For a Kafka node that does not identify itself, the expected id is used.
     pub fn node(&self) -> Option<BrokerId> {
         self.identity.as_ref()?.own.map(|own| own.id).or(self.expected)
     }
@@ -61,7 +61,7 @@ impl RaftStateMachine {
         }
         let (timing, is_urgent) = (self.config.timing, self.start_check_is_urgent(now));
         if self.active_probes().is_none() {
-            // An ordinary failover is over before the first probe.
+            // The first probe is delayed, so that an ordinary failover completes without any.
             let next_at = if self.start_check.is_some() { now } else { now + timing.fetch_timeout / 2 };
             self.peers.forget_probes();
             self.probes = Some(Probes { targets: self.targets(), began_at: now, next_at, is_active: true });
@@ -105,7 +105,7 @@ impl RaftStateMachine {
         let Some(target) = self.probes.as_mut().and_then(|probes| probes.targets.get_mut(index)) else { return };
         target.responds = Some(identity.is_some());
         target.identity = identity.or(target.identity.take());
-        // The saved leader may have moved since this replica last heard from it.
+        // The last known leader may have a new address by now.
         if !self.has_live_leader()
             && let Some(id) = self.leader.as_ref().filter(|leader| !leader.endpoints.is_empty()).map(|leader| leader.id)
             && let Some(address) = self.moved_to(id).cloned()
@@ -115,7 +115,7 @@ impl RaftStateMachine {
         }
     }
 
-    /// Where a voter has responded, if that is not at the address that the log has for it.
+    /// The address at which a voter has responded to a probe, if it differs from its endpoint in the voter set.
     pub(super) fn moved_to(&self, id: BrokerId) -> Option<&Address> {
         let voter = self.voters.latest().get(id)?;
         let targets = &self.probes.as_ref()?.targets;
@@ -124,7 +124,7 @@ impl RaftStateMachine {
             let own = target.identity.as_ref().and_then(|identity| identity.own);
             target.responds == Some(true) && target.node() == Some(id) && own.is_none_or(|own| voter.key.matches(own))
         };
-        // The voter has updated its entry since the probes began, so the log is newer than they are.
+        // An endpoint that was never probed has been registered since, so it is newer than the probe results.
         let is_newer =
             |logged: &Address| self.active_probes().is_none() && targets.iter().all(|target| target.address != *logged);
         let is_right = |logged: &Address| targets.iter().filter(is_there).any(|target| target.address == *logged);

@@ -1,5 +1,5 @@
-//! What Kafka's `kafka-storage.sh format` leaves in a directory for the first start of a controller: who votes, and the
-//! records that the cluster begins with.
+//! Reads the bootstrap checkpoint that Kafka's `kafka-storage.sh format` writes for a controller: the initial voters
+//! and the initial metadata records.
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -12,22 +12,22 @@ use super::vote_files::VoteFiles;
 use crate::kraft::records::{Content, Control, content};
 use crate::kraft::voters::{VoterChange, VoterSet};
 
-/// The files that the format step writes. Since Kafka 4.4 the first has everything. Before, it named only the voters,
-/// and the second had the records.
+/// The checkpoint files of the format step. Since Kafka 4.4 the first has both voters and records. Before that, the
+/// records were in the second.
 const FILES: [&str; 2] = ["__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", "bootstrap.checkpoint"];
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Default)]
 pub struct BootstrapCheckpoint {
-    /// Empty where the configuration names the voters.
+    /// The initial voters. Empty for a static quorum, whose voters are in the configuration.
     pub voters: VoterSet,
-    /// The values of the state machine's records.
+    /// The serialized bootstrap metadata records.
     pub records: Vec<Bytes>,
 }
 
 impl BootstrapCheckpoint {
-    /// Reads what was formatted in `directory`. The metadata log is to be in `log`: once that belongs to a cluster,
-    /// there is nothing to read.
+    /// Reads the bootstrap checkpoint in `directory`. The result is empty if the metadata log in `log` already belongs
+    /// to a cluster.
     pub fn read(disk: &dyn Disk, directory: &Path, log: &Path) -> io::Result<BootstrapCheckpoint> {
         if VoteFiles::read(disk, log)?.is_some_and(|election| election.cluster_id.is_some()) {
             return Ok(BootstrapCheckpoint::default());

@@ -1,4 +1,4 @@
-//! Begins a metadata log where another one has ended: with a snapshot, and with one voter that goes on behind it.
+//! Creates a metadata log that starts from a snapshot and has a single voter, for migration and disaster recovery.
 use std::io;
 use std::path::Path;
 
@@ -16,16 +16,16 @@ use crate::kraft::voters::{Voter, VoterSet};
 
 #[derive(Clone, Debug)]
 pub struct InitialSnapshot {
-    /// The only voter.
+    /// The id of the node that becomes the sole voter.
     pub node_id: BrokerId,
     pub cluster_id: String,
-    /// Where the snapshot ends. The first record gets this offset, and a later epoch.
+    /// The snapshot's end offset and epoch. The log's first record gets this offset, and a later epoch.
     pub end: OffsetAndEpoch,
 }
 
 impl InitialSnapshot {
-    /// Makes `directory`, which must not be there, for a later [`crate::kraft::Quorum::open`]. `pieces` are the values of the
-    /// records that make the state. All of it is synced when this returns. Blocks: for a thread of its own.
+    /// Creates and syncs `directory`, which must not exist, for a later [`crate::kraft::Quorum::open`]. `records` are
+    /// the snapshot's serialized metadata records. This blocks, so it must run on a worker thread.
     pub fn write(&self, env: &Env, directory: &Path, records: SnapshotRecords) -> Result<(), OpenError> {
         let Self { node_id, cluster_id, end } = self;
         let identity = Identity { cluster_id: Some(String::new()), node_id: node_id.0 };
@@ -36,7 +36,7 @@ impl InitialSnapshot {
             cluster_id: Some(cluster_id.as_str().into()),
             ..ElectionState::default()
         };
-        // The voter names its endpoints once it leads.
+        // The voter adds its endpoints to the voter set when it becomes the leader.
         let own = Voter { key, endpoints: Endpoints::default(), kraft_versions: 0..=1 };
         let voters = SnapshotVoters { kraft_version: 1, voters: Some(VoterSet::new([own])) };
         let written = || -> io::Result<()> {

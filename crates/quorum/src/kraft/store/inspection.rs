@@ -1,4 +1,4 @@
-//! The metadata log of a node that does not run, as its next start would find it; nothing in it is changed.
+//! Reads the metadata log of a stopped node for offline tools, without changing any file.
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,21 +14,21 @@ use crate::kraft::records::{Content, Control, content};
 
 #[derive(Debug)]
 pub struct InspectedLog {
-    /// `None` if both files with the votes are missing or damaged.
+    /// The saved epoch. `None` if both vote files are missing or corrupt.
     pub epoch: Option<LeaderEpoch>,
     pub cluster_id: Option<Arc<str>>,
-    /// The newest sound snapshot, and what its batches say.
+    /// The id and the batches of the newest valid snapshot.
     pub snapshot: Option<(OffsetAndEpoch, Vec<BatchContent>)>,
-    /// The batches behind the snapshot. Only a quorum knows whether the last ones are committed.
+    /// The batches after the snapshot. The last ones may be uncommitted.
     pub batches: Vec<InspectedBatch>,
-    /// What cannot be read, and why.
+    /// A description of each part of the log or its snapshots that cannot be read.
     pub damage: Vec<String>,
 }
 
 #[derive(Debug)]
 pub struct InspectedBatch {
     pub base: Offset,
-    /// The offset behind the last record.
+    /// The offset after the batch's last record.
     pub end: Offset,
     pub epoch: LeaderEpoch,
     pub append_time: Timestamp,
@@ -38,11 +38,11 @@ pub struct InspectedBatch {
 
 #[derive(Debug)]
 pub enum BatchContent {
-    /// A leader has begun its epoch.
+    /// The control batch with which a new leader starts its epoch.
     EpochBegan,
-    /// Another batch that only the quorum needs.
+    /// Any other KRaft control batch.
     Quorum,
-    /// The values of the state machine's records.
+    /// The serialized metadata records of a data batch.
     Records(Vec<Bytes>),
 }
 
@@ -56,12 +56,12 @@ impl BatchContent {
     }
 }
 
-/// Whether this directory holds a log of the quorum, and not one of format 1.
+/// Whether this directory holds a KRaft log, and not a metadata log in Ottla's older on-disk format 1.
 pub fn is_quorum(disk: &dyn Disk, directory: &Path) -> bool {
     disk.open(&directory.join("meta.properties"), OpenOptions::READ).is_ok()
 }
 
-/// Reads the whole log into memory. Blocks.
+/// Reads the newest snapshot and the whole log into memory, with blocking I/O.
 pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, OpenError> {
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };

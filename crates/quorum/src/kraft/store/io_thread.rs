@@ -1,5 +1,5 @@
-//! A thread for the files of the quorum, so that no task waits for a disk. Jobs take turns: each does at most one write or
-//! sync at a time, and a vote has a thread of its own.
+//! A thread for the quorum's blocking file I/O, so that no async task waits for the disk. Jobs run round-robin, with
+//! about one write or sync per step.
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
@@ -7,7 +7,7 @@ use env::{Env, Next, Worker, WorkerHandle};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Makes about one call of the disk. Returns whether the job is done.
+/// A job that performs about one disk call each time it is invoked, and returns true when it is done.
 pub type Job = Box<dyn FnMut() -> bool + Send>;
 
 #[derive(Clone)]
@@ -35,7 +35,7 @@ impl IoThread {
         IoThread { shared }
     }
 
-    /// Queues a job. Each caller waits for its last job, which bounds the queue.
+    /// Queues a job. The queue is bounded, because each caller waits for its previous job.
     pub fn submit(&self, job: impl FnMut() -> bool + Send + 'static) {
         self.shared.state.lock().jobs.push_back(Box::new(job));
         self.wake();

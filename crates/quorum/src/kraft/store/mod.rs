@@ -1,5 +1,4 @@
-//! The metadata log on its disk: a log directory of `storage` with this log alone, snapshots beside it, and the votes.
-//! Carries out what the machine decides, and says what a start has found.
+//! The storage of the metadata log: a log directory that holds only this log, its snapshots and the vote files.
 mod bootstrap_checkpoint;
 mod initial_snapshot;
 mod inspection;
@@ -28,7 +27,7 @@ pub use self::snapshots::{
 use self::vote_files::VoteFiles;
 use super::state_machine::ElectionState;
 
-/// Kafka's name of the only partition.
+/// The name of Kafka's metadata topic, which has a single partition.
 pub const TOPIC: &str = "__cluster_metadata";
 
 pub struct Store {
@@ -36,16 +35,16 @@ pub struct Store {
     dir: LogDir,
     log: Mutex<Arc<Log>>,
     votes: Arc<Mutex<VoteFiles>>,
-    /// A thread for votes alone: no vote waits for the sync of a snapshot.
+    /// A separate I/O thread for the vote files, so that a vote never waits for the sync of a snapshot.
     vote_thread: IoThread,
     pub io_thread: IoThread,
     pub snapshots: SnapshotFiles,
 }
 
-/// Retention never removes records: only the machine does, and only below a snapshot.
+/// The metadata log's config. Retention is off, since records may be deleted only once a snapshot covers them.
 fn log_config() -> LogConfig {
     LogConfig {
-        // Small, since only whole segments can go.
+        // Segments are small, since only whole segments can be deleted.
         segment_bytes: 16 << 20,
         retention_ms: -1,
         retention_bytes: -1,
@@ -68,13 +67,13 @@ impl Store {
         self.log.lock().clone()
     }
 
-    /// Whole batches that continue the log.
+    /// Appends complete batches, which must start at the log end offset.
     pub fn append(&self, batches: &Bytes) -> Result<(), AppendError> {
         let now = Timestamp(self.env.clock.wall_ms());
         self.log().append_as_follower(batches, now).map(drop)
     }
 
-    /// Both copies are synced when `done` is called.
+    /// Saves the election state in the background, and calls `done` once both vote files are synced.
     pub fn save(&self, election: &ElectionState, done: impl FnOnce(io::Result<()>) + Send + 'static) {
         let votes = self.votes.clone();
         let mut saving = votes.lock().begin(election);
@@ -93,7 +92,7 @@ impl Store {
         });
     }
 
-    /// Removes everything from `to` on. Returns when that is durable.
+    /// Truncates the log to offset `to`, and waits until that is durable.
     pub async fn truncate(&self, to: Offset) -> Result<(), String> {
         let cut = self.log().truncate_to(to).await.map_err(|_| Offline.to_string())?;
         match cut.map_err(|error| error.to_string())? {
@@ -102,7 +101,7 @@ impl Store {
         }
     }
 
-    /// Replaces the log with an empty one that begins behind `to`, or at 0. Returns when the old log cannot come back.
+    /// Replaces the log with an empty one that starts at `to`, or at 0. Waits until the old log's deletion is durable.
     pub async fn reset(&self, to: Option<OffsetAndEpoch>, listener: Arc<dyn LogListener>) -> Result<(), Offline> {
         let gone = {
             let mut log = self.log.lock();
@@ -114,15 +113,15 @@ impl Store {
         gone.await.map_err(|_| Offline)?
     }
 
-    /// Removes the log and the snapshots below `snapshot`. The log goes first: one that begins above 0 needs a
-    /// snapshot.
+    /// Deletes the records and the snapshots before `snapshot`. The log start offset moves first, since a log that
+    /// starts above 0 always needs a snapshot.
     pub async fn advance_log_start(&self, snapshot: OffsetAndEpoch) {
         if let Ok(Ok(_)) = self.log().advance_log_start(snapshot.offset).await {
             self.remove_snapshots(move |id| id < snapshot);
         }
     }
 
-    /// Removes snapshots in the background. A file that cannot be removed now goes with the next old snapshots.
+    /// Deletes the selected snapshots in the background. If that fails, the next cleanup tries again.
     pub fn remove_snapshots(&self, is_old: impl Fn(OffsetAndEpoch) -> bool + Send + 'static) {
         let files = self.snapshots.clone();
         self.io_thread.submit(move || {
@@ -149,7 +148,7 @@ impl Store {
         Ok(in_memory(read))
     }
 
-    /// The batch that holds `from`. Blocks: for a thread of its own.
+    /// Reads the batch that contains offset `from`. This blocks, so it must run on an I/O thread.
     pub fn read_blocking(&self, from: Offset, up_to: Offset) -> Result<Bytes, ReadError> {
         let read = self.log().read_blocking(from, 1, up_to, true)?;
         match read.slices.into_iter().next() {

@@ -1,5 +1,5 @@
-//! Reads `metadata/` at a start, and judges what can be relied on. A replica that may have lost acknowledged records
-//! saves that fact before it gives up the damaged log. Then it begins anew: the other voters have the records.
+//! Recovers the metadata log, its snapshots and the vote files at startup. A replica that may have lost acknowledged
+//! records saves that fact, sets its damaged log aside, and then fetches the records from the other voters.
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
@@ -44,7 +44,7 @@ pub enum OpenError {
     Storage(storage::OpenError),
 }
 
-/// Settings for one small log. Its journal is written so far in advance that a full disk does not end it soon.
+/// The storage settings for one small log. The journal is preallocated, so the log outlasts a full disk for a while.
 pub fn settings() -> Settings {
     Settings {
         lane_file_bytes: 8 << 20,
@@ -52,9 +52,9 @@ pub fn settings() -> Settings {
         checkpoint_bytes: 4 << 20,
         memory_bytes_max: 32 << 20,
         piece_bytes: 64 << 10,
-        // An idle cluster writes twice a second: no group needs a seal of its own.
+        // An idle cluster writes twice a second, so the next write confirms each journal commit without an extra seal.
         seal_after: Duration::from_millis(700),
-        // Everything goes through the journal.
+        // All writes go through the journal, and none directly to a segment.
         direct_bytes: usize::MAX,
         open_segments_max: 64,
         syncers: 0,
@@ -64,12 +64,12 @@ pub fn settings() -> Settings {
     }
 }
 
-/// Reads everything from the newest snapshot on. Blocks: for a thread of its own. `others` says whether other nodes may
-/// have what is lost here.
+/// Opens the store, and reads everything from the newest snapshot on, with blocking I/O. `others` says whether other
+/// nodes exist that may have records that are lost here.
 pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Result<OpenedStore, OpenError> {
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
-    // The id of the cluster is kept with the votes: when the directory is made, nobody knows it yet.
+    // The cluster id is unknown when the directory is created, so the vote files store it instead.
     let identity = Identity { cluster_id: Some(String::new()), node_id: node_id.0 };
     let dir = LogDir::open(env, directory, &identity, settings()).map_err(OpenError::Storage)?;
     let files = SnapshotFiles::new(&env.disk, directory);
@@ -97,7 +97,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         None => LogView::default(),
     };
     view.snapshots = snapshots.into_iter().filter(|id| id.offset >= view.start).collect();
-    // A damaged snapshot loses nothing as long as the log still has the records that it stands for.
+    // A corrupt snapshot loses no data as long as the log still has the records that it covers.
     if !losses.reasons.is_empty() || damaged.iter().any(|(id, _)| view.end < id.offset) {
         damaged
             .iter()
@@ -109,7 +109,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         let mut voters = VoterHistory::new(VoterSet::default());
         changes.iter().for_each(|(offset, change)| voters.note(*offset, change));
         if voters.latest().len() < 2 && !others {
-            // Nothing was changed so far, so that somebody can still mend the directory.
+            // No file has been changed so far, so an operator can still repair the directory.
             return Err(OpenError::Damaged { directory: directory.display().to_string(), reason });
         }
         tracing::error!(directory = %directory.display(), %reason, "the metadata log may have lost records, and is fetched again");
@@ -121,13 +121,13 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         let kept = files.set_aside(*id).map_err(io)?;
         tracing::warn!(%error, kept = %kept.display(), "a damaged snapshot of the metadata log is not used any more");
     }
-    // A snapshot ahead of the log was fetched to replace it, and the process ended before that.
+    // If the snapshot is ahead of the log, the process crashed between downloading it and resetting the log.
     let is_whole = !is_suspect && newest.is_none_or(|newest| newest <= view.last());
     let log = match known {
         Some(log) if is_whole => log,
         old => {
             match old {
-                // The old log is kept for people to look at, and not used again.
+                // The damaged log is kept as a stray partition for inspection, and is not used again.
                 Some(old) if is_suspect => dir.keep_stray(&old),
                 Some(old) => drop(dir.delete_log(&old)),
                 None => {}
@@ -158,7 +158,7 @@ fn offline(directory: &Path, error: &storage::Offline) -> OpenError {
     OpenError::Io { directory: directory.display().to_string(), error: error.to_string() }
 }
 
-/// What may be lost, in words.
+/// The reasons, for the error message, why acknowledged records may have been lost.
 #[derive(Default)]
 struct Losses {
     reasons: Vec<String>,
@@ -176,13 +176,13 @@ type Changes = Vec<(Offset, VoterChange)>;
 struct SnapshotScan {
     /// The newest snapshot without damage.
     newest: Option<OffsetAndEpoch>,
-    /// What that snapshot says of voters.
+    /// The `kraft.version` and the voter set of the newest valid snapshot.
     changes: Changes,
-    /// Newer snapshots that are damaged, and how.
+    /// The corrupt snapshots that are newer than the valid one, each with its error.
     damaged: Vec<(OffsetAndEpoch, std::io::Error)>,
 }
 
-/// Finds the newest snapshot without damage. Damaged ones leave the list, and their files stay as they are.
+/// Finds the newest valid snapshot. Newer, corrupt ones are removed from `snapshots`, but their files are kept.
 fn scan_snapshots(files: &SnapshotFiles, snapshots: &mut BTreeSet<OffsetAndEpoch>) -> std::io::Result<SnapshotScan> {
     let mut scan = SnapshotScan::default();
     while let Some(id) = snapshots.last().copied() {
@@ -204,7 +204,7 @@ fn scan_snapshots(files: &SnapshotFiles, snapshots: &mut BTreeSet<OffsetAndEpoch
     Ok(scan)
 }
 
-/// Most bytes of one read.
+/// The maximum size of one read from the metadata log.
 const READ_BYTES: usize = 4 << 20;
 
 fn read_log(log: &Arc<Log>, newest: Option<OffsetAndEpoch>, changes: &mut Changes, losses: &mut Losses) -> LogView {
@@ -237,7 +237,7 @@ fn read_log(log: &Arc<Log>, newest: Option<OffsetAndEpoch>, changes: &mut Change
     view
 }
 
-/// Notes what the batches from `from` on say. Returns where the next ones begin.
+/// Reads batches from offset `from`, and collects their voter changes. Returns the offset to continue at.
 fn read_batches(log: &Arc<Log>, from: Offset, changes: &mut Changes, view: &mut LogView) -> Result<Offset, String> {
     let read = log.read_blocking(from, READ_BYTES, Offset(i64::MAX), true).map_err(|error| error.to_string())?;
     let mut next = from;
@@ -257,7 +257,7 @@ fn read_batches(log: &Arc<Log>, from: Offset, changes: &mut Changes, view: &mut 
     if next == from { Err("there is no batch".to_owned()) } else { Ok(next) }
 }
 
-/// Where each epoch begins, asked for from the end.
+/// Builds the leader epoch cache for an offset range, by querying the log backwards from its end.
 fn epochs_of(log: &Log, range: Range<Offset>) -> LeaderEpochs {
     let mut starts = Vec::new();
     let mut end = range.end;

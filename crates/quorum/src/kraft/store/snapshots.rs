@@ -1,5 +1,5 @@
-//! The files of snapshots, in Kafka's format and with Kafka's names: a control batch with what the quorum must know,
-//! the records, a footer. While a snapshot is being written, its file has another name.
+//! Reads and writes snapshot files, in Kafka's format and with Kafka's file names: a header control batch, the metadata
+//! records, and a footer. An unfinished snapshot has the suffix `.part`.
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
@@ -15,14 +15,14 @@ use crate::kraft::voters::VoterChange;
 
 const WHOLE: &str = ".checkpoint";
 const PART: &str = ".checkpoint.part";
-/// The ending of a damaged snapshot, which is kept for people.
+/// The file suffix of a corrupt snapshot, which is kept for inspection.
 const DAMAGED: &str = ".checkpoint.damaged";
 /// Records are gathered into batches of about this size; one record may be larger.
 const BATCH_BYTES: usize = 256 << 10;
-/// Kafka's nodes take no larger batch (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
+/// The largest batch that Kafka's nodes accept (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 
-/// The values of the records that a snapshot has, in the order in which they are to be read.
+/// The serialized metadata records of a snapshot, in replay order.
 pub type SnapshotRecords = Box<dyn Iterator<Item = Bytes> + Send>;
 
 fn name(id: OffsetAndEpoch, ending: &str) -> String {
@@ -36,7 +36,7 @@ fn parse(name: &str) -> Option<OffsetAndEpoch> {
     (is_padded && !id.offset.is_none() && !id.epoch.is_none()).then_some(id)
 }
 
-/// Where the snapshots of a log lie. A clone is the same place.
+/// The snapshot files in one metadata directory.
 #[derive(Clone)]
 pub struct SnapshotFiles {
     disk: Arc<dyn Disk>,
@@ -64,7 +64,7 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Takes a damaged snapshot out of use. The file stays, under the name that is returned.
+    /// Renames a corrupt snapshot so that it is no longer used, and returns its new path.
     pub fn set_aside(&self, id: OffsetAndEpoch) -> io::Result<PathBuf> {
         let kept = self.path(id, DAMAGED);
         self.disk.rename(&self.path(id, WHOLE), &kept)?;
@@ -79,8 +79,8 @@ impl SnapshotFiles {
         }
     }
 
-    /// The next part for a follower, and the size of the whole file. `None` if there is no such snapshot. A part has
-    /// whole batches, all checked: a damaged one would end a Kafka node, and again at each of its starts.
+    /// Reads a chunk for FetchSnapshot, and returns it with the file's size, or `None` if the snapshot does not exist.
+    /// Every batch is validated, since a corrupt one would crash a Kafka follower at every start.
     pub fn read(&self, id: OffsetAndEpoch, position: u64, bytes_max: usize) -> io::Result<Option<(Bytes, u64)>> {
         let file = match self.disk.open(&self.path(id, WHOLE), OpenOptions::READ) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -102,7 +102,7 @@ impl SnapshotFiles {
         Ok(SnapshotReader::new(file))
     }
 
-    /// Checks every byte. Returns what the snapshot says of voters.
+    /// Validates the whole snapshot, and returns its `kraft.version` and voter set.
     pub fn check(&self, id: OffsetAndEpoch) -> io::Result<SnapshotVoters> {
         SnapshotReader::new(self.disk.open(&self.path(id, WHOLE), OpenOptions::READ)?).check()
     }
@@ -118,7 +118,7 @@ impl SnapshotFiles {
     }
 }
 
-/// A snapshot that is still being written. [`SnapshotPartFile::finish`] gives the file its name.
+/// The `.part` file of a snapshot that is being written. [`SnapshotPartFile::finish`] gives it its final name.
 pub struct SnapshotPartFile {
     files: SnapshotFiles,
     id: OffsetAndEpoch,
@@ -141,7 +141,7 @@ impl SnapshotPartFile {
         Ok(())
     }
 
-    /// Syncs the file, then gives it its name.
+    /// Syncs the file, and then durably renames it to its final name.
     pub fn finish(&self) -> io::Result<()> {
         self.file.sync_data()?;
         let Self { files, id, .. } = self;
@@ -149,7 +149,7 @@ impl SnapshotPartFile {
         files.disk.sync_dir(&files.directory)
     }
 
-    /// Checks every byte of a snapshot that another node has sent.
+    /// Validates a snapshot that was downloaded from the leader, and returns its `kraft.version` and voter set.
     pub fn check(&self) -> io::Result<SnapshotVoters> {
         SnapshotReader::new(self.file.clone()).check()
     }
@@ -160,7 +160,7 @@ impl SnapshotPartFile {
     }
 }
 
-/// Makes a snapshot of records, a batch at each call.
+/// Writes a snapshot file incrementally, one batch per call.
 pub struct SnapshotWriter {
     part: SnapshotPartFile,
     records: std::iter::Peekable<SnapshotRecords>,
@@ -209,7 +209,6 @@ impl SnapshotWriter {
     }
 }
 
-/// Reads a snapshot batch by batch.
 pub struct SnapshotReader {
     file: Arc<dyn File>,
     position: u64,
@@ -219,7 +218,7 @@ pub struct SnapshotReader {
 
 const READ_BYTES: usize = 1 << 20;
 
-/// Whether the file itself is damaged, and not just out of reach.
+/// Whether the error means that the snapshot file is corrupt, as opposed to an I/O failure.
 pub fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
 }
@@ -233,17 +232,17 @@ impl SnapshotReader {
         Self::at(file, 0)
     }
 
-    /// `position` must be the beginning of a batch.
+    /// Creates a reader at byte `position`, which must be the start of a batch.
     fn at(file: Arc<dyn File>, position: u64) -> Self {
         Self { file, position, buffer: BytesMut::new(), has_footer: false }
     }
 
-    /// The next batch; `None` behind the footer. An error if the file ends without one.
+    /// Reads the next batch. Returns `None` after the footer, and an error if the file ends without a footer.
     pub fn read_batch(&mut self) -> io::Result<Option<Content>> {
         Ok(self.read_whole()?.map(|(_, content)| content))
     }
 
-    /// Reads as many batches as fit, and at least one.
+    /// Reads as many batches as fit into `bytes_max`, but at least one.
     fn read_part(mut self, bytes_max: usize) -> io::Result<Bytes> {
         let mut part = BytesMut::new();
         while part.len() < bytes_max.max(1)
@@ -255,8 +254,8 @@ impl SnapshotReader {
         Ok(part.freeze())
     }
 
-    /// The rest of the batch that `position` lies in. `None` if a batch begins there. This node sends only whole
-    /// batches, but a follower may have begun with those of another leader.
+    /// Reads from `position` to the end of its batch, or returns `None` at a batch boundary. Ottla sends only whole
+    /// batches, but a follower may have started its download from a leader that does not.
     fn rest_of_batch(mut self, position: u64) -> io::Result<Option<Bytes>> {
         let mut begins = 0;
         while begins < position
@@ -271,7 +270,7 @@ impl SnapshotReader {
         Ok(None)
     }
 
-    /// The next batch with its bytes, checked.
+    /// Reads and validates the next batch, and returns both its bytes and its decoded records.
     fn read_whole(&mut self) -> io::Result<Option<(Bytes, Content)>> {
         loop {
             let size_bytes = match BatchView::parse(&self.buffer) {
@@ -298,7 +297,7 @@ impl SnapshotReader {
         }
     }
 
-    /// Reads on, until the buffer may have `needed` bytes. False at the end of the file.
+    /// Reads more of the file, aiming for at least `needed` bytes in the buffer. Returns false at end of file.
     fn fill(&mut self, needed: usize) -> io::Result<bool> {
         let before = self.buffer.len();
         self.buffer.resize(needed.max(before + READ_BYTES), 0);

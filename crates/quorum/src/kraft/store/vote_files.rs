@@ -1,6 +1,6 @@
-//! Keeps this replica's vote, the leader and the id of the cluster: two files with the same content, written in place
-//! and synced one after the other before another node hears of it. So a torn write or a rotten sector leaves one of
-//! them, and a full disk keeps nobody from voting.
+//! Stores the epoch, vote, leader and cluster id, like Kafka's `quorum-state` file. Two identical files are overwritten
+//! in place and synced in turn, so a torn write or a bad sector leaves one intact, and voting still works on a full
+//! disk.
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::kraft::state_machine::ElectionState;
 const NAMES: [&str; 2] = ["vote-0", "vote-1"];
 const MAGIC: [u8; 8] = *b"OTTLAKVT";
 const VERSION: u16 = 1;
-/// The file always has one sector, which is written in place: it needs no new space on the disk.
+/// A vote file is one sector, which is overwritten in place and so needs no free disk space.
 const FILE_BYTES: usize = 512;
 const CLUSTER_ID_BYTES_MAX: usize = 255;
 const IS_SUSPECT: u16 = 1;
@@ -27,14 +27,14 @@ pub struct VoteFiles {
     sequence: u64,
 }
 
-/// What the files say at a start.
+/// The opened vote files, with the election state that they held at startup.
 pub struct OpenedVoteFiles {
     pub votes: VoteFiles,
-    /// `None` if both files are missing or damaged: then nobody knows whom this replica has voted for.
+    /// The saved election state. `None` if both files are missing or corrupt, so that the last vote is unknown.
     pub election: Option<ElectionState>,
 }
 
-/// A save that is under way. Each write and each sync of a file is a step of its own.
+/// The progress of writing an election state to both vote files. Each write and each sync is one step.
 pub struct PendingSave {
     bytes: Vec<u8>,
     /// Steps 0 and 1 write and sync the first file, 2 and 3 the second.
@@ -42,7 +42,7 @@ pub struct PendingSave {
 }
 
 impl VoteFiles {
-    /// Makes the files of a directory that is being formatted, without a vote.
+    /// Creates the vote files of a new metadata directory, with an empty election state.
     pub fn create(disk: &dyn Disk, directory: &Path) -> std::io::Result<VoteFiles> {
         let mut files: Vec<Arc<dyn File>> = Vec::new();
         for name in NAMES {
@@ -60,7 +60,7 @@ impl VoteFiles {
         Ok(votes)
     }
 
-    /// What a start would find. Nothing is changed.
+    /// Reads the newest valid election state, without changing the files.
     pub fn read(disk: &dyn Disk, directory: &Path) -> std::io::Result<Option<ElectionState>> {
         let mut newest: Option<(u64, ElectionState)> = None;
         for name in NAMES {
@@ -73,7 +73,8 @@ impl VoteFiles {
         Ok(newest.map(|(_, election)| election))
     }
 
-    /// Reads the newer file, and writes it to both again: it may be in a cache only, and the other file may be damaged.
+    /// Reads the newest valid state and rewrites both files, since it may be unsynced and the other file may be
+    /// corrupt.
     pub fn open(disk: &dyn Disk, directory: &Path) -> std::io::Result<OpenedVoteFiles> {
         let mut files: Vec<Arc<dyn File>> = Vec::new();
         let mut newest: Option<(u64, ElectionState)> = None;
@@ -109,7 +110,7 @@ impl VoteFiles {
         PendingSave { bytes, step: 0 }
     }
 
-    /// Makes one call of the disk. Returns whether the save is done.
+    /// Performs the next write or sync of a save. Returns true once both files are synced.
     pub fn advance(&self, saving: &mut PendingSave) -> std::io::Result<bool> {
         let file = &self.files[saving.step / 2];
         match saving.step % 2 {
@@ -129,7 +130,7 @@ impl VoteFiles {
 
 fn encode(sequence: u64, election: &ElectionState) -> Vec<u8> {
     let cluster_id = election.cluster_id.as_deref().unwrap_or_default();
-    // `decode` refuses half a character.
+    // An overlong id is truncated at a character boundary, since `decode` rejects invalid UTF-8.
     let cluster_id = &cluster_id.as_bytes()[..cluster_id.floor_char_boundary(CLUSTER_ID_BYTES_MAX)];
     let voted = election.voted.unwrap_or(ReplicaKey::new(BrokerId::NONE, Uuid::ZERO));
     let mut bytes = Vec::with_capacity(FILE_BYTES);
@@ -223,7 +224,7 @@ mod tests {
         assert_eq!(read, ElectionState { cluster_id: Some("é".repeat(127).into()), ..election });
     }
 
-    /// The power fails at every call of the disk in turn. What was saved before is there, or what was being saved.
+    /// The power fails at each disk call of a save in turn. Either the old or the new state must survive.
     #[test]
     fn a_power_loss_leaves_the_old_vote_or_the_new_one() {
         let directory = Path::new("/m");

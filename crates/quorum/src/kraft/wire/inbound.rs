@@ -1,5 +1,5 @@
-//! Turns the requests of other nodes into the quorum's own types, and its answers into Kafka's. An answer names a
-//! leader only together with an address that the asker can use: without one a Kafka node ends its process.
+//! Decodes inbound KRaft requests from Kafka's protocol, and encodes their responses. A response names a leader only
+//! together with an endpoint on the requester's listener, since a Kafka node crashes otherwise.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,8 +34,7 @@ use crate::kraft::replica::{Endpoints, ReplicaKey};
 use crate::kraft::state_machine::{QuorumDescription, ReplicaDescription};
 use crate::kraft::voters::Voter;
 
-/// The listener and the version of a request. They decide what the answer may say, and which address of the leader is
-/// of use.
+/// The listener and API version of an inbound request. They determine which leader endpoint the response carries.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestContext<'a> {
     pub listener: &'a str,
@@ -47,12 +46,12 @@ fn request(cluster_id: &Option<String>, from: (i32, Uuid), epoch: i32, body: Opt
         from: ReplicaKey::new(BrokerId(from.0), from.1),
         cluster_id: cluster_id.as_deref().map(Arc::from),
         epoch: LeaderEpoch(epoch),
-        // Only one partition exists. A request that names another one, or several, is unreadable.
+        // A request is invalid unless it names exactly the one metadata partition.
         body: body.unwrap_or(RequestBody::Unreadable),
     }
 }
 
-/// The only element.
+/// Returns the element of a slice that has exactly one.
 fn only<T>(items: &[T]) -> Option<&T> {
     match items {
         [item] => Some(item),
@@ -60,11 +59,11 @@ fn only<T>(items: &[T]) -> Option<&T> {
     }
 }
 
-/// What an answer says of the leader: its id, and its address for this listener.
+/// The leader id and endpoint to put into a response. The id is -1 if the requester could not reach the leader.
 fn leader_for(leader: Option<Leader>, context: RequestContext<'_>, has_endpoints_from: i16) -> (i32, Option<Address>) {
     let Some(leader) = leader else { return (-1, None) };
     if context.version < has_endpoints_from {
-        // The asker knows the voters' addresses from its configuration.
+        // In these old versions, the requester has the voters' addresses in its static configuration.
         return (leader.id.0, None);
     }
     leader.endpoints.of(context.listener).map_or((-1, None), |address| (leader.id.0, Some(address.clone())))
@@ -119,7 +118,7 @@ fn error_code_of(response: &QuorumResponse) -> i16 {
     }
 }
 
-/// Kafka compares names of listeners in capital letters.
+/// Builds an endpoint with its listener name in upper case, as Kafka normalizes it.
 fn endpoint(listener: &str, host: &str, port: u16) -> (String, Address) {
     (listener.to_uppercase(), Address::new(host, port))
 }
@@ -166,7 +165,7 @@ pub fn end_epoch(wire: &EndQuorumEpochRequest) -> QuorumRequest {
     let partition = topic.and_then(|topic| only(&topic.partitions)).filter(|it| it.partition_index == PARTITION);
     let Some(partition) = partition else { return request(&wire.cluster_id, (-1, Uuid::ZERO), 0, None) };
     let endpoints = wire.leader_endpoints.iter().map(|it| endpoint(&it.name, &it.host, it.port));
-    // Version 0 has ids only.
+    // Version 0 of EndQuorumEpoch lists the successors by node id only.
     let by_id = partition.preferred_successors.iter().map(|id| ReplicaKey::new(BrokerId(*id), Uuid::ZERO));
     let candidates = partition.preferred_candidates.iter();
     let by_key = candidates.map(|it| ReplicaKey::new(BrokerId(it.candidate_id), it.candidate_directory_id));
@@ -221,14 +220,14 @@ pub fn fetch(wire: &FetchRequest, version: i16) -> QuorumRequest {
     request(&wire.cluster_id, from, partition.current_leader_epoch, Some(RequestBody::Fetch(fetch)))
 }
 
-/// `records` are those that the answer points to.
+/// Encodes a Fetch response, with the `records` that the request handler has read from the log.
 pub fn fetch_response(response: QuorumResponse, records: Bytes, context: RequestContext<'_>) -> FetchResponse {
     let QuorumResponse::Partition { error, epoch, leader, body } = response else {
         return FetchResponse { error_code: error_code_of(&response), ..Default::default() };
     };
     let (leader_id, address) = leader_for(leader, context, 17);
     if error == ErrorCode::None && leader_id < 0 {
-        // The leader has no address under this listener's name. An answer without a leader would end a Kafka node.
+        // The leader has no endpoint on this listener, and a success without a leader would crash a Kafka node.
         return FetchResponse { error_code: code(ErrorCode::UnknownServerError), ..Default::default() };
     }
     let mut partition = fetch_response::PartitionData {
@@ -328,7 +327,7 @@ pub fn add_voter(wire: &AddRaftVoterRequest) -> QuorumRequest {
     let voter = Voter {
         key: ReplicaKey::new(BrokerId(wire.voter_id), wire.voter_directory_id),
         endpoints: Endpoints::new(endpoints),
-        kraft_versions: 0..=0, // The leader asks the new voter for its versions.
+        kraft_versions: 0..=0, // A placeholder: the leader queries the new voter with ApiVersions.
     };
     let body = RequestBody::AddVoter { voter, waits_for_commit: wire.ack_when_committed };
     request(&wire.cluster_id, (-1, Uuid::ZERO), 0, Some(body))
@@ -384,7 +383,7 @@ pub fn update_voter_response(response: QuorumResponse, context: RequestContext<'
     UpdateRaftVoterResponse { error_code: code(error), current_leader, ..Default::default() }
 }
 
-/// Turns times of the machine's clock into times of the clock on the wall.
+/// Converts monotonic instants to wall-clock timestamps.
 #[derive(Clone, Copy, Debug)]
 pub struct WallClock {
     pub now: Instant,
@@ -397,7 +396,7 @@ impl WallClock {
     }
 }
 
-/// The leader's answer: how far each voter and each observer is.
+/// Encodes the leader's DescribeQuorum response, with the progress of each voter and observer.
 pub fn describe_response(
     description: &QuorumDescription,
     leader: BrokerId,
@@ -436,8 +435,8 @@ pub fn describe_response(
     DescribeQuorumResponse { topics: vec![quorum_topic(partition)], nodes, ..Default::default() }
 }
 
-/// The answer of a node that does not lead. It lists itself, with the number of its process in the place of a time, and
-/// the replicas that it has seen at the founders' addresses. Tools look only at the error.
+/// Encodes a non-leader's DescribeQuorum response. Tools see only the error. For Ottla's nodes it lists this replica as
+/// the observer, with its process id in a timestamp field, and the discovered initial voters.
 pub fn identity_response(identity: &Identity, version: i16) -> DescribeQuorumResponse {
     let state = |key: &ReplicaKey| describe_quorum_response::ReplicaState {
         replica_id: key.id.0,
@@ -463,7 +462,7 @@ pub fn identity_response(identity: &Identity, version: i16) -> DescribeQuorumRes
     DescribeQuorumResponse { topics: vec![quorum_topic(partition)], ..Default::default() }
 }
 
-/// The answer to a request for other partitions than the only one: all of them are unknown.
+/// The DescribeQuorum response to a request that names other partitions: UNKNOWN_TOPIC_OR_PARTITION for each.
 pub fn unknown_partitions(wire: &DescribeQuorumRequest) -> DescribeQuorumResponse {
     let partition =
         |partition: &protocol::describe_quorum_request::PartitionData| describe_quorum_response::PartitionData {

@@ -1,5 +1,5 @@
-//! A controller that does not lead tells how far its log reaches in a private tagged field of its DescribeQuorum
-//! response. Kafka's nodes and tools ignore the field.
+//! A private tagged field of the DescribeQuorum response, in which a non-leader reports the state of its metadata log.
+//! Kafka's nodes and tools ignore it.
 use bytes::{Buf, BufMut};
 use protocol::TaggedField;
 use protocol::describe_quorum_response::PartitionData;
@@ -25,12 +25,12 @@ pub fn encode(identity: &Identity) -> Option<TaggedField> {
     );
     value.put_i32(report.last.epoch.0);
     value.put_i64(report.last.offset.0);
-    // DescribeCluster names the cluster only after the node has learned of a commit, which needs a leader.
+    // The cluster id is included because DescribeCluster reports it only after a commit, which needs a leader.
     value.put_slice(identity.cluster_id.as_deref().unwrap_or_default().as_bytes());
     Some(TaggedField { tag: TAG, value: value.into() })
 }
 
-/// Adds what the field says to `identity`. A field that is too short counts as absent.
+/// Decodes the log report and the cluster id into `identity`. A field that is too short counts as absent.
 pub fn decode(fields: &[TaggedField], identity: &mut Identity) {
     let Some(field) = fields.iter().find(|field| field.tag == TAG && field.value.len() >= FIXED_BYTES) else { return };
     let mut value = &field.value[..];
@@ -46,7 +46,7 @@ pub fn decode(fields: &[TaggedField], identity: &mut Identity) {
     }
 }
 
-/// The ordinary response of a leader, also of Kafka's, says the same.
+/// Derives the log report from a leader's standard DescribeQuorum response, which may come from Kafka.
 pub fn of_leader(partition: &PartitionData) -> LogReport {
     let ends = partition.current_voters.iter().map(|voter| voter.log_end_offset);
     let last = OffsetAndEpoch { epoch: LeaderEpoch(partition.leader_epoch), offset: Offset(ends.max().unwrap_or(0)) };

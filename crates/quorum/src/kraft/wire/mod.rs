@@ -1,5 +1,5 @@
-//! Translates between the quorum's own types and Kafka's messages at each of their versions: for requests to other
-//! replicas ([`outbound`]), and for requests that they send ([`inbound`]). Decides nothing.
+//! Converts between the Raft state machine's messages and all versions of Kafka's protocol: [`outbound`] for requests
+//! to other replicas, and [`inbound`] for requests from them.
 pub mod inbound;
 mod log_report;
 pub mod outbound;
@@ -12,25 +12,25 @@ use super::message::Leader;
 use super::replica::{Endpoints, ReplicaKey};
 use super::store::TOPIC;
 
-/// The only partition that there is a quorum for.
+/// The index of the only partition of `__cluster_metadata`.
 const PARTITION: i32 = 0;
 
-/// A code that this build does not know is an error all the same.
+/// Decodes an error code. An unknown code becomes UNKNOWN_SERVER_ERROR.
 fn error_of(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// Kafka's "nobody" is -1.
+/// Decodes a node id, where Kafka's -1 means none.
 fn id_of(id: i32) -> Option<BrokerId> {
     (id >= 0).then_some(BrokerId(id))
 }
 
-/// Whom a request is meant for, if it says so.
+/// Decodes the key of the voter that a request is addressed to, if it has one.
 fn voter_of(id: i32, directory_id: Uuid) -> Option<ReplicaKey> {
     id_of(id).map(|id| ReplicaKey::new(id, directory_id))
 }
 
-/// The leader that an answer names. `endpoints` are all addresses in the answer, for the listener that was asked.
+/// Decodes the leader of a response. `endpoints` are the response's node endpoints, which belong to `listener`.
 fn leader_of(id: i32, listener: &str, endpoints: impl Iterator<Item = (i32, String, u16)>) -> Option<Leader> {
     let id = id_of(id)?;
     let own = endpoints.filter(|(node, ..)| *node == id.0);

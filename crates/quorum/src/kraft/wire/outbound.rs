@@ -1,4 +1,4 @@
-//! Requests to other replicas as Kafka's nodes send them, and what their answers say.
+//! Encodes outbound KRaft requests in Kafka's protocol, and decodes their responses.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,16 +34,16 @@ use crate::kraft::message::{
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 use crate::kraft::voters::Voter;
 
-/// `kraft.version`, as ApiVersions lists it.
+/// The name of the KRaft feature in an ApiVersions response.
 const KRAFT_VERSION: &str = "kraft.version";
-/// The type that stands for controllers in DescribeCluster.
+/// The DescribeCluster endpoint type that selects controllers.
 const CONTROLLERS: i8 = 2;
 
 fn cluster_id(request: &QuorumRequest) -> Option<String> {
     request.cluster_id.as_ref().map(|id| id.to_string())
 }
 
-/// Stands for a response that names no partition.
+/// The error that stands in for a malformed response without any partition.
 fn unreadable() -> QuorumResponse {
     QuorumResponse::Error(ErrorCode::UnknownServerError)
 }
@@ -185,7 +185,7 @@ pub fn end_epoch_response(response: EndQuorumEpochResponse, listener: &str) -> Q
     }
 }
 
-/// Up to version 14 the replica's id has another field, and up to version 12 topics have names.
+/// Encodes a Fetch request. The replica id has moved in version 15, and topic ids replace names in version 13.
 pub fn fetch(request: &QuorumRequest, fetch: &Fetch, bytes_max: i32, version: i16) -> FetchRequest {
     let partition = fetch_request::FetchPartition {
         partition: PARTITION,
@@ -217,7 +217,7 @@ pub fn fetch(request: &QuorumRequest, fetch: &Fetch, bytes_max: i32, version: i1
     wire
 }
 
-/// The answer, and the batches that came with it.
+/// Decodes a Fetch response, and returns it with its record batches.
 pub fn fetch_response(mut response: FetchResponse, listener: &str) -> (QuorumResponse, Bytes) {
     if response.error_code != 0 {
         return (QuorumResponse::Error(error_of(response.error_code)), Bytes::new());
@@ -281,7 +281,7 @@ pub fn fetch_snapshot(request: &QuorumRequest, fetch: &FetchSnapshot, bytes_max:
     }
 }
 
-/// The answer, and the piece of the file that came with it.
+/// Decodes a FetchSnapshot response, and returns it with its chunk of the snapshot file.
 pub fn fetch_snapshot_response(mut response: FetchSnapshotResponse, listener: &str) -> (QuorumResponse, Bytes) {
     if response.error_code != 0 {
         return (QuorumResponse::Error(error_of(response.error_code)), Bytes::new());
@@ -391,8 +391,8 @@ pub fn versions(response: ApiVersionsResponse) -> QuorumResponse {
     QuorumResponse::KRaftVersions(level.map(|level| level.min_version..=level.max_version))
 }
 
-/// The requests that ask which cluster and which node is there. They are two, since each node of Kafka answers the
-/// first.
+/// The two requests that make up `Identify`. DescribeCluster is needed because every Kafka node reports its cluster id
+/// there.
 pub fn identify() -> (DescribeClusterRequest, DescribeQuorumRequest) {
     let partition = describe_quorum_request::PartitionData { partition_index: PARTITION, ..Default::default() };
     let topic = describe_quorum_request::TopicData {
@@ -404,8 +404,8 @@ pub fn identify() -> (DescribeClusterRequest, DescribeQuorumRequest) {
     (cluster, DescribeQuorumRequest { topics: vec![topic], ..Default::default() })
 }
 
-/// A node that does not lead lists itself as the only observer, and as voters the replicas that it has seen at the
-/// founders' addresses. A Kafka node that does not lead lists nobody.
+/// Decodes a node's identity. An Ottla non-leader lists itself as the only observer, and the initial voters that it has
+/// discovered as voters. A Kafka non-leader lists no replicas.
 pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumResponse>) -> QuorumResponse {
     if cluster.error_code != 0 {
         return QuorumResponse::Error(error_of(cluster.error_code));

@@ -1,4 +1,4 @@
-//! A cluster begins without a format step, and only once: attacks on that, one by one and by rng.
+//! Tests that a cluster forms without a format step, and only once, under scripted and random faults.
 use std::time::Duration;
 
 use record::{BrokerId, Offset};
@@ -46,7 +46,7 @@ fn a_node_alone_leads_at_once_and_saves_twice() {
     let id = world.cluster_id(0).expect("it is committed");
     assert_eq!(world.nodes[0].disk.election.cluster_id.as_deref(), Some(&*id));
     assert_eq!(world.saves, 2, "its leadership, and then the cluster's id");
-    // After a restart it leads at once, too.
+    // After a restart, the single node also becomes the leader immediately.
     world.crash(0);
     world.start(0);
     assert_eq!((world.leader(), world.saves), (Some(0), 2));
@@ -64,7 +64,7 @@ fn initial_voters_find_each_other_in_any_order() {
             let pause = world.rng.in_range(0..200);
             world.run_ms(pause);
         }
-        // Time alone changes nothing.
+        // However long they wait, two of three initial voters do not form a cluster.
         world.run_ms(5_000);
         assert_eq!(world.invariants.end(), Offset::ZERO, "two of three form no cluster");
         let waiting = world.nodes[(late + 1) % 3].machine.as_ref().unwrap().waiting();
@@ -107,7 +107,7 @@ pub fn two_new_disks_of_three(bug: Option<Bug>) {
     (0..2).for_each(|node| world.start(node));
     world.run_ms(10_000);
     assert_eq!([world.cluster_id(0), world.cluster_id(1)], [None, None], "they wait for the third");
-    // The third node alone has everything, but cannot lead alone: a person must decide.
+    // Only the third node has the data, and it is no majority, so an operator must intervene.
     world.start(2);
     world.run_ms(10_000);
     assert_eq!(world.nodes[2].machine.as_ref().unwrap().cluster_id().map(|id| id.to_string()), id);
@@ -138,7 +138,7 @@ fn one_new_disk_of_three_joins() {
 fn a_log_with_nothing_in_it_gives_way_where_nobody_is_left_to_agree_on_it() {
     let mut world = initial_voters(5, 3);
     (0..3).for_each(|node| world.start(node));
-    // The winner has its batch, and the others do not yet.
+    // Run until the first leader has synced its first batch, before the others have fetched it.
     while world.nodes[0].disk.durable_end == Offset::ZERO {
         world.run_ms(1);
     }
@@ -162,8 +162,8 @@ fn a_directory_of_another_cluster_stops_the_formation() {
     world.run_ms(5_000);
     assert_eq!([world.cluster_id(0), world.cluster_id(1)], [None, None]);
     let waiting = world.nodes[0].machine.as_ref().unwrap().waiting();
-    let is_other = |reason: &BlockerReason| matches!(reason, BlockerReason::OtherCluster { cluster_id } if &**cluster_id == "other");
-    assert!(waiting.iter().any(|waiting| is_other(&waiting.reason)), "{waiting:?}");
+    let other = BlockerReason::OtherCluster { cluster_id: "other".into() };
+    assert!(waiting.iter().any(|waiting| waiting.reason == other), "{waiting:?}");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_node_that_cannot_reach_its_own_address_takes_the_others_word() {
     assert!(world.cluster_id(0).is_some() && world.leader().is_some());
 }
 
-/// The first node lists nobody else, so it founds a cluster alone, and the others find it.
+/// Node 1 lists only itself as a voter, so it forms a cluster alone. The others list all three, and join it.
 #[test]
 fn who_lists_other_voters_than_the_log_has_says_so() {
     let mut world = initial_voters(9, 3);
@@ -191,7 +191,7 @@ fn who_lists_other_voters_than_the_log_has_says_so() {
         listed.iter().map(|id| InitialVoter { id: *id, address: World::address(*id) }).collect();
     let says = |id| (BrokerId(id), Anomaly::OtherVoters { listed: listed.clone(), voters: vec![BrokerId(1)] });
     assert!(world.anomalies.contains(&says(2)) && world.anomalies.contains(&says(3)));
-    // Once all three are voters, their lists are right.
+    // Once all three nodes are voters, their configured lists match the log, and the warnings stop.
     world.joins = true;
     for node in 1..3 {
         world.crash(node);
@@ -208,7 +208,7 @@ fn a_node_whose_address_another_process_has_waits() {
     let mut world = initial_voters(8, 3);
     (0..3).for_each(|node| world.start(node));
     world.assert_converges();
-    // The stranger is configured as node 1 of the same list, but another process has that address.
+    // A second node is configured with id 1 and the same voters, but the original node 1 has that address.
     let stranger = world.add_node(1);
     world.start(stranger);
     world.run_ms(3_000);
@@ -217,7 +217,7 @@ fn a_node_whose_address_another_process_has_waits() {
     assert!(world.nodes[0].machine.as_ref().unwrap().voters().contains(world.nodes[0].key()), "it took nobody's place");
 }
 
-/// Whatever fails while a cluster is founded, there is one in the end, and only one.
+/// Injects random faults while a cluster forms, and checks that exactly one cluster exists in the end.
 fn form_with_faults(seed: u64) {
     let mut world = initial_voters(seed, 2 + (seed % 3) as usize);
     let faults = Faults { crash: 0.03, wipe: 0.03, write: 0.1, ..DEFAULT_FAULTS };

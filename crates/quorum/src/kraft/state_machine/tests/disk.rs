@@ -10,14 +10,14 @@ use crate::kraft::message::Batch;
 use crate::kraft::state_machine::{ElectionState, RecoveredState, SnapshotVoters};
 use crate::kraft::voters::VoterChange;
 
-/// A batch with content that tells it from all others.
+/// A batch on the simulated disk. `content` is a unique number that stands for its records.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct StoredBatch {
     pub batch: Batch,
     pub content: u64,
 }
 
-/// A snapshot: what stands for everything below its end.
+/// A snapshot on the simulated disk, with a digest in place of its records.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub voters: SnapshotVoters,
@@ -76,7 +76,7 @@ impl Disk {
         self.snapshots.retain(|id, _| *id >= snapshot);
     }
 
-    /// The process ends, and a part of the unsynced batches is lost, from the end.
+    /// Simulates a crash, which loses a random suffix of the unsynced batches.
     pub fn crash(&mut self, rng: &mut SeededRng) {
         let unsynced = self.batches.iter().filter(|stored| stored.batch.end > self.durable_end).count();
         let lost = if unsynced > 0 { rng.index(unsynced + 1) } else { 0 };
@@ -84,7 +84,7 @@ impl Disk {
         self.durable_end = self.end();
     }
 
-    /// Everything from a random batch on is lost, and the next start notices that.
+    /// Simulates detected corruption, which loses a random suffix of the log, even if it was synced.
     pub fn damage(&mut self, rng: &mut SeededRng) {
         let left = rng.index(self.batches.len() + 1);
         self.batches.truncate(left);
@@ -101,9 +101,9 @@ impl Disk {
         self.batches.get(index).filter(|stored| stored.batch.end == end)
     }
 
-    /// What an opened log says.
+    /// Recovers the log and the election state, as a start of the node does.
     pub fn open(&mut self) -> RecoveredState {
-        // A snapshot was fetched, and the process ended before the old log was given up.
+        // The process may have crashed after it downloaded a snapshot, but before it reset the log.
         let end = OffsetAndEpoch { epoch: self.last_epoch(), offset: self.end() };
         if let Some(newest) = self.snapshots.keys().next_back().copied().filter(|newest| *newest > end) {
             self.reset(Some(newest));

@@ -1,4 +1,4 @@
-//! Two processes that act as one node: its directory was copied, or somebody has given the id twice.
+//! Tests with two processes that use one node id, because a directory was copied or the id was assigned twice.
 use client::Address;
 use record::BrokerId;
 
@@ -7,7 +7,7 @@ use super::disk::Disk;
 use super::simulation::World;
 use crate::kraft::state_machine::Anomaly;
 
-/// Three voters with a leader, the leader first.
+/// Starts three voters and elects a leader. Returns the simulation and the node indexes, the leader first.
 pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
     let mut world = World::new(seed);
     world.bug = bug;
@@ -18,8 +18,8 @@ pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
     (world, [leader, others[0], others[1]])
 }
 
-/// If the copy counted, it would be a majority with the leader, and their commits would be lost with them: the ledger
-/// would find two histories. Returns the world and the node that was copied.
+/// Starts a copy of a follower, and isolates it with the leader. If the copy counted as a voter, the two would commit
+/// records that are later lost. Returns the simulation and the copied node.
 pub fn a_copy_joins_the_leader(seed: u64, bug: Option<Bug>) -> (World, usize) {
     let (mut world, [leader, copied, third]) = three(seed, bug);
     let copy = world.copy(copied);
@@ -27,7 +27,7 @@ pub fn a_copy_joins_the_leader(seed: u64, bug: Option<Bug>) -> (World, usize) {
     world.run_ms(500);
     world.partitions = vec![(leader, copied), (leader, third)];
     for _ in 0..5 {
-        let _ = world.propose(leader); // It may have resigned by now.
+        let _ = world.propose(leader); // This fails if the isolated leader has already resigned.
     }
     world.run_ms(100);
     world.crash(leader);
@@ -50,7 +50,7 @@ fn a_copied_directory_does_not_count_as_the_voter() {
     }
 }
 
-/// The copy has told the others its own address. There the original finds it.
+/// The copy has registered its own address in the voter set, and the original detects it there.
 #[test]
 fn the_original_does_not_come_back_beside_its_copy() {
     for seed in 0..50 {
@@ -71,13 +71,13 @@ fn the_original_does_not_come_back_beside_its_copy() {
     }
 }
 
-/// The second one has a disk of its own, and another address.
+/// The second node with the same id has its own disk and a different address.
 #[test]
 fn an_id_that_is_given_twice_is_refused_to_the_second_node() {
     let (mut world, [_, taken, _]) = three(7, None);
     let second = world.copy(taken);
     world.nodes[second].disk = Disk::new(&mut world.rng);
-    // With a configured cluster id the second node tries to become a voter. Otherwise it would only watch.
+    // With a configured cluster id the second node tries to become a voter. Otherwise it would stay an observer.
     world.configured_cluster_id = Some("x".into());
     world.start(second);
     world.run_ms(2_000);
@@ -96,7 +96,7 @@ fn a_node_of_another_cluster_at_the_old_address_is_no_obstacle() {
     let new = Address::new("new", 1);
     let old = std::mem::replace(&mut world.nodes[moved].address, new.clone());
     let id = world.nodes[moved].id;
-    // The stranger misses its only companion, so it writes nothing of its own.
+    // The other cluster's second voter never starts, so that cluster commits nothing.
     let strangers = [world.add_node(id.0), world.add_node(9)];
     world.format(&strangers);
     let stranger = strangers[0];

@@ -1,4 +1,4 @@
-//! Faults by rng, for as long as a scenario wants.
+//! Injects random crashes, network partitions, disk losses and voter changes into a simulated quorum.
 use std::time::Duration;
 
 use env::sim::SeededRng;
@@ -10,7 +10,7 @@ use crate::kraft::message::{QuorumRequest, RequestBody};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::state_machine::RaftStateMachine;
 
-/// How likely each fault is in one turn of 5 ms.
+/// The probability of each fault in every 5 ms of simulated time.
 #[derive(Clone, Copy, Debug)]
 pub struct Faults {
     pub crash: f64,
@@ -18,11 +18,11 @@ pub struct Faults {
     pub heal: f64,
     pub snapshot: f64,
     pub write: f64,
-    /// A disk has lost its end, and its node notices that.
+    /// The probability that a node loses the end of its log, and detects that.
     pub damage: f64,
-    /// A disk is replaced by an empty one.
+    /// The probability that a node's disk is replaced with an empty one.
     pub wipe: f64,
-    /// A voter is taken out of the set, and added again later.
+    /// The probability that a voter is removed from the voter set. It is added again later.
     pub remove: f64,
 }
 
@@ -58,7 +58,7 @@ impl World {
             if self.rng.happens(faults.wipe) && (self.has_all_disks() || self.is_forming(node)) {
                 self.lose(node, |disk, rng| *disk = Disk::new(rng));
             }
-            // While a disk is missing, too few voters may be left.
+            // No voter is removed while a disk is lost, since too few voters might remain for a majority.
             if self.rng.happens(faults.remove) && (faults.wipe == 0.0 || self.has_all_disks()) {
                 self.remove_voter(node, other);
             }
@@ -75,7 +75,7 @@ impl World {
                 self.snapshot(other);
             }
             if self.rng.happens(faults.write) && self.propose(other) && self.rng.happens(faults.crash) {
-                // The new batch is on its way, and no node has synced it.
+                // Crash the leader while the new batch is being replicated, before any node has synced it.
                 self.run_for(Duration::from_millis(2));
                 self.crash(other);
                 self.run_for(Duration::from_millis(5));
@@ -84,8 +84,8 @@ impl World {
         }
     }
 
-    /// Whether another disk may fail: what was lost before is there again, and all nodes are voters. Never more than a
-    /// minority of the disks may have lost something.
+    /// Whether another disk may fail: all nodes are voters, and have recovered from earlier losses. At most a minority
+    /// of the disks may have lost data at any time.
     fn has_all_disks(&self) -> bool {
         let Some(leader) = self.leader().and_then(|leader| self.nodes[leader].machine.as_ref()) else { return false };
         let is_whole =
@@ -94,8 +94,8 @@ impl World {
         self.nodes.len() > 2 && is_agreed && self.nodes.iter().all(is_whole)
     }
 
-    /// Whether the node may lose its disk although no leader is settled: nothing is committed, and the founders can
-    /// begin again. The second of two founders may already need a disk that holds the first batch.
+    /// Whether the node may lose its disk because the cluster is still forming, and nothing is committed. With only two
+    /// initial voters, a disk that holds the first batch may already be needed.
     fn is_forming(&self, node: usize) -> bool {
         let is_expendable = self.nodes.len() > 2 || self.nodes[node].disk.end().0 == 0;
         !self.initial_voters.is_empty() && self.invariants.end().0 == 0 && is_expendable

@@ -1,4 +1,4 @@
-//! What must be true of all replicas together, whatever happens to them.
+//! Checks Raft's safety invariants across all simulated replicas.
 use std::collections::BTreeMap;
 
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
@@ -10,7 +10,7 @@ use crate::kraft::state_machine::RaftStateMachine;
 
 #[derive(Default)]
 pub struct InvariantChecker {
-    /// Every batch that anybody has ever called committed, and the digest of all up to it.
+    /// Every batch that any replica has reported as committed, with the digest of the log up to it.
     committed: Vec<(StoredBatch, u64)>,
     leaders: BTreeMap<LeaderEpoch, ReplicaKey>,
     pub leader_changes: usize,
@@ -21,20 +21,20 @@ impl InvariantChecker {
         self.committed.last().map_or(Offset::ZERO, |(stored, _)| stored.batch.end)
     }
 
-    /// Forgets the committed batches of a log that is given up, which has only its first batch.
+    /// Forgets the committed control batches of an abandoned attempt to form the cluster.
     pub fn forget_formation(&mut self) {
         let is_control = |(stored, _): &(StoredBatch, u64)| stored.batch.is_control;
         assert!(self.committed.iter().all(is_control), "a log with records is given up");
         self.committed.clear();
     }
 
-    /// A recovery continues the log behind this snapshot.
+    /// Skips ahead to the snapshot from which a recovered cluster continues.
     pub fn skip_to(&mut self, id: OffsetAndEpoch) {
         let batch = Batch { base: self.end(), end: id.offset, epoch: id.epoch, is_control: false, changes: Vec::new() };
         self.committed.push((StoredBatch { batch, content: 0 }, 0));
     }
 
-    /// Forgets that this node led: its disk was lost before anything was committed.
+    /// Forgets the epochs that this node has led, after it has lost its disk before anything was committed.
     pub fn forget_leader(&mut self, id: BrokerId) {
         self.leaders.retain(|_, leader| leader.id != id);
     }
@@ -44,7 +44,7 @@ impl InvariantChecker {
         self.committed.get(index).filter(|(stored, _)| stored.batch.end == end).map(|(_, digest)| *digest)
     }
 
-    /// Committed records are the same everywhere, for ever.
+    /// Checks that the batches that a node reports as committed equal those that any other node has committed.
     pub fn note_committed(&mut self, id: BrokerId, disk: &Disk, from: Offset, end: Offset) {
         for stored in disk.batches_from(from) {
             if stored.batch.base >= end {
@@ -65,7 +65,7 @@ impl InvariantChecker {
         assert!(end <= self.end(), "node {id}: {end} is reported as committed, but no batch ends there");
     }
 
-    /// An epoch has one leader at most.
+    /// Checks that each epoch has at most one leader.
     pub fn note_leader(&mut self, machine: &RaftStateMachine, key: ReplicaKey) {
         if machine.leads_from().is_some() {
             let known = *self.leaders.entry(machine.epoch()).or_insert_with(|| {
@@ -76,7 +76,7 @@ impl InvariantChecker {
         }
     }
 
-    /// What a leader calls committed is on the disks of a majority.
+    /// Checks that the records below a leader's high watermark are durable on a majority of the voters.
     pub fn check_majority<'a>(
         &self,
         leader: &RaftStateMachine,
@@ -98,7 +98,7 @@ impl InvariantChecker {
         );
     }
 
-    /// A snapshot says what the records below its end say.
+    /// Checks that a snapshot's digest matches the committed records that it covers.
     pub fn check_snapshot(&self, id: OffsetAndEpoch, digest: u64) {
         assert_eq!(self.digest_below(id.offset), Some(digest), "a snapshot at {id:?} of something else");
     }

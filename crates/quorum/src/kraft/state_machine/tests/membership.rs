@@ -1,4 +1,4 @@
-//! An operator moves, removes and replaces voters.
+//! Tests in which an operator moves, removes, replaces or recovers voters.
 use std::time::Duration;
 
 use client::Address;
@@ -54,7 +54,7 @@ fn a_removed_voter_stays_removed_until_it_is_added() {
     }
 }
 
-/// The first node of a grown cluster, whose configuration still names no other, has lost its disk.
+/// Wipes the first node of a cluster that has grown to three. That node is still configured as standalone.
 fn first_node_without_its_disk(seed: u64, has_configured_cluster_id: bool) -> World {
     let (mut world, _) = three(seed, None);
     world.wipe(0);
@@ -79,7 +79,7 @@ fn a_second_cluster_stops_when_a_former_peer_appears() {
         let mut world = first_node_without_its_disk(seed, seed % 2 == 0);
         world.partitions = vec![(0, 1), (0, 2)];
         world.run_ms(1_000);
-        // The second cluster has a history of its own, and the first one writes nothing meanwhile.
+        // The second cluster gets its own invariant checker. The first cluster commits nothing meanwhile.
         let first = std::mem::take(&mut world.invariants);
         world.nodes[0].checked = Offset::ZERO;
         world.start(0);

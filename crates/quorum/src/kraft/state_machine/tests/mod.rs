@@ -1,6 +1,6 @@
-//! The machine under everything that can happen to it: thousands of small clusters, each from one seed, whose messages are
-//! lost, late, doubled and out of order, whose processes end at any moment, with or without what they had not synced.
-//! After each event the invariants of Raft are checked, and planted bugs must break them.
+//! Simulation tests of the Raft state machine. Thousands of seeded clusters run with lost, delayed, duplicated and
+//! reordered messages, and with crashes that lose unsynced data. Raft's invariants are checked after every event, and
+//! deliberately planted bugs must violate them.
 mod cluster_formation;
 mod disk;
 mod duplicate_nodes;

@@ -1,4 +1,4 @@
-//! One simulated replica: the machine, its disk, and the effects that are still to be carried out, in their order.
+//! One simulated replica: its Raft state machine, its disk, and its queue of pending effects.
 use std::collections::{BTreeMap, VecDeque};
 
 use client::Address;
@@ -12,28 +12,28 @@ use crate::kraft::state_machine::{Append, ControlRecord, Effect, RaftStateMachin
 pub struct Node {
     pub id: BrokerId,
     pub address: Address,
-    /// `None` while it is down.
+    /// The node's Raft state machine. `None` while the node is down.
     pub machine: Option<RaftStateMachine>,
-    /// Counts the processes of this node: an answer to an earlier one does not reach the present one.
+    /// The number of process starts, so that responses to an earlier process do not reach the current one.
     pub incarnation: u32,
     pub disk: Disk,
     pub queue: VecDeque<QueuedEffect>,
-    /// The first of the queue is on its way to the disk.
+    /// Whether the effect at the head of the queue is being written to disk.
     pub is_storing: bool,
     pub is_syncing: bool,
-    /// Cuts and resets that are done.
+    /// The number of completed log truncations and resets.
     pub truncations: u64,
     pub tokens: BTreeMap<Token, Requester>,
     pub next_token: Token,
     pub checked: Offset,
-    /// The highest epoch that others have heard from this node. It must never say a lower one again.
+    /// The highest epoch that this node has sent to others. Its epoch must never fall below that.
     pub epoch: LeaderEpoch,
     pub next_tick: Option<(u64, u64)>,
-    /// Set if this node's configuration names no other node.
+    /// The settings for a standalone start, if this node's configuration names no other node.
     pub standalone: Option<Standalone>,
 }
 
-/// Who waits for an answer.
+/// The process that has sent a request, and waits for its response.
 #[derive(Clone, Copy, Debug)]
 pub struct Requester {
     pub node: usize,
@@ -41,7 +41,7 @@ pub struct Requester {
     pub correlation: u64,
 }
 
-/// An effect with the bytes that belong to it.
+/// An effect of the state machine, paired with the data that it writes.
 #[derive(Debug)]
 pub enum QueuedEffect {
     Append(Vec<StoredBatch>),
@@ -49,7 +49,7 @@ pub enum QueuedEffect {
     Effect(Effect),
 }
 
-/// What the event that caused the effects has brought along.
+/// The data that came with the current event, to which the state machine's effects refer.
 #[derive(Default)]
 pub struct EventPayload {
     pub batches: Vec<StoredBatch>,
@@ -62,7 +62,7 @@ impl Node {
         ReplicaKey::new(self.id, self.disk.directory_id)
     }
 
-    /// Takes what the machine wants done, in order.
+    /// Moves the state machine's new effects into this node's queue, in order.
     pub fn take_effects(&mut self, mut payload: EventPayload) {
         let Some(machine) = &mut self.machine else { return };
         for effect in machine.take_effects() {

@@ -65,17 +65,17 @@ fn the_vote_of_a_new_disk_in_the_old_one_s_name_is_found() {
     assert_found_in(Faults { wipe: 0.05, ..DEFAULT_FAULTS }, Bug::VoteAsAnother);
 }
 
-/// Figure 8 of the Raft paper: a majority holds records of an old epoch, which does not commit them. Another log whose
-/// last epoch is higher may still win, and replace them.
+/// Figure 8 of the Raft paper: records of an old epoch are not committed just because a majority holds them. A log with
+/// a higher last epoch may still win an election and replace them.
 fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
     let mut world = World::new(seed);
     world.bug = bug;
-    world.refusals = 0.0; // Chance decides who leads next.
+    world.refusals = 0.0; // Without refused connections, the random election timeouts pick the next leader.
     let all = world.start_cluster(3);
     world.run_ms(1_000);
     let first = world.leader().expect("a leader is elected without faults");
     let others: Vec<usize> = all.iter().copied().filter(|node| *node != first).collect();
-    // The first leader writes more than one fetch brings, and nobody hears of it.
+    // The first leader is isolated, and appends more batches than one fetch can return.
     world.partitions = others.iter().map(|other| (first, *other)).collect();
     (0..12).for_each(|_| assert!(world.propose(first)));
     world.run_ms(50);
@@ -90,7 +90,7 @@ fn an_old_epoch_reaches_a_majority(seed: u64, bug: Option<Bug>) {
     world.partitions = vec![(others[0], others[1])];
     world.run_ms(60);
     world.crash(second);
-    // The first leads again: its old records reach the third replica before the new epoch does.
+    // The first leader is elected again, and replicates its old records before the first batch of its new epoch.
     let committed = world.invariants.end();
     world.partitions.clear();
     world.start(first);

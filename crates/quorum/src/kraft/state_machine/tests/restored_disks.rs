@@ -1,4 +1,4 @@
-//! A voter comes back with an older copy of its disk. The ledger fails a test in which committed records are replaced.
+//! Tests in which a voter restarts from an older copy of its disk. Committed records must not be overwritten.
 use record::BrokerId;
 
 use super::Bug;
@@ -9,18 +9,18 @@ use crate::kraft::Timing;
 use crate::kraft::state_machine::Anomaly;
 use crate::kraft::state_machine::no_leader_reason::NoLeaderReason;
 
-/// `start_wait` of the world's timing.
+/// The value of `Timing::start_wait` with the simulation's shortened timeouts.
 const WAIT_MS: u64 = 1_000;
 
-/// The node that is restored.
+/// The role of the node whose disk is restored from a backup.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Restored {
     Follower,
     Leader,
 }
 
-/// Two voters commit records that the third lacks, and both go down. One returns with a copy from before those records,
-/// beside the third, which has kept running or restarts. Returns the only node that has the records, and the restored one.
+/// Two voters commit records that the third lacks, and both crash. One restarts from a backup without those records.
+/// Returns the simulation, the only node that still has the records, and the restored node.
 fn roll_back(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) -> (World, usize, usize) {
     let (mut world, [leader, follower, lagging]) = three(seed, bug);
     let (restored, complete) = if restored == Restored::Leader { (leader, follower) } else { (follower, leader) };
@@ -73,7 +73,7 @@ fn the_wait_names_the_absent_voter_and_ends_in_an_epoch_that_no_lost_leader_had(
         let notice = world.machine(restored).notice(world.now());
         let (voters, wait) = (vec![world.nodes[complete].id], world.timing.start_wait());
         assert_eq!((world.leader(), notice), (None, Some(NoLeaderReason::AwaitsVoters { voters, wait })));
-        // The records are lost now, which the ledger would report.
+        // The committed records are expected to be lost now, so the invariant checker is reset.
         world.invariants = Default::default();
         world.nodes.iter_mut().for_each(|node| node.checked = node.disk.start);
         world.run_ms(WAIT_MS * 3 / 2);
@@ -85,7 +85,7 @@ fn the_wait_names_the_absent_voter_and_ends_in_an_epoch_that_no_lost_leader_had(
     }
 }
 
-/// Of five voters one is gone for good. Three that lack the records are a majority, but a fourth has them.
+/// One of five voters is gone for good. The three that lack the records are a majority, but the fourth must win.
 #[test]
 fn after_the_wait_the_best_log_that_is_there_wins() {
     for seed in seeds(50) {
@@ -109,7 +109,7 @@ fn after_the_wait_the_best_log_that_is_there_wins() {
     }
 }
 
-/// Without the comparison of logs such a restart takes an election timeout, which is a second or more.
+/// Without the comparison of logs at startup, the election would wait for a timeout of at least a second.
 #[test]
 fn voters_that_restart_together_elect_at_once() {
     for seed in seeds(100) {

@@ -1,4 +1,4 @@
-//! Whole lives of small clusters, one from each seed.
+//! Runs small clusters under random faults, one for each seed, and checks that no committed record is lost.
 use std::time::Duration;
 
 use super::Bug;
@@ -7,7 +7,7 @@ use super::simulation::World;
 use crate::kraft::Timing;
 use crate::kraft::state_machine::Anomaly;
 
-/// The seeds of a test: as many as `usual`, or as `OTTLA_QUORUM_SEEDS` says.
+/// The seeds that a test runs: `usual` many, unless `OTTLA_QUORUM_SEEDS` overrides the count.
 pub fn seeds(usual: u64) -> std::ops::Range<u64> {
     let wanted = std::env::var("OTTLA_QUORUM_SEEDS").ok();
     0..wanted.map_or(usual, |seeds| seeds.parse().expect("a number of seeds"))

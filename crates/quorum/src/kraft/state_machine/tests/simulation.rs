@@ -1,5 +1,5 @@
-//! The world between the simulated replicas: events in the order of their time, a network that fails, disks that take
-//! time, and somebody who writes.
+//! A discrete-event simulation of several Raft state machines, with an unreliable network, disk latency, and a client
+//! that proposes records.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use crate::kraft::voters::{Voter, VoterChange, VoterSet};
 
 pub const MS: u64 = 1_000_000;
 const LISTENER: &str = "CONTROLLER";
-/// Every snapshot comes in two pieces.
+/// The number of chunks in which a simulated snapshot is fetched.
 const CHUNKS: i64 = 2;
 /// A fetch brings at most this many batches, and often fewer, so that followers lag.
 const BATCHES_MAX: u64 = 4;
 
-/// Ten times as fast as Kafka's, so that more happens in less time.
+/// Timeouts that are about a tenth of Kafka's defaults, so that more happens in less simulated time.
 const QUICK: Timing = Timing {
     election_timeout: Duration::from_millis(100),
     election_backoff_max: Duration::from_millis(100),
@@ -39,7 +39,7 @@ const QUICK: Timing = Timing {
     discovery_interval: Duration::from_millis(10),
 };
 
-/// How likely a message is lost, doubled or late.
+/// The probabilities that a message is lost, duplicated or delayed.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkFaults {
     pub lost: f64,
@@ -52,7 +52,7 @@ pub const UNRELIABLE: NetworkFaults = NetworkFaults { lost: 0.05, doubled: 0.05,
 
 pub struct World {
     pub seed: u64,
-    /// Prints every effect. `OTTLA_QUORUM_TRACE` names the seed.
+    /// Whether to print every effect. Set `OTTLA_QUORUM_TRACE` to a seed to turn this on.
     is_traced: bool,
     pub now: u64,
     pub rng: SeededRng,
@@ -61,22 +61,22 @@ pub struct World {
     pub nodes: Vec<Node>,
     pub invariants: InvariantChecker,
     pub network_faults: NetworkFaults,
-    /// Pairs that hear nothing of each other.
+    /// The pairs of nodes that are separated by a network partition.
     pub partitions: Vec<(usize, usize)>,
-    /// How often a node that is down refuses connections, and is not just silent.
+    /// The probability that a crashed node's host refuses a connection, instead of not responding.
     pub refusals: f64,
     pub timing: Timing,
     pub bug: Option<Bug>,
-    /// A disk has lost something: then a majority need not have all that is committed.
+    /// Whether a disk has lost data, after which committed records may be on less than a majority.
     pub has_lost: bool,
-    /// What the machines have reported as wrong.
+    /// The anomalies that the state machines have reported, with the id of each reporter.
     pub anomalies: Vec<(BrokerId, Anomaly)>,
     pub initial_voters: Vec<BrokerId>,
-    /// Nodes that start now make themselves voters.
+    /// Whether nodes that are started from now on add themselves to the voter set.
     pub joins: bool,
-    /// Which cluster the nodes that start now are to belong to.
+    /// The cluster id to configure on nodes that are started from now on.
     pub configured_cluster_id: Option<Arc<str>>,
-    /// How often an election was written.
+    /// How many times any node has written its election state to disk.
     pub saves: usize,
     pub static_voters: VoterSet,
     pub steps: u64,
@@ -160,7 +160,7 @@ impl World {
         self.add(id, Self::address(BrokerId(id)), disk)
     }
 
-    /// Another machine with a copy of what the node's disk has now.
+    /// Adds a node with the same id and a copy of the given node's disk, but at another address.
     pub fn copy(&mut self, node: usize) -> usize {
         let (id, disk) = (self.nodes[node].id, self.nodes[node].disk.clone());
         self.add(id.0, Address::new("copy", id.0 as u16), disk)
@@ -196,7 +196,7 @@ impl World {
         Voter { key: self.nodes[node].key(), endpoints, kraft_versions: 0..=1 }
     }
 
-    /// Gives these nodes a cluster that was founded long ago: each disk has the first batch.
+    /// Initializes the disks of these nodes as an existing cluster, each with the first batch and the voter set.
     pub fn format(&mut self, voters: &[usize]) {
         let set = VoterSet::new(voters.iter().map(|node| self.voter(*node)));
         let changes = vec![(Offset(1), VoterChange::KRaftVersion(1)), (Offset(2), VoterChange::Voters(set))];
@@ -251,7 +251,7 @@ impl World {
         self.run_effects(node, EventPayload::default());
     }
 
-    /// The process ends, and what it had not synced is lost in part.
+    /// Crashes a node, which loses a random part of its unsynced data.
     pub fn crash(&mut self, node: usize) {
         let it = &mut self.nodes[node];
         if it.machine.take().is_none() {
@@ -269,7 +269,7 @@ impl World {
         it.disk.crash(&mut self.rng);
         it.queue.clear();
         (it.is_storing, it.is_syncing, it.next_tick) = (false, false, None);
-        // Nodes that wait for an answer see that the connection ends, and may be refused when they try again.
+        // The nodes with requests in flight to the crashed node may get a refused connection.
         for to in std::mem::take(&mut it.tokens).into_values() {
             if self.refusals > 0.0 && self.rng.happens(self.refusals) {
                 let (after, response) = (self.latency(), Err(RequestFailure::ConnectionRefused));
@@ -294,7 +294,7 @@ impl World {
         self.partitions.iter().any(|pair| *pair == (one, other) || *pair == (other, one))
     }
 
-    /// Runs until this time, event by event.
+    /// Processes the scheduled events in order, up to the simulated time `end`.
     pub fn run_until(&mut self, end: u64) {
         while let Some(entry) = self.events.first_entry() {
             if entry.key().0 > end {
@@ -373,7 +373,7 @@ impl World {
         }
     }
 
-    /// Carries out what can be done at once, up to the next thing that must be durable first.
+    /// Executes a node's queued effects, up to the next one that must wait for the disk.
     fn run_effects(&mut self, node: usize, payload: EventPayload) {
         self.nodes[node].take_effects(payload);
         self.check(node);
@@ -406,7 +406,7 @@ impl World {
             it.is_syncing = true;
             let event =
                 Event::Synced { node, incarnation: it.incarnation, truncations: it.truncations, end: it.disk.end() };
-            // Some syncs take long.
+            // One sync in ten is slow.
             let slow = if self.rng.happens(0.1) { 40 * MS } else { 2 * MS };
             let after = self.rng.in_range(MS / 10..slow);
             self.schedule(after, event);
@@ -568,7 +568,7 @@ impl World {
         let (records, content) = (1 + self.rng.index(3), self.rng.next_u64());
         let now = self.now();
         let Some(machine) = &mut self.nodes[node].machine else { return false };
-        // The controller begins when everything before its epoch is committed, and the epoch's first batch.
+        // Like the real controller, propose only after the first batch of the leader's epoch is committed.
         if machine.leads_from().is_none_or(|start| machine.committed() <= start) {
             return false;
         }
@@ -594,7 +594,7 @@ impl World {
         self.run_effects(node, EventPayload::default());
     }
 
-    /// Sends a request as an operator does. The answer goes nowhere.
+    /// Sends a request to a node as an admin tool would. The response is discarded.
     pub fn send_request(&mut self, node: usize, request: QuorumRequest) {
         let from = Requester { node, incarnation: 0, correlation: 0 };
         self.schedule(0, Event::Request { from, to: node, request });
@@ -607,7 +607,7 @@ impl World {
         self.nodes.iter().position(|node| node.id == newest.id)
     }
 
-    /// Once nothing fails any more, a node must lead and all nodes must have everything.
+    /// Ends all faults, and checks that a leader is elected and that all nodes catch up with it.
     pub fn assert_converges(&mut self) {
         self.network_faults = RELIABLE;
         self.partitions.clear();
@@ -648,7 +648,7 @@ impl World {
     }
 }
 
-/// The id of a cluster that is not founded in the test.
+/// The cluster id of tests that start with an existing cluster.
 pub fn cluster() -> Arc<str> {
     "x".into()
 }
