@@ -1,59 +1,16 @@
-//! Faults that only a cluster meets: machines that stand still, ways through the network that are cut in one direction,
-//! slow, or broken for one side only, and disks that are not those of yesterday.
+//! Tests of the simulator's cluster faults: paused hosts, one-way partitions, slow or half-closed connections, and
+//! disks that are stalled, wiped, restored or cloned.
 use std::io::{ErrorKind, IoSlice};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::sim::{Disk, Machine, Settings, World, simulate};
-use env::{Connection, Env, Instant, Listening, Next, OpenOptions, Worker};
+use env::sim::{Disk, Settings, World, simulate};
+use env::{Env, Instant, Next, OpenOptions, Worker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const PORT: u16 = 9092;
-
-fn ms(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
-fn address(machine: &Machine) -> SocketAddr {
-    SocketAddr::new(machine.ip(), PORT)
-}
-
-/// Keeps what each connection brings, and answers each byte with its successor.
-fn serve(env: Env) -> Arc<Mutex<Vec<u8>>> {
-    let heard = Arc::<Mutex<Vec<u8>>>::default();
-    let ours = heard.clone();
-    let any = SocketAddr::new("0.0.0.0".parse().unwrap(), PORT);
-    let mut listener = env.net.listen(any, Listening::with_backlog(16)).unwrap();
-    let spawn = env.spawn.clone();
-    env.spawn.task(
-        "server",
-        Box::pin(async move {
-            loop {
-                let (mut connection, heard) = (listener.accept().await.unwrap(), ours.clone());
-                spawn.task(
-                    "connection",
-                    Box::pin(async move {
-                        while let Ok(byte) = connection.receiver.read_u8().await {
-                            heard.lock().unwrap().push(byte);
-                            if connection.sender.write_all(&[byte.wrapping_add(1)]).await.is_err() {
-                                break;
-                            }
-                        }
-                    }),
-                );
-            }
-        }),
-    );
-    heard
-}
-
-async fn ask(connection: &mut Connection, byte: u8) -> std::io::Result<u8> {
-    connection.sender.write_all(&[byte]).await?;
-    connection.receiver.read_u8().await
-}
+use crate::harness::{address, ms, round_trip, serve};
 
 /// The value of `future`, or `None` if it takes longer than `span`.
 async fn within<T>(world: &World, span: Duration, future: impl Future<Output = T>) -> Option<T> {
@@ -65,9 +22,9 @@ async fn within<T>(world: &World, span: Duration, future: impl Future<Output = T
 }
 
 #[test]
-fn a_paused_machine_does_nothing_and_then_goes_on_where_it_was() {
+fn a_paused_host_does_nothing_and_then_goes_on_where_it_was() {
     simulate(Settings::seed(1), |world| async move {
-        let server = world.machine("server");
+        let server = world.host("server");
         let heard = serve(server.env());
         let timed = Arc::<AtomicU64>::default();
         let (env, shown) = (server.env(), timed.clone());
@@ -79,10 +36,10 @@ fn a_paused_machine_does_nothing_and_then_goes_on_where_it_was() {
             }),
         );
         let mut connection = world.env().net.connect(address(&server)).await.unwrap();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         server.pause();
         assert!(server.is_paused() && server.is_up());
-        assert!(within(&world, ms(5_000), ask(&mut connection, 7)).await.is_none(), "a paused machine answers");
+        assert!(within(&world, ms(5_000), round_trip(&mut connection, 7)).await.is_none(), "a paused host responded");
         let another = world.env().net.connect(address(&server)).await;
         assert!(another.is_ok(), "its kernel takes connections");
         assert_eq!((&heard.lock().unwrap()[..], timed.load(Ordering::Relaxed)), (&[1][..], 0));
@@ -91,14 +48,14 @@ fn a_paused_machine_does_nothing_and_then_goes_on_where_it_was() {
         assert_eq!(connection.receiver.read_u8().await.unwrap(), 8);
         world.sleep(ms(10)).await;
         assert!((resumed_at..resumed_at + 10).contains(&timed.load(Ordering::Relaxed)), "the timer is late, not lost");
-        assert_eq!(ask(&mut connection, 9).await.unwrap(), 10);
+        assert_eq!(round_trip(&mut connection, 9).await.unwrap(), 10);
     });
 }
 
 #[test]
-fn a_machine_that_dies_in_a_pause_is_not_paused_when_it_boots() {
+fn a_host_that_dies_in_a_pause_is_not_paused_when_it_boots() {
     simulate(Settings::seed(2), |world| async move {
-        let server = world.machine("server");
+        let server = world.host("server");
         serve(server.env());
         world.sleep(ms(1)).await;
         server.pause();
@@ -109,33 +66,36 @@ fn a_machine_that_dies_in_a_pause_is_not_paused_when_it_boots() {
         serve(server.boot());
         drop(connecting);
         let mut connection = world.env().net.connect(address(&server)).await.unwrap();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
     });
 }
 
 #[test]
-fn a_cut_in_one_direction_lets_the_other_through() {
+fn a_one_way_partition_lets_the_other_direction_through() {
     simulate(Settings::seed(3), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
-        world.cut(&server, &client);
-        assert!(within(&world, ms(1_000), ask(&mut connection, 7)).await.is_none(), "an answer came through the cut");
+        world.partition_one_way(&server, &client);
+        assert!(
+            within(&world, ms(1_000), round_trip(&mut connection, 7)).await.is_none(),
+            "a response crossed the partition"
+        );
         assert_eq!(heard.lock().unwrap()[..], [7]);
         assert!(within(&world, ms(1_000), client.env().net.connect(address(&server))).await.is_none());
-        world.join(&client, &server);
+        world.heal_between(&client, &server);
         assert_eq!(connection.receiver.read_u8().await.unwrap(), 8);
     });
 }
 
 #[test]
-fn who_hears_nothing_back_can_send_no_more_than_its_socket_holds() {
+fn without_acknowledgements_a_sender_fills_its_socket_and_blocks() {
     let settings = Settings { socket_bytes: 1_000..1_001, ..Settings::seed(4) };
     simulate(settings, |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
-        world.cut(&server, &client);
+        world.partition_one_way(&server, &client);
         let sending = connection.sender.write_all(&[1; 1_500]);
         assert!(within(&world, ms(1_000), sending).await.is_none());
         assert_eq!(heard.lock().unwrap().len(), 1_000);
@@ -147,34 +107,34 @@ fn who_hears_nothing_back_can_send_no_more_than_its_socket_holds() {
 }
 
 #[test]
-fn who_is_refused_keeps_the_connections_that_it_has() {
+fn refusing_new_connections_keeps_existing_ones() {
     simulate(Settings::seed(9), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.refuse(&client, &server);
         let refused = client.env().net.connect(address(&server)).await.err().unwrap();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
-        assert!(world.env().net.connect(address(&server)).await.is_ok(), "another way there is open");
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
+        assert!(world.env().net.connect(address(&server)).await.is_ok(), "another host can still connect");
         world.heal();
         assert!(client.env().net.connect(address(&server)).await.is_ok());
     });
 }
 
 #[test]
-fn a_slow_way_takes_its_time_until_it_is_healed() {
+fn a_slow_route_adds_latency_until_it_is_healed() {
     simulate(Settings::seed(5), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.slow_down(&client, &server, ms(200)..ms(300));
         let began = world.now();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         assert!((ms(400)..ms(700)).contains(&(world.now() - began)), "{:?}", world.now() - began);
         world.heal();
         let began = world.now();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         assert!(world.now() - began < ms(50));
     });
 }
@@ -182,7 +142,7 @@ fn a_slow_way_takes_its_time_until_it_is_healed() {
 #[test]
 fn what_a_lost_connection_had_under_way_arrives_behind_what_came_later() {
     simulate(Settings::seed(6), |world| async move {
-        let (server, client) = (world.machine("server"), world.machine("client"));
+        let (server, client) = (world.host("server"), world.host("client"));
         let heard = serve(server.env());
         let mut connection = client.env().net.connect(address(&server)).await.unwrap();
         world.slow_down(&client, &server, ms(500)..ms(501));
@@ -192,7 +152,7 @@ fn what_a_lost_connection_had_under_way_arrives_behind_what_came_later() {
         let error = connection.receiver.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
         let mut another = client.env().net.connect(address(&server)).await.unwrap();
-        assert_eq!(ask(&mut another, 2).await.unwrap(), 3);
+        assert_eq!(round_trip(&mut another, 2).await.unwrap(), 3);
         world.sleep(ms(1_000)).await;
         assert_eq!(heard.lock().unwrap()[..], [2, 1]);
     });
@@ -212,7 +172,7 @@ fn names(disk: &Disk) -> Vec<String> {
 #[test]
 fn a_disk_is_wiped_restored_and_cloned() {
     simulate(Settings::seed(7), |world| async move {
-        let (one, other) = (world.machine("one"), world.machine("other"));
+        let (one, other) = (world.host("one"), world.host("other"));
         write(&one.env(), "/old");
         let snapshot = one.disk().fork();
         write(&one.env(), "/new");
@@ -231,7 +191,7 @@ fn a_disk_is_wiped_restored_and_cloned() {
     });
 }
 
-/// Syncs a file again and again, and notes when.
+/// A worker that syncs a file in a loop, and records the time of each sync.
 struct Syncer(Env, Arc<Mutex<Vec<Instant>>>);
 
 impl Worker for Syncer {
@@ -245,41 +205,41 @@ impl Worker for Syncer {
 }
 
 #[test]
-fn a_stalled_disk_holds_up_who_syncs_and_nobody_else() {
+fn a_stalled_disk_blocks_only_the_workers_that_sync() {
     simulate(Settings::seed(8), |world| async move {
-        let machine = world.machine("m");
-        write(&machine.env(), "/file");
-        serve(machine.env());
+        let host = world.host("m");
+        write(&host.env(), "/file");
+        serve(host.env());
         let synced = Arc::<Mutex<Vec<Instant>>>::default();
-        machine.env().spawn.worker("syncer", Box::new(Syncer(machine.env(), synced.clone())));
+        host.env().spawn.worker("syncer", Box::new(Syncer(host.env(), synced.clone())));
         world.sleep(ms(100)).await;
-        machine.stall_disk(ms(5_000));
-        let stalled_at = machine.env().clock.now();
-        let mut connection = world.env().net.connect(address(&machine)).await.unwrap();
-        assert_eq!(ask(&mut connection, 1).await.unwrap(), 2);
+        host.stall_disk(ms(5_000));
+        let stalled_at = host.env().clock.now();
+        let mut connection = world.env().net.connect(address(&host)).await.unwrap();
+        assert_eq!(round_trip(&mut connection, 1).await.unwrap(), 2);
         world.sleep(ms(6_000)).await;
         let synced = synced.lock().unwrap();
         let during = synced.iter().filter(|at| (stalled_at..stalled_at + ms(5_000)).contains(at)).count();
-        assert!(during <= 1, "{during} syncs came back from a disk that stands still");
+        assert!(during <= 1, "{during} syncs completed on a stalled disk");
         assert!(synced.iter().any(|at| *at < stalled_at) && synced.iter().any(|at| *at > stalled_at + ms(5_000)));
     });
 }
 
 #[test]
-fn a_frozen_disk_holds_who_syncs_until_the_thaw_and_a_slow_one_delays_each_sync() {
+fn a_frozen_disk_blocks_syncs_until_the_thaw_and_a_slow_one_delays_each_sync() {
     simulate(Settings::seed(9), |world| async move {
-        let machine = world.machine("m");
-        write(&machine.env(), "/file");
+        let host = world.host("m");
+        write(&host.env(), "/file");
         let synced = Arc::<Mutex<Vec<Instant>>>::default();
         let syncs = || synced.lock().unwrap().len();
-        machine.freeze_disk();
-        let worker = machine.env().spawn.worker("syncer", Box::new(Syncer(machine.env(), synced.clone())));
+        host.freeze_disk();
+        let worker = host.env().spawn.worker("syncer", Box::new(Syncer(host.env(), synced.clone())));
         world.sleep(ms(5_000)).await;
         worker.wake();
         world.sleep(ms(5_000)).await;
         assert_eq!(syncs(), 1);
-        machine.slow_down_disk(ms(1_000));
-        machine.thaw_disk();
+        host.slow_down_disk(ms(1_000));
+        host.thaw_disk();
         world.sleep(ms(3_500)).await;
         assert_eq!(syncs(), 5);
     });

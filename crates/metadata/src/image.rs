@@ -1,5 +1,5 @@
-//! The state of the cluster at one position of the metadata log. To clone an image copies a few counters, and a clone
-//! never changes with the original.
+//! The cluster's metadata at one offset of the metadata log (Kafka's `MetadataImage`). Cloning an image copies only a
+//! few pointers, and the clone is unaffected by later changes.
 
 use std::sync::Arc;
 
@@ -32,40 +32,40 @@ pub struct Image {
 
 /// Why the metadata has no replica for a log that a broker holds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Unplaced {
+pub enum MissingReplica {
     Partition,
     Replica,
     Topic,
 }
 
 impl Image {
-    /// The level of `metadata.version` that counts: the oldest one, before the log has named any.
+    /// The finalized `metadata.version`, or the oldest supported one if the log has not set it yet.
     pub fn metadata_version(&self) -> MetadataVersion {
         let level = self.features.level(MetadataVersion::FEATURE);
         level.and_then(MetadataVersion::of_level).unwrap_or(MetadataVersion::OLDEST)
     }
 
     /// The log directory that a broker's replica is in.
-    pub fn place_of(&self, topic: TopicId, partition: i32, broker: BrokerId) -> Result<Uuid, Unplaced> {
-        let topic = self.topics.by_id(topic).ok_or(Unplaced::Topic)?;
-        let partition = topic.partitions.find(partition).ok_or(Unplaced::Partition)?;
-        partition.directory_of(broker).ok_or(Unplaced::Replica)
+    pub fn replica_directory(&self, topic: TopicId, partition: i32, broker: BrokerId) -> Result<Uuid, MissingReplica> {
+        let topic = self.topics.by_id(topic).ok_or(MissingReplica::Topic)?;
+        let partition = topic.partitions.find(partition).ok_or(MissingReplica::Partition)?;
+        partition.directory_of(broker).ok_or(MissingReplica::Replica)
     }
 
     /// Whether this broker cannot serve its replica: the broker is fenced or gone, or the replica's log directory is offline.
     pub fn is_offline(&self, partition: &Partition, broker: BrokerId) -> bool {
         let active = self.brokers.find(broker).filter(|broker| !broker.fenced);
         let directory = partition.directory_of(broker);
-        !active.is_some_and(|broker| directory.is_none_or(|directory| broker.has_online(directory)))
+        !active.is_some_and(|broker| directory.is_none_or(|directory| broker.has_online_directory(directory)))
     }
 }
 
-impl Unplaced {
+impl MissingReplica {
     pub fn reason(self) -> &'static str {
         match self {
-            Unplaced::Partition => "its topic has no such partition",
-            Unplaced::Replica => "the partition has no replica on this broker",
-            Unplaced::Topic => "the metadata has neither its topic nor a record that the topic was deleted",
+            MissingReplica::Partition => "its topic has no such partition",
+            MissingReplica::Replica => "the partition has no replica on this broker",
+            MissingReplica::Topic => "the metadata has neither its topic nor a record that the topic was deleted",
         }
     }
 }

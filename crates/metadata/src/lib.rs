@@ -1,61 +1,61 @@
-//! What all nodes agree on: topics and their partitions, brokers, configs, features. An [`Image`] is immutable to whoever holds
-//! it and cheap to clone; [`Image::apply`] makes the next one from Kafka's records of the metadata log and says in a [`Delta`]
-//! what changed. This crate decides nothing (`controller` does), and knows neither the log nor its files.
+//! The cluster's metadata: topics, partitions, brokers, configs, ACLs, quotas and features. An [`Image`] is an
+//! immutable view that is cheap to clone. [`Image::apply`] replays one of Kafka's metadata records, and notes the
+//! changes in a [`Delta`]. The crate `controller` generates the records, and `quorum` stores them.
 
-mod access;
 mod acl_filter;
+mod acl_hosts;
+mod acl_types;
 mod acls;
-mod apply;
 mod brokers;
+mod config_resource;
 pub mod configs;
 mod controllers;
 mod delta;
-pub mod disks;
+pub mod disk_health;
 mod features;
 pub mod format1;
-mod hosts;
 mod image;
 mod loader;
 mod metadata_version;
-pub mod own_configs;
+pub mod ottla_configs;
 mod partition;
-mod partition_sets;
-mod pattern;
-mod private_fields;
+mod partition_indexes;
+mod persistent_map;
 mod quotas;
-mod removed;
+mod regex;
+mod removed_topics;
+mod replay;
 pub mod replica_log;
-mod resource;
-mod rollback;
+mod rollback_detection;
 mod scram;
 mod snapshot;
+mod tagged_fields;
 mod topic_name;
 mod topics;
-mod tree;
 
-pub use access::{ANY_NAME, ANY_PRINCIPAL, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 pub use acl_filter::AclFilter;
+pub use acl_hosts::{Host, check_range, is_range};
+pub use acl_types::{ANY_NAME, ANY_PRINCIPAL, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 pub use acls::{Acls, DelegationTokens, of_principal};
-pub use apply::ReplayError;
 pub use brokers::{Broker, Brokers, Endpoint, directory_id};
+pub use config_resource::{Configs, Overrides, Resource};
 pub use controllers::Controllers;
 pub use delta::{Delta, Update};
 pub use features::Features;
-pub use hosts::{Host, check_range, is_range};
-pub use image::{Image, Unplaced};
+pub use image::{Image, MissingReplica};
 pub use loader::{LoadError, Loader};
 pub use metadata_version::MetadataVersion;
 pub use partition::{Directories, Partition, Replicas};
-pub use partition_sets::{PartitionId, Standing};
-pub use pattern::{Pattern, is_pattern, matches_whole};
+pub use partition_indexes::{PartitionId, ReplicaMembership};
+pub use persistent_map::PersistentMap;
 pub use quotas::{Limit, Limits, QuotaEntity, QuotaEntityPart, Quotas};
-pub use removed::RemovedTopics;
-pub use resource::{Configs, Overrides, Resource};
-pub use rollback::{JournalPositions, LastRun};
+pub use regex::{Pattern, is_pattern, matches_whole};
+pub use removed_topics::RemovedTopics;
+pub use replay::ReplayError;
+pub use rollback_detection::{JournalPositions, LastRun};
 pub use scram::{ScramCredential, ScramCredentials, ScramKey, ScramMechanism, ScramShape};
 pub use snapshot::{batches, quota_record};
 pub use topic_name::check_topic_name;
 pub use topics::{
     GROUP_METADATA_TOPIC, Partitions, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, Topic, Topics, is_internal,
 };
-pub use tree::Tree;

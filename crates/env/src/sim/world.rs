@@ -1,110 +1,110 @@
-//! Runs a scenario in a world of its own, event after event, and takes the world apart when it is over.
+//! The simulator's event loop, and `World`, through which a test scenario creates hosts and injects network faults.
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::clock::Sleep;
-use super::core::{Core, Event, lock};
-use super::machine::MachineCore;
+use super::event_queue::{Event, SimCore, lock};
+use super::host::HostCore;
 use super::net::{Route, Side};
 use super::settings::Settings;
-use super::{Disk, Machine};
+use super::{Disk, Host};
 use crate::{Env, Instant};
 
-/// The world as a scenario sees it. Cheap to clone; every clone is the same world.
+/// A test scenario's handle to the simulation. Clones refer to the same simulation.
 #[derive(Clone)]
 pub struct World {
-    core: Arc<Core>,
-    /// Where the scenario itself runs; it never fails.
-    scenario: Machine,
+    core: Arc<SimCore>,
+    /// The host that runs the test scenario itself. It never fails.
+    scenario: Host,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Report {
     pub events: u64,
-    /// The world's time, which begins at 0 unless told otherwise.
+    /// The simulated time at the end of the run. It starts at `Settings::begins_ns`.
     pub now: Instant,
     /// A digest of all events in their order. Equal seeds have equal digests, in any process.
     pub digest: u64,
 }
 
-/// Runs the scenario to its end. Panics, as its caller must expect, if a task, a worker or the scenario does, and if
-/// nothing is left to happen before the scenario has ended.
+/// Runs a test scenario in a new simulation. Panics if the scenario or any task or worker panics, or if the simulation
+/// deadlocks before the scenario has ended.
 pub fn simulate<T, F>(settings: Settings, scenario: impl FnOnce(World) -> F) -> (T, Report)
 where
     T: Send + 'static,
     F: Future<Output = T> + Send + 'static,
 {
-    let core = Core::new(settings);
-    let _end = End { core: &core };
-    let machine = new_machine(&core, "scenario", None);
-    let world = World { core: core.clone(), scenario: machine.clone() };
-    let answer = Arc::new(Mutex::new(None));
+    let core = SimCore::new(settings);
+    let _end = TearDownGuard { core: &core };
+    let host = new_host(&core, "scenario", None);
+    let world = World { core: core.clone(), scenario: host.clone() };
+    let output = Arc::new(Mutex::new(None));
     let future = scenario(world);
-    let result = answer.clone();
-    machine.env().spawn.task(
+    let result = output.clone();
+    host.env().spawn.task(
         "scenario",
         Box::pin(async move {
             let value = future.await;
             *lock(&result) = Some(value);
         }),
     );
-    let answer = run(&core, &answer);
+    let output = run(&core, &output);
     let progress = core.progress();
-    (answer, Report { events: progress.events, now: Instant(progress.now_ns), digest: progress.digest })
+    (output, Report { events: progress.events, now: Instant(progress.now_ns), digest: progress.digest })
 }
 
-fn run<T>(core: &Arc<Core>, answer: &Mutex<Option<T>>) -> T {
+fn run<T>(core: &Arc<SimCore>, output: &Mutex<Option<T>>) -> T {
     loop {
-        let Some(event) = core.next() else { panic!("nothing is left to happen; {}", who_waits(core)) };
+        let Some(event) = core.next() else { panic!("deadlock, no events are left; {}", waiting_threads(core)) };
         match event {
             Event::Run(thread) => {
                 thread.run();
-                if let Some(answer) = lock(answer).take() {
-                    return answer;
+                if let Some(output) = lock(output).take() {
+                    return output;
                 }
             }
             Event::Wake(waker) => waker.wake(),
             Event::Deliver(link, side) => link.deliver(side),
             Event::Reset(link, side) => link.reset_arrived(side),
-            Event::Heard(link, side) => link.heard_arrived(side),
+            Event::Ack(link, side) => link.ack_arrived(side),
         }
     }
 }
 
-fn who_waits(core: &Arc<Core>) -> String {
-    let machines = lock(&core.machines).clone();
-    let threads = machines.into_iter().flat_map(|core| Machine { core }.threads());
-    format!("these wait: {}", threads.collect::<Vec<_>>().join(", "))
+fn waiting_threads(core: &Arc<SimCore>) -> String {
+    let hosts = lock(&core.hosts).clone();
+    let threads = hosts.into_iter().flat_map(|core| Host { core }.threads());
+    format!("waiting threads: {}", threads.collect::<Vec<_>>().join(", "))
 }
 
-fn new_machine(core: &Arc<Core>, name: &str, disk: Option<Disk>) -> Machine {
-    let mut machines = lock(&core.machines);
-    let machine = Machine { core: MachineCore::new(core, machines.len(), name, disk) };
-    machines.push(machine.core.clone());
-    drop(machines);
-    machine.boot();
-    machine
+fn new_host(core: &Arc<SimCore>, name: &str, disk: Option<Disk>) -> Host {
+    let mut hosts = lock(&core.hosts);
+    let host = Host { core: HostCore::new(core, hosts.len(), name, disk) };
+    hosts.push(host.core.clone());
+    drop(hosts);
+    host.boot();
+    host
 }
 
 impl World {
-    /// A new machine, booted, with an empty disk.
-    pub fn machine(&self, name: &str) -> Machine {
-        new_machine(&self.core, name, None)
+    /// Creates and boots a host with an empty disk.
+    pub fn host(&self, name: &str) -> Host {
+        new_host(&self.core, name, None)
     }
 
-    /// A new machine, booted, with `disk`.
-    pub fn machine_with(&self, name: &str, disk: Disk) -> Machine {
-        new_machine(&self.core, name, Some(disk))
+    /// Creates and boots a host with the given disk.
+    pub fn host_with_disk(&self, name: &str, disk: Disk) -> Host {
+        new_host(&self.core, name, Some(disk))
     }
 
-    /// Kills a machine that nobody needs any more and forgets its disk.
-    pub fn discard(&self, machine: &Machine) {
-        machine.kill();
-        machine.core.forget_disk();
+    /// Kills a host that is no longer needed, and frees its disk's memory.
+    pub fn discard(&self, host: &Host) {
+        host.kill();
+        host.core.forget_disk();
     }
 
-    /// The environment of the scenario itself.
+    /// The `Env` of the host that runs the test scenario.
     pub fn env(&self) -> Env {
         self.scenario.env()
     }
@@ -117,25 +117,25 @@ impl World {
         Sleep::until(&self.core, Some((self.now() + span).0))
     }
 
-    /// Nothing gets through between these two machines until [`World::heal`] or [`World::join`].
-    pub fn part(&self, one: &Machine, other: &Machine) {
-        self.cut(one, other);
-        self.cut(other, one);
+    /// Blocks all traffic between two hosts until [`World::heal`] or [`World::heal_between`].
+    pub fn partition(&self, one: &Host, other: &Host) {
+        self.partition_one_way(one, other);
+        self.partition_one_way(other, one);
     }
 
-    /// Nothing that `from` sends gets through to `to`. What `to` sends arrives, as far as its socket has room for it:
-    /// nobody tells it that anything was read.
-    pub fn cut(&self, from: &Machine, to: &Machine) {
+    /// Blocks the traffic from `from` to `to`. Data in the other direction still arrives, but only until the send
+    /// buffer of `to` is full, since the TCP acknowledgements are blocked.
+    pub fn partition_one_way(&self, from: &Host, to: &Host) {
         self.core.network.cut(Route { from: from.core.id, to: to.core.id });
     }
 
-    /// Refuses new connections from one machine to the other, though somebody listens there, as a firewall may do.
-    pub fn refuse(&self, from: &Machine, to: &Machine) {
+    /// Refuses new connections from one host to another, as a firewall might. Existing connections keep working.
+    pub fn refuse(&self, from: &Host, to: &Host) {
         self.core.network.refuse(Route { from: from.core.id, to: to.core.id });
     }
 
-    /// Everything between these two machines takes longer, by a time from `by`.
-    pub fn slow_down(&self, one: &Machine, other: &Machine, by: Range<Duration>) {
+    /// Adds a random latency from the range `by` to all traffic between two hosts.
+    pub fn slow_down(&self, one: &Host, other: &Host, by: Range<Duration>) {
         let there = Route { from: one.core.id, to: other.core.id };
         let by_ns = by.start.as_nanos() as u64..by.end.as_nanos() as u64;
         self.core.network.slow_down(there, by_ns.clone());
@@ -146,24 +146,24 @@ impl World {
         self.core.network.heal(&self.core, |_| true);
     }
 
-    /// The network between these two machines is whole again, and as fast as ever.
-    pub fn join(&self, one: &Machine, other: &Machine) {
+    /// Removes all network faults between two hosts.
+    pub fn heal_between(&self, one: &Host, other: &Host) {
         let there = Route { from: one.core.id, to: other.core.id };
         self.core.network.heal(&self.core, |route| route == there || route == there.back());
     }
 
-    /// Every connection of this machine breaks, for both sides.
-    pub fn reset_connections(&self, machine: &Machine) {
-        for link in self.core.network.links_of(machine.core.id) {
+    /// Resets all connections of this host, on both sides.
+    pub fn reset_connections(&self, host: &Host) {
+        for link in self.core.network.links_of(host.core.id) {
             link.clone().reset(Side::Connecting);
             link.reset(Side::Accepting);
         }
     }
 
-    /// One machine loses its connections with another. What it has sent still arrives there, however late.
-    pub fn lose_connections(&self, one: &Machine, other: &Machine) {
+    /// Resets the connections between two hosts, but only on the side of `one`. Its data in flight still arrives.
+    pub fn lose_connections(&self, one: &Host, other: &Host) {
         for link in self.core.network.links_of(one.core.id) {
-            match link.machines() {
+            match link.hosts() {
                 [connecting, accepting] if (connecting, accepting) == (one.core.id, other.core.id) => {
                     link.reset(Side::Connecting);
                 }
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Puts a line into the trace and the digest.
+    /// Adds a line to the trace, and to the digest that verifies determinism.
     pub fn note(&self, line: &str) {
         self.core.note(line);
     }
@@ -185,17 +185,17 @@ impl World {
     }
 }
 
-/// Takes the world apart also when it ends in a panic: its parts refer to each other.
-struct End<'a> {
-    core: &'a Arc<Core>,
+/// Breaks the simulation's reference cycles when it ends, also after a panic.
+struct TearDownGuard<'a> {
+    core: &'a Arc<SimCore>,
 }
 
-impl Drop for End<'_> {
+impl Drop for TearDownGuard<'_> {
     fn drop(&mut self) {
-        let machines = std::mem::take(&mut *lock(&self.core.machines));
-        machines.iter().for_each(|machine| machine.tear_down());
+        let hosts = std::mem::take(&mut *lock(&self.core.hosts));
+        hosts.iter().for_each(|host| host.tear_down());
         self.core.network.clear();
         self.core.clear();
-        machines.iter().for_each(|machine| machine.tear_down());
+        hosts.iter().for_each(|host| host.tear_down());
     }
 }

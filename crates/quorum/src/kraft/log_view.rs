@@ -1,10 +1,10 @@
-//! The metadata log as the quorum's decisions see it: its ends, its epochs, its snapshots. `store` has the batches.
+//! The Raft state machine's view of the metadata log: its offsets, leader epochs and snapshots. `store` has the data.
 use std::collections::BTreeSet;
 
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 use storage::leader_epochs::LeaderEpochs;
 
-/// `start <= durable_end <= end`
+/// The offsets of the metadata log, where `start <= durable_end <= end`, and its epochs and snapshots.
 #[derive(Clone, Debug, Default)]
 pub struct LogView {
     pub start: Offset,
@@ -12,19 +12,19 @@ pub struct LogView {
     /// All records below this offset are synced.
     pub durable_end: Offset,
     pub epochs: LeaderEpochs,
-    /// Oldest first. If `start` is above 0, one snapshot ends there.
+    /// The ids of the snapshots, oldest first. If `start` is above 0, one snapshot ends exactly there.
     pub snapshots: BTreeSet<OffsetAndEpoch>,
-    /// The log has, or had, records of the state machine above, not only the quorum's own.
+    /// Whether the log has ever contained metadata records, and not only KRaft control records.
     pub has_records: bool,
 }
 
-/// Whether a follower's log continues into the leader's.
+/// Whether a follower's fetch offset and epoch match the leader's log (Kafka's `ValidOffsetAndEpoch`).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Fit {
-    Fits,
-    /// The newest epoch that both logs may have, and where it ends in the leader's log.
+pub enum FetchValidation {
+    Valid,
+    /// The follower must truncate. This is the last epoch that both logs may share, and its end in the leader's log.
     Diverges(OffsetAndEpoch),
-    /// The leader has the next records only in this snapshot.
+    /// The follower must fetch this snapshot instead of records from the log.
     NeedsSnapshot(OffsetAndEpoch),
 }
 
@@ -33,8 +33,8 @@ impl LogView {
         OffsetAndEpoch { epoch: self.last_epoch(), offset: self.end }
     }
 
-    /// The epoch of the last record, or of the snapshot if no record follows it. Epoch 0 there would make every
-    /// candidate's log look fresh enough.
+    /// The epoch of the last record, or of the snapshot if no record follows it. Returning 0 in that case would make
+    /// every candidate's log look up to date.
     pub fn last_epoch(&self) -> LeaderEpoch {
         let of_snapshot = || self.snapshots.iter().rev().find(|id| id.offset == self.end).map(|id| id.epoch);
         self.epochs.latest().map(|latest| latest.epoch).or_else(of_snapshot).unwrap_or(LeaderEpoch(0))
@@ -44,35 +44,33 @@ impl LogView {
     pub fn end_of(&self, epoch: LeaderEpoch) -> OffsetAndEpoch {
         let Some((found, end)) = self.epochs.end_offset_for(epoch, self.end) else { return self.last() };
         match self.snapshots.first() {
-            // No record of `epoch` is left: the snapshot knows which epoch ended there.
+            // All records of `epoch` have been deleted, but the snapshot's id says which epoch ended there.
             Some(oldest) if oldest.offset == end && found == epoch => *oldest,
             _ => OffsetAndEpoch { epoch: found, offset: end },
         }
     }
 
-    /// How the log of a follower fits this one. The follower holds everything below `offset`, and its last record is of
-    /// `epoch` (`RaftLog.validateOffsetAndEpoch`).
-    pub fn fit(&self, offset: Offset, epoch: LeaderEpoch) -> Fit {
+    /// Checks a follower's fetch offset and last fetched epoch against this log (`RaftLog.validateOffsetAndEpoch`).
+    pub fn validate_fetch(&self, offset: Offset, epoch: LeaderEpoch) -> FetchValidation {
         let newest = self.snapshots.last().copied();
         if offset == Offset::ZERO {
-            // For an empty log a snapshot is the shorter way.
-            return newest.map_or(Fit::Fits, Fit::NeedsSnapshot);
+            // A follower with an empty log catches up faster from a snapshot, if there is one.
+            return newest.map_or(FetchValidation::Valid, FetchValidation::NeedsSnapshot);
         }
         if let (Some(oldest), Some(newest)) = (self.snapshots.first(), newest)
             && (offset < self.start || offset == self.start && epoch != oldest.epoch || epoch < oldest.epoch)
         {
-            // A Kafka follower ends its process at a snapshot that is not ahead of its log. If it has uncommitted
-            // records of another epoch, it must cut them first.
+            // A Kafka follower crashes on a snapshot that is not ahead of its log. So a follower with uncommitted
+            // records of a later epoch is told to truncate first.
             let is_ahead = newest > OffsetAndEpoch { epoch, offset };
-            return if is_ahead { Fit::NeedsSnapshot(newest) } else { Fit::Diverges(*oldest) };
+            return if is_ahead { FetchValidation::NeedsSnapshot(newest) } else { FetchValidation::Diverges(*oldest) };
         }
         let end = self.end_of(epoch);
-        if end.epoch != epoch || end.offset < offset { Fit::Diverges(end) } else { Fit::Fits }
+        if end.epoch != epoch || end.offset < offset { FetchValidation::Diverges(end) } else { FetchValidation::Valid }
     }
 
-    /// Where to cut this log, if the leader has answered that the logs diverge at `leader`
-    /// (`RaftLog.truncateToEndOffset`).
-    pub fn cut_for(&self, leader: OffsetAndEpoch) -> Offset {
+    /// The offset to truncate this log to, given the diverging epoch from the leader (`RaftLog.truncateToEndOffset`).
+    pub fn truncation_offset(&self, leader: OffsetAndEpoch) -> Offset {
         if leader.epoch == LeaderEpoch(0) {
             return leader.offset.min(self.end);
         }
@@ -86,14 +84,14 @@ impl LogView {
         self.end = end;
     }
 
-    pub fn cut(&mut self, end: Offset) {
-        assert!(self.start <= end && end <= self.end, "a cut leaves the beginning of the log");
+    pub fn truncate(&mut self, end: Offset) {
+        assert!(self.start <= end && end <= self.end, "a truncation stays within the log");
         self.end = end;
         self.durable_end = self.durable_end.min(end);
         self.epochs.truncate_from_end(end);
     }
 
-    /// Empties the log, which then begins behind `snapshot`.
+    /// Empties the log, so that it starts at the end offset of `snapshot`.
     pub fn reset(&mut self, snapshot: OffsetAndEpoch) {
         let snapshots = BTreeSet::from([snapshot]);
         let epochs = LeaderEpochs::default();
@@ -101,13 +99,13 @@ impl LogView {
         *self = Self { start: end, end, durable_end: end, epochs, snapshots, has_records: true };
     }
 
-    /// Whether a snapshot may have this id: the log holds the record before `id.offset`, and that is of `id.epoch`.
+    /// Whether `id` is a valid snapshot id for this log: the record before `id.offset` exists and has `id.epoch`.
     pub fn holds(&self, id: OffsetAndEpoch) -> bool {
         id.offset > self.start && id.offset <= self.end && self.epochs.epoch_for(id.offset - 1) == Some(id.epoch)
     }
 
-    /// Drops all records and snapshots below `snapshot`.
-    pub fn forget_below(&mut self, snapshot: OffsetAndEpoch) {
+    /// Advances the log start offset to the end of `snapshot`, and drops older snapshots.
+    pub fn advance_log_start(&mut self, snapshot: OffsetAndEpoch) {
         assert!(snapshot.offset <= self.durable_end, "the log goes on behind the snapshot");
         self.start = self.start.max(snapshot.offset);
         self.epochs.truncate_from_start(self.start);
@@ -132,18 +130,18 @@ mod tests {
         view
     }
 
-    fn fit(view: &LogView, epoch: i32, offset: i64) -> Fit {
-        view.fit(Offset(offset), LeaderEpoch(epoch))
+    fn fit(view: &LogView, epoch: i32, offset: i64) -> FetchValidation {
+        view.validate_fetch(Offset(offset), LeaderEpoch(epoch))
     }
 
     #[test]
     fn a_follower_fits_where_both_logs_have_the_same_past() {
         let view = view(&[(1, 0), (3, 50), (4, 70)], 90);
-        assert_eq!(fit(&view, 0, 0), Fit::Fits);
-        assert_eq!(fit(&view, 3, 60), Fit::Fits);
-        assert_eq!(fit(&view, 3, 71), Fit::Diverges(id(3, 70)));
-        assert_eq!(fit(&view, 2, 60), Fit::Diverges(id(1, 50)));
-        assert_eq!(fit(&view, 4, 91), Fit::Diverges(id(4, 90)));
+        assert_eq!(fit(&view, 0, 0), FetchValidation::Valid);
+        assert_eq!(fit(&view, 3, 60), FetchValidation::Valid);
+        assert_eq!(fit(&view, 3, 71), FetchValidation::Diverges(id(3, 70)));
+        assert_eq!(fit(&view, 2, 60), FetchValidation::Diverges(id(1, 50)));
+        assert_eq!(fit(&view, 4, 91), FetchValidation::Diverges(id(4, 90)));
     }
 
     #[test]
@@ -151,24 +149,26 @@ mod tests {
         let mut view = view(&[(3, 40), (4, 70)], 90);
         view.start = Offset(40);
         view.snapshots = BTreeSet::from([id(3, 40), id(4, 80)]);
-        assert_eq!(fit(&view, 0, 0), Fit::NeedsSnapshot(id(4, 80)));
-        assert_eq!(fit(&view, 3, 39), Fit::NeedsSnapshot(id(4, 80)));
-        assert_eq!(fit(&view, 2, 40), Fit::NeedsSnapshot(id(4, 80)));
-        assert_eq!(fit(&view, 3, 40), Fit::Fits);
-        assert_eq!(fit(&view, 3, 75), Fit::Diverges(id(3, 70)));
+        assert_eq!(fit(&view, 0, 0), FetchValidation::NeedsSnapshot(id(4, 80)));
+        assert_eq!(fit(&view, 3, 39), FetchValidation::NeedsSnapshot(id(4, 80)));
+        assert_eq!(fit(&view, 2, 40), FetchValidation::NeedsSnapshot(id(4, 80)));
+        assert_eq!(fit(&view, 3, 40), FetchValidation::Valid);
+        assert_eq!(fit(&view, 3, 75), FetchValidation::Diverges(id(3, 70)));
     }
 
-    /// Epoch 7 wrote from offset 38 on, and nothing of that was committed. The records of epoch 5 were, and a snapshot
-    /// took their place.
+    /// The follower has uncommitted records of epoch 7 from offset 38 on. The leader has only a snapshot of the
+    /// committed records of epoch 5.
     #[test]
-    fn a_follower_that_must_cut_first_is_not_sent_to_an_older_snapshot() {
+    fn a_follower_that_must_truncate_first_is_not_sent_to_an_older_snapshot() {
         let mut leader = LogView::default();
         leader.reset(id(5, 40));
         leader.append(LeaderEpoch(8), Offset(60));
         let follower = view(&[(5, 0), (7, 38)], 40);
-        let Fit::Diverges(end) = fit(&leader, 7, 40) else { panic!("Kafka's follower would end its process") };
-        assert_eq!(follower.cut_for(end), Offset(38));
-        assert_eq!(fit(&leader, 5, 38), Fit::NeedsSnapshot(id(5, 40)));
+        let FetchValidation::Diverges(end) = fit(&leader, 7, 40) else {
+            panic!("Kafka's follower would end its process")
+        };
+        assert_eq!(follower.truncation_offset(end), Offset(38));
+        assert_eq!(fit(&leader, 5, 38), FetchValidation::NeedsSnapshot(id(5, 40)));
     }
 
     #[test]
@@ -179,17 +179,17 @@ mod tests {
         assert_eq!(view.last(), id(5, 80));
         view.append(LeaderEpoch(6), Offset(90));
         assert_eq!(view.last(), id(6, 90));
-        view.cut(Offset(80));
+        view.truncate(Offset(80));
         assert_eq!(view.last(), id(5, 80));
         assert!(!view.holds(id(5, 80)) && view.snapshots.contains(&id(5, 80)));
     }
 
     #[test]
-    fn a_cut_keeps_what_both_logs_have_of_the_epoch() {
+    fn a_truncation_keeps_what_both_logs_have_of_the_epoch() {
         let view = view(&[(1, 0), (3, 50), (4, 70)], 90);
-        assert_eq!(view.cut_for(id(3, 60)), Offset(60));
-        assert_eq!(view.cut_for(id(3, 80)), Offset(70));
-        assert_eq!(view.cut_for(id(2, 60)), Offset(50));
-        assert_eq!(view.cut_for(id(0, 10)), Offset(10));
+        assert_eq!(view.truncation_offset(id(3, 60)), Offset(60));
+        assert_eq!(view.truncation_offset(id(3, 80)), Offset(70));
+        assert_eq!(view.truncation_offset(id(2, 60)), Offset(50));
+        assert_eq!(view.truncation_offset(id(0, 10)), Offset(10));
     }
 }

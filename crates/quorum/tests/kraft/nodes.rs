@@ -1,17 +1,17 @@
-//! Machines with a quorum each, and somebody who follows what is committed.
+//! Test nodes: each is a simulated host with a KRaft replica and a listener for its committed records.
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::Address;
-use env::sim::{Machine, World};
+use env::sim::{Host, World};
 use protocol::MetadataRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
-use quorum::kraft::{Founder, Members, Quorum, Settings, Timing};
+use quorum::kraft::{InitialVoter, Members, Quorum, Settings, Timing};
 use record::BrokerId;
 
-use super::follower::{Seen, follow};
+use super::event_listener::{Observed, follow};
 use super::server::{LISTENER, listen, serve};
 
 pub const PORT: u16 = 9093;
@@ -19,33 +19,44 @@ const DIRECTORY: &str = "/data/metadata";
 
 pub struct Node {
     pub id: i32,
-    pub machine: Machine,
+    pub host: Host,
     pub quorum: Option<Quorum>,
-    /// What the present process has seen.
-    pub seen: Arc<Mutex<Seen>>,
+    /// The events that the node's current process has received.
+    pub seen: Arc<Mutex<Observed>>,
 }
 
-/// A record that says nothing but `name`.
+/// A valid metadata record whose only purpose is to carry `name`.
 pub fn record(name: &str) -> Bytes {
     let record = FeatureLevelRecord { name: name.to_owned(), feature_level: 1, ..Default::default() };
     MetadataRecord::from(record).encode(0).expect("it fits").into()
 }
 
 pub fn address(node: &Node) -> Address {
-    Address::new(node.machine.ip().to_string(), PORT)
+    Address::new(node.host.ip().to_string(), PORT)
 }
 
 pub fn nodes(world: &World, count: i32) -> Vec<Node> {
     let node = |id: i32| {
-        let machine = world.machine(&format!("n{id}"));
-        Node { id, machine, quorum: None, seen: Arc::default() }
+        let host = world.host(&format!("n{id}"));
+        Node { id, host, quorum: None, seen: Arc::default() }
     };
     (1..=count).map(node).collect()
 }
 
-pub fn founders(nodes: &[Node]) -> Members {
-    let founder = |node: &Node| Founder { id: BrokerId(node.id), address: address(node) };
-    Members::Founders(nodes.iter().map(founder).collect())
+pub fn initial_voters(nodes: &[Node]) -> Members {
+    let initial = |node: &Node| InitialVoter { id: BrokerId(node.id), address: address(node) };
+    Members::InitialVoters(nodes.iter().map(initial).collect())
+}
+
+/// Starts three nodes, and waits until they have formed a cluster and elected a leader.
+pub async fn three(world: &World) -> Vec<Node> {
+    let mut nodes = nodes(world, 3);
+    let members = initial_voters(&nodes);
+    for node in &mut nodes {
+        node.start(members.clone()).await;
+    }
+    until(world, "somebody leads", || nodes.iter().any(Node::leads)).await;
+    nodes
 }
 
 impl Node {
@@ -62,13 +73,13 @@ impl Node {
         }
     }
 
-    /// Starts its process, if none runs, and follows its events.
+    /// Boots the host if it is down, opens the quorum, and starts to consume its events.
     pub async fn start(&mut self, members: Members) {
-        if !self.machine.is_up() {
-            self.machine.boot();
+        if !self.host.is_up() {
+            self.host.boot();
         }
-        let env = self.machine.env();
-        let listener = listen(&env, (self.machine.ip(), PORT).into());
+        let env = self.host.env();
+        let listener = listen(&env, (self.host.ip(), PORT).into());
         let opened = Quorum::open(&env, Path::new(DIRECTORY), self.settings(members)).await;
         let (quorum, events) = opened.unwrap_or_else(|error| panic!("node {}: {error}", self.id));
         serve(&env, &quorum, listener);
@@ -83,10 +94,10 @@ impl Node {
     }
 
     pub fn leads(&self) -> bool {
-        self.machine.is_up() && self.seen.lock().unwrap().leading.is_some()
+        self.host.is_up() && self.seen.lock().unwrap().leading.is_some()
     }
 
-    /// Writes one record, if this node leads. False if the record was refused, or if nobody knows what became of it.
+    /// Proposes one record and waits for its commit. Returns false if it was rejected, or its outcome is unknown.
     pub async fn write(&self, name: &str) -> bool {
         let Some((epoch, _)) = self.seen.lock().unwrap().leading else { return false };
         let next = self.quorum().role().log_end;
@@ -97,7 +108,7 @@ impl Node {
     }
 }
 
-/// Waits until `is_so`. A minute of the simulated world is longer than anything takes.
+/// Waits until the condition `is_so` holds. Panics after a minute of simulated time.
 pub async fn until(world: &World, what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = world.now();
     while !is_so() {

@@ -1,13 +1,13 @@
-//! One node's part in the metadata quorum, as the controller above, other nodes and people see it.
-mod arrived;
-mod core;
+//! `Quorum`, the API of one node's KRaft replica: opening and closing it, proposing records, snapshots and status.
+mod driver;
 mod events;
+mod fetched_batches;
 mod network;
-mod serve;
+mod problem_log;
+mod queued_effect;
+mod request_handlers;
 #[cfg(test)]
 mod tests;
-mod told;
-mod work;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,57 +20,57 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BatchView, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 use tokio::sync::oneshot;
 
-use self::core::{Core, Phase};
-pub use self::events::{Event, Events, SnapshotPieces};
-pub use self::network::{Answered, Network, Sockets};
-use self::work::AtHand;
-use super::machine::{Alone, AppendError, Config, Founder, Machine, Timing, Waiting};
+use self::driver::{Driver, Phase};
+pub use self::events::{Event, Events, SnapshotStream};
+pub use self::network::{Network, ReceivedResponse, SocketNetwork};
+use self::queued_effect::EventPayload;
 use super::message::Leader;
 use super::records;
 use super::replica::{Endpoints, ReplicaKey};
-use super::store::{self, BATCH_BYTES_MAX, OpenError, Opened, Pieces, Writing};
+use super::state_machine::{AppendError, Config, FormationBlocker, InitialVoter, RaftStateMachine, Standalone, Timing};
+use super::store::{self, BATCH_BYTES_MAX, OpenError, OpenedStore, SnapshotRecords, SnapshotWriter};
 use super::voters::{Voter, VoterSet};
 
-/// Who this node is, and how it finds the others.
+/// The configuration of this node's KRaft replica.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub node_id: BrokerId,
-    /// This node's addresses by the names of their listeners. The controllers' listener must be among them.
+    /// This node's endpoints by listener name. They must include the controller listener.
     pub endpoints: Vec<(String, Address)>,
     /// The first of `controller.listener.names`: the other nodes are reached through their listener of that name.
     pub listener: String,
-    /// This node has the controller's role, so it may become a voter at any time.
+    /// Whether this node has the controller role, and so may become a voter at any time.
     pub is_controller: bool,
-    /// This node makes itself a voter (`controller.quorum.auto.join.enable`).
+    /// Whether this node adds itself to the voter set (`controller.quorum.auto.join.enable`).
     pub joins: bool,
     pub members: Members,
-    /// The only cluster that this node takes part in (`ottla.cluster.id`).
+    /// The configured cluster id (`ottla.cluster.id`). If it is set, this node joins no other cluster.
     pub cluster_id: Option<String>,
     pub timing: Timing,
 }
 
-/// How to find the other members.
+/// How this node finds the other members of the quorum.
 #[derive(Clone, Debug)]
 pub enum Members {
     /// The configuration names no other node.
-    Alone(Alone),
-    /// The nodes that found a cluster together, or know the one that exists. A node alone names itself.
-    Founders(Vec<Founder>),
-    /// Nodes that know the cluster (`controller.quorum.bootstrap.servers`).
-    Known(Vec<Address>),
-    /// The voters of a Kafka cluster with kraft.version 0, as all of its nodes have them in their configuration. Such a
-    /// cluster is never founded here.
-    Static(Vec<Founder>),
+    Standalone(Standalone),
+    /// The nodes that form a new cluster together, or through which an existing one is found, including this node.
+    InitialVoters(Vec<InitialVoter>),
+    /// The addresses through which an existing cluster is found (`controller.quorum.bootstrap.servers`).
+    BootstrapServers(Vec<Address>),
+    /// The static voter set of an existing Kafka cluster with kraft.version 0. Ottla can join such a cluster, but never
+    /// forms one.
+    Static(Vec<InitialVoter>),
 }
 
-/// Cheap to clone; every clone is the same quorum.
+/// A handle to this node's KRaft replica. Clones are cheap and refer to the same replica.
 #[derive(Clone)]
 pub struct Quorum {
-    core: Arc<Core>,
+    driver: Arc<Driver>,
     own: ReplicaKey,
 }
 
-/// What this node is in the quorum now, and how far its log reaches.
+/// This node's current role in the quorum, with its log end offset and high watermark.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Role {
     pub epoch: LeaderEpoch,
@@ -79,23 +79,23 @@ pub struct Role {
     pub leads: bool,
     /// The node that this one has voted for in this epoch.
     pub voted_id: Option<BrokerId>,
-    /// Kafka's name of the state.
+    /// The Raft state under Kafka's name, such as `leader`, `follower` or `candidate`.
     pub state: &'static str,
     pub log_end: Offset,
-    /// Everything below is committed, as far as this node knows.
+    /// The high watermark, as far as this node knows it.
     pub committed: Offset,
 }
 
 /// Why records were refused. None of them will ever be committed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ProposeError {
-    /// Kafka's nodes cannot read the record: it would end their processes, and again at each start.
+    /// A record cannot be decoded. In the log, it would crash Kafka's nodes at every start.
     BadRecord {
         index: usize,
         reason: String,
     },
     Empty,
-    /// The log ends at another offset now.
+    /// The log end offset is not the expected one, but `next`.
     Moved {
         next: Offset,
     },
@@ -110,26 +110,26 @@ pub enum ProposeError {
 
 /// A batch that is in the log and not yet committed.
 pub struct Proposal {
-    core: Arc<Core>,
+    driver: Arc<Driver>,
     pub base: Offset,
     pub end: OffsetAndEpoch,
 }
 
-/// Nobody can say whether the proposal will be committed: another leader decides.
+/// Leadership was lost before the proposal was committed. The next leader may or may not commit it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Unknown;
+pub struct OutcomeUnknown;
 
-/// How long a leader that closes waits for the others to hear of it.
+/// How long a leader that shuts down waits for the voters to acknowledge its EndQuorumEpoch requests.
 const CLOSE_WITHIN: Duration = Duration::from_millis(500);
 
 impl Quorum {
-    /// Opens `directory`, or makes it, reads votes, snapshots and log, and begins to take part. Nothing else is touched.
+    /// Opens or creates the metadata directory, recovers votes, snapshots and log, and starts the replica.
     pub async fn open(env: &Env, directory: &Path, settings: Settings) -> Result<(Quorum, Events), OpenError> {
-        let network = Sockets::new(env, settings.node_id, &settings.listener, Links::default());
+        let network = SocketNetwork::new(env, settings.node_id, &settings.listener, Links::default());
         Self::open_with(env, directory, settings, Arc::new(network)).await
     }
 
-    /// As [`Self::open`], with another way to the other nodes.
+    /// Like [`Self::open`], but with a custom transport to the other nodes.
     pub async fn open_with(
         env: &Env,
         directory: &Path,
@@ -137,65 +137,64 @@ impl Quorum {
         network: Arc<dyn Network>,
     ) -> Result<(Quorum, Events), OpenError> {
         let others = match &settings.members {
-            Members::Founders(founders) | Members::Static(founders) => founders.len() > 1,
-            Members::Known(_) => true,
-            Members::Alone(_) => false,
+            Members::InitialVoters(initial_voters) | Members::Static(initial_voters) => initial_voters.len() > 1,
+            Members::BootstrapServers(_) => true,
+            Members::Standalone(_) => false,
         };
-        let (answer, opened) = oneshot::channel();
+        let (response, opened) = oneshot::channel();
         let (directory, node_id) = (directory.to_owned(), settings.node_id);
-        let opening = Opening { env: env.clone(), directory: directory.clone(), node_id, others, answer: Some(answer) };
+        let opening =
+            OpenWorker { env: env.clone(), directory: directory.clone(), node_id, others, response: Some(response) };
         env.spawn.worker("quorum-open", Box::new(opening));
-        let gone = |_| OpenError::Io {
-            directory: directory.display().to_string(),
-            error: "the start was given up".to_owned(),
-        };
-        let Opened { store, start, directory_id } = opened.await.map_err(gone)??;
+        let gone =
+            |_| OpenError::Io { directory: directory.display().to_string(), error: "the start was aborted".to_owned() };
+        let OpenedStore { store, start, directory_id } = opened.await.map_err(gone)??;
         let config = settings.config(directory_id, env.rng.next_u64());
         let own = config.own.key;
         let request_timeout = config.timing.request_timeout;
-        let machine = Machine::new(config, start, env.clock.now());
-        let core = Core::new(env, store, network, request_timeout, machine);
-        Ok((Quorum { core: core.clone(), own }, Events::new(core)))
+        let machine = RaftStateMachine::new(config, start, env.clock.now());
+        let driver = Driver::new(env, store, network, request_timeout, machine);
+        Ok((Quorum { driver: driver.clone(), own }, Events::new(driver)))
     }
 
-    /// Appends one atomic batch, if this node leads in `epoch` and the log ends at `expected`. The controller must know
-    /// the offsets of its records before it makes them.
+    /// Appends one atomic batch, if this node is the leader of `epoch` and the log end offset is `expected`. The
+    /// controller relies on that to know its records' offsets in advance.
     pub fn propose(&self, epoch: LeaderEpoch, expected: Offset, records: Vec<Bytes>) -> Result<Proposal, ProposeError> {
         check_records(&records)?;
-        let now = Timestamp(self.core.env.clock.wall_ms());
+        let now = Timestamp(self.driver.env.clock.wall_ms());
         let bytes = records::data_batch(expected, epoch, now, &records);
-        if self.core.state.lock().phase != Phase::Running {
+        if self.driver.state.lock().phase != Phase::Running {
             return Err(ProposeError::Offline);
         }
-        let at_hand = AtHand { proposed: bytes, ..AtHand::default() };
-        let taken = self.core.event(at_hand, |machine, now| machine.propose(epoch, expected, records.len(), now));
+        let payload = EventPayload { proposed: bytes, ..EventPayload::default() };
+        let taken = self.driver.event(payload, |machine, now| machine.propose(epoch, expected, records.len(), now));
         let base = taken.map_err(|error| match error {
             AppendError::Moved { next } => ProposeError::Moved { next },
             AppendError::NotLeader { epoch } => ProposeError::NotLeader { epoch },
         })?;
         let end = OffsetAndEpoch { epoch, offset: base + records.len() as i64 };
-        Ok(Proposal { core: self.core.clone(), base, end })
+        Ok(Proposal { driver: self.driver.clone(), base, end })
     }
 
-    /// Gives up the leadership of `epoch`: the controller here cannot go on, and another node is to lead.
+    /// Resigns as the leader of `epoch`, so that another node takes over when this controller cannot continue.
     pub fn resign(&self, epoch: LeaderEpoch) {
-        self.core.event(AtHand::default(), |machine, now| machine.resign(epoch, now));
+        self.driver.event(EventPayload::default(), |machine, now| machine.resign(epoch, now));
     }
 
-    /// The directory of the metadata log, for the monitor of its disk.
+    /// The log directory that holds the metadata log, for disk health monitoring.
     pub fn directory(&self) -> &storage::LogDir {
-        self.core.store.directory()
+        self.driver.store.directory()
     }
 
-    /// Says whether the disk of the metadata log is stuck. Meanwhile a follower goes on reading the log into memory.
+    /// Sets whether the metadata log's disk is stuck. While it is, a follower keeps fetching into memory.
     pub fn set_disk_stuck(&self, is_stuck: bool) {
-        if self.core.state.lock().machine.is_disk_stuck() != is_stuck {
-            self.core.event(AtHand::default(), |machine, now| machine.set_disk_stuck(is_stuck, now));
+        if self.driver.state.lock().machine.is_disk_stuck() != is_stuck {
+            self.driver.event(EventPayload::default(), |machine, now| machine.set_disk_stuck(is_stuck, now));
         }
     }
 
     pub fn role(&self) -> Role {
-        let state = self.core.state.lock();
+        let state = self.driver.state.lock();
         let machine = &state.machine;
         let leader: Option<&Leader> = machine.leader();
         Role {
@@ -210,42 +209,42 @@ impl Quorum {
         }
     }
 
-    /// The id of the directory `metadata/`. With another directory this node would be another voter.
+    /// The directory id of `metadata/`. Together with the node id, it identifies this voter (KIP-853).
     pub fn directory_id(&self) -> Uuid {
         self.own.directory_id
     }
 
-    /// `None` until this node has a committed record of the cluster. From then on its data directories belong to the
+    /// The cluster id, once this node knows of a committed record. From then on its log directories are bound to that
     /// cluster.
     pub fn cluster_id(&self) -> Option<String> {
-        let state = self.core.state.lock();
+        let state = self.driver.state.lock();
         let is_known = state.machine.committed() > Offset::ZERO;
         state.machine.cluster_id().filter(|_| is_known).map(|id| id.to_string())
     }
 
     pub fn kraft_version(&self) -> i16 {
-        self.core.state.lock().machine.kraft_version()
+        self.driver.state.lock().machine.kraft_version()
     }
 
     pub fn voters(&self) -> VoterSet {
-        self.core.state.lock().machine.voters().clone()
+        self.driver.state.lock().machine.voters().clone()
     }
 
-    /// Whom a node without a cluster waits for.
-    pub fn waiting(&self) -> Vec<Waiting> {
-        self.core.state.lock().machine.waiting()
+    /// What keeps this node from forming or joining a cluster, for each address that it waits for.
+    pub fn waiting(&self) -> Vec<FormationBlocker> {
+        self.driver.state.lock().machine.waiting()
     }
 
-    /// Why this node has no leader, or why a replica cannot follow it, in words that name the remedy.
+    /// A message for the operator on why this node has no leader, or replication is stalled, and how to fix that.
     pub fn notice(&self) -> Option<String> {
-        let (state, now) = (self.core.state.lock(), self.core.env.clock.now());
-        let stall = state.told.stall(now).map(str::to_owned);
+        let (state, now) = (self.driver.state.lock(), self.driver.env.clock.now());
+        let stall = state.problems.stall(now).map(str::to_owned);
         stall.or_else(|| state.machine.notice(now).map(|notice| notice.to_string()))
     }
 
-    /// Why this node takes no part in the quorum any more.
+    /// The fatal error after which this node has left the quorum, if there was one.
     pub fn failure(&self) -> Option<String> {
-        match &self.core.state.lock().phase {
+        match &self.driver.state.lock().phase {
             Phase::Failed(reason) => Some(reason.clone()),
             Phase::Running | Phase::Closed => None,
         }
@@ -253,28 +252,29 @@ impl Quorum {
 
     /// Whether this node may have lost acknowledged records. It does not vote until it has caught up.
     pub fn is_suspect(&self) -> bool {
-        self.core.state.lock().machine.is_suspect()
+        self.driver.state.lock().machine.is_suspect()
     }
 
-    /// Writes a snapshot in the background. `pieces` are the values of the records that stand for everything below
-    /// `at`, which must be the end of a batch that was given out. The quorum adds its own records. Does nothing while
-    /// another snapshot is being written, or if there is a newer one.
-    pub fn take_snapshot(&self, at: OffsetAndEpoch, pieces: Pieces) {
+    /// Writes a snapshot in the background. `records` is the serialized state as of `at`, which must be the end of a
+    /// delivered batch; the control records are added here. Does nothing if another snapshot is being written, or if a
+    /// newer one exists.
+    pub fn take_snapshot(&self, at: OffsetAndEpoch, records: SnapshotRecords) {
         let voters = {
-            let mut state = self.core.state.lock();
+            let mut state = self.driver.state.lock();
             let voters = state.machine.may_snapshot(at).filter(|_| !state.is_snapshotting);
             state.is_snapshotting |= voters.is_some();
             voters
         };
         let Some(voters) = voters else { return };
-        let core = self.core.clone();
-        let mut pieces = Some(pieces);
-        let mut writing: Option<Writing> = None;
-        self.core.store.hands.give(move || {
-            let step = match (&mut writing, pieces.take()) {
-                (None, Some(pieces)) => last_record(&core, at).and_then(|last_record| {
-                    let now = Timestamp(core.env.clock.wall_ms());
-                    writing = Some(Writing::begin(&core.store.snapshots, at, &voters, last_record, now, pieces)?);
+        let driver = self.driver.clone();
+        let mut records = Some(records);
+        let mut writing: Option<SnapshotWriter> = None;
+        self.driver.store.io_thread.submit(move || {
+            let step = match (&mut writing, records.take()) {
+                (None, Some(records)) => last_record(&driver, at).and_then(|last_record| {
+                    let now = Timestamp(driver.env.clock.wall_ms());
+                    writing =
+                        Some(SnapshotWriter::begin(&driver.store.snapshots, at, &voters, last_record, now, records)?);
                     Ok(false)
                 }),
                 (Some(writing), _) => writing.advance(),
@@ -289,49 +289,49 @@ impl Quorum {
                 tracing::warn!(%error, "a snapshot of the metadata cannot be written");
                 writing.iter().for_each(|writing| writing.part().abandon());
             }
-            let mut state = core.state.lock();
+            let mut state = driver.state.lock();
             state.is_snapshotting = false;
             if finished.is_ok() {
                 drop(state);
-                core.event(AtHand::default(), |machine, now| machine.snapshot_taken(at, now));
+                driver.event(EventPayload::default(), |machine, now| machine.snapshot_taken(at, now));
             }
             true
         });
     }
 
-    /// Hands its leadership over, if it has one, and ends. The log is left so that a start has nothing to repair.
+    /// Resigns if this node is the leader, and closes the log cleanly, so that the next start needs no recovery.
     pub async fn close(&self) {
-        self.core.event(AtHand::default(), |machine, now| machine.stop(now));
-        let until = self.core.env.clock.now() + CLOSE_WITHIN;
+        self.driver.event(EventPayload::default(), |machine, now| machine.stop(now));
+        let until = self.driver.env.clock.now() + CLOSE_WITHIN;
         loop {
-            let changed = self.core.changed.notified();
+            let changed = self.driver.changed.notified();
             let mut changed = std::pin::pin!(changed);
             changed.as_mut().enable();
             {
-                let state = self.core.state.lock();
+                let state = self.driver.state.lock();
                 if state.machine.may_end() || state.phase != Phase::Running {
                     break;
                 }
             }
-            let soon = self.core.env.clock.now() + Duration::from_millis(5);
+            let soon = self.driver.env.clock.now() + Duration::from_millis(5);
             tokio::select! {
                 biased;
                 () = changed => {}
-                () = self.core.env.clock.sleep_until(soon) => {}
+                () = self.driver.env.clock.sleep_until(soon) => {}
             }
-            if self.core.env.clock.now() >= until {
+            if self.driver.env.clock.now() >= until {
                 break;
             }
         }
-        self.core.close();
-        self.core.store.close().await;
+        self.driver.close();
+        self.driver.store.close().await;
     }
 }
 
-/// The time of the record before `at`, which must be the end of a batch.
-fn last_record(core: &Core, at: OffsetAndEpoch) -> std::io::Result<Timestamp> {
+/// The timestamp of the last record before `at`, which must be the end of a batch.
+fn last_record(driver: &Driver, at: OffsetAndEpoch) -> std::io::Result<Timestamp> {
     let invalid = |reason: String| std::io::Error::new(std::io::ErrorKind::InvalidInput, reason);
-    let read = core.store.read_blocking(at.offset - 1, at.offset).map_err(|error| invalid(error.to_string()))?;
+    let read = driver.store.read_blocking(at.offset - 1, at.offset).map_err(|error| invalid(error.to_string()))?;
     let batch = BatchView::parse(&read).map_err(|error| invalid(error.to_string()))?;
     match batch.next_offset() == at.offset {
         true => Ok(batch.max_timestamp()),
@@ -344,7 +344,7 @@ fn check_records(records: &[Bytes]) -> Result<(), ProposeError> {
         return Err(ProposeError::Empty);
     }
     let size_bytes: usize = records.iter().map(Bytes::len).sum();
-    // Room for the fields around each record.
+    // Allow 32 bytes for each record's framing overhead.
     if size_bytes + records.len() * 32 > BATCH_BYTES_MAX {
         return Err(ProposeError::TooLarge { size_bytes });
     }
@@ -355,21 +355,21 @@ fn check_records(records: &[Bytes]) -> Result<(), ProposeError> {
 }
 
 impl Proposal {
-    /// Waits until the batch is committed, or until nobody can say any more whether it will be.
-    pub async fn committed(self) -> Result<(), Unknown> {
+    /// Waits until the batch is committed. Fails if this node loses its leadership first.
+    pub async fn committed(self) -> Result<(), OutcomeUnknown> {
         loop {
-            let changed = self.core.changed.notified();
+            let changed = self.driver.changed.notified();
             let mut changed = std::pin::pin!(changed);
             changed.as_mut().enable();
             {
-                let state = self.core.state.lock();
+                let state = self.driver.state.lock();
                 let machine = &state.machine;
                 let leads = machine.leads_from().is_some() && machine.epoch() == self.end.epoch;
                 if leads && machine.committed() >= self.end.offset {
                     return Ok(());
                 }
                 if !leads || state.phase != Phase::Running {
-                    return Err(Unknown);
+                    return Err(OutcomeUnknown);
                 }
             }
             changed.await;
@@ -381,14 +381,14 @@ impl Settings {
     fn config(self, directory_id: Uuid, seed: u64) -> Config {
         let Settings { node_id, endpoints, listener, is_controller, joins, members, cluster_id, timing } = self;
         let key = ReplicaKey::new(node_id, directory_id);
-        let alone = if let Members::Alone(alone) = members { Some(alone) } else { None };
-        let (founders, bootstrap, static_voters) = match members {
-            Members::Alone(_) => Default::default(),
-            Members::Founders(founders) => (founders, Vec::new(), VoterSet::default()),
-            Members::Known(bootstrap) => (Vec::new(), bootstrap, VoterSet::default()),
+        let standalone = if let Members::Standalone(standalone) = members { Some(standalone) } else { None };
+        let (initial_voters, bootstrap, static_voters) = match members {
+            Members::Standalone(_) => Default::default(),
+            Members::InitialVoters(initial_voters) => (initial_voters, Vec::new(), VoterSet::default()),
+            Members::BootstrapServers(bootstrap) => (Vec::new(), bootstrap, VoterSet::default()),
             Members::Static(voters) => {
                 let bootstrap = voters.iter().map(|voter| voter.address.clone()).collect();
-                let voter = |voter: Founder| Voter {
+                let voter = |voter: InitialVoter| Voter {
                     key: ReplicaKey::new(voter.id, Uuid::ZERO),
                     endpoints: Endpoints::new([(listener.clone(), voter.address)]),
                     kraft_versions: 0..=0,
@@ -402,8 +402,8 @@ impl Settings {
             may_become_voter: is_controller,
             joins: joins && is_controller,
             bootstrap,
-            founders,
-            alone,
+            initial_voters,
+            standalone,
             static_voters,
             cluster_id: cluster_id.map(Arc::from),
             timing,
@@ -412,19 +412,19 @@ impl Settings {
     }
 }
 
-struct Opening {
+struct OpenWorker {
     env: Env,
     directory: std::path::PathBuf,
     node_id: BrokerId,
     others: bool,
-    answer: Option<oneshot::Sender<Result<Opened, OpenError>>>,
+    response: Option<oneshot::Sender<Result<OpenedStore, OpenError>>>,
 }
 
-impl Worker for Opening {
+impl Worker for OpenWorker {
     fn step(&mut self) -> Next {
-        if let Some(answer) = self.answer.take() {
-            // Whoever asked may have given up.
-            let _ = answer.send(store::open(&self.env, &self.directory, self.node_id, self.others));
+        if let Some(response) = self.response.take() {
+            // The caller may have stopped waiting for the result.
+            let _ = response.send(store::open(&self.env, &self.directory, self.node_id, self.others));
         }
         Next::Stop
     }
@@ -433,13 +433,13 @@ impl Worker for Opening {
 impl std::fmt::Display for ProposeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            ProposeError::BadRecord { index, reason } => write!(f, "record {index} is no metadata record: {reason}"),
+            ProposeError::BadRecord { index, reason } => write!(f, "record {index} is not a metadata record: {reason}"),
             ProposeError::Empty => f.write_str("a batch needs at least one record"),
             ProposeError::Moved { next } => write!(f, "the metadata log ends at {next} now"),
             ProposeError::NotLeader { epoch } => write!(f, "this node does not lead epoch {epoch}"),
             ProposeError::Offline => f.write_str("the metadata log is offline"),
             ProposeError::TooLarge { size_bytes } => {
-                write!(f, "a batch of {size_bytes} bytes is too large: Kafka's nodes take {BATCH_BYTES_MAX}")
+                write!(f, "a batch of {size_bytes} bytes is too large: Kafka's limit is {BATCH_BYTES_MAX}")
             }
         }
     }

@@ -1,5 +1,4 @@
-//! The way to other replicas: Kafka's protocol over connections of `client`. A trait, so that tests can put something else in
-//! its place.
+//! Sends KRaft requests to other replicas over pooled connections. `Network` is a trait so that tests can replace it.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,29 +12,29 @@ use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, ErrorCode, Request as WireRequest};
 use record::BrokerId;
 
-use crate::kraft::machine::Unanswered;
-use crate::kraft::message::{QuorumAnswer, QuorumRequest, RequestBody};
-use crate::kraft::wire::asking;
+use crate::kraft::message::{QuorumRequest, QuorumResponse, RequestBody};
+use crate::kraft::state_machine::RequestFailure;
+use crate::kraft::wire::outbound;
 
-/// An answer, and the bytes that came with it: batches, or a piece of a snapshot.
-pub struct Answered {
-    pub answer: QuorumAnswer,
+/// A response with its payload: record batches, or a chunk of a snapshot.
+pub struct ReceivedResponse {
+    pub response: QuorumResponse,
     pub bytes: Bytes,
 }
 
 pub trait Network: Send + Sync {
-    /// The answer or an error comes after `within` at the latest, or not long after.
-    fn ask(
+    /// Sends a request. The future yields the response, or fails after a timeout of about `within`.
+    fn send(
         &self,
         address: Address,
         request: QuorumRequest,
         within: Duration,
-    ) -> BoxFuture<Result<Answered, Unanswered>>;
+    ) -> BoxFuture<Result<ReceivedResponse, RequestFailure>>;
 }
 
-/// Most bytes of one fetch, and of one piece of a snapshot (`controller.quorum.fetch.max.bytes`).
+/// The size limit of Fetch and FetchSnapshot requests (`controller.quorum.fetch.max.bytes`).
 const FETCH_BYTES: i32 = 1 << 20;
-/// A single batch may be larger than what was asked for.
+/// The largest accepted response. It exceeds the fetch size, since a single batch may be larger than that.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// At most this many idle connections are kept for each address.
 const IDLE_MAX: usize = 2;
@@ -43,27 +42,27 @@ const IDLE_MAX: usize = 2;
 /// The versions of Fetch that Kafka's controllers use among themselves.
 const FETCH: RangeInclusive<i16> = 12..=18;
 
-/// How long a request waits for a new connection. An election must not wait for a dead address, so the setup then goes on
-/// in the background, and a later request gets the connection.
+/// How long a request waits for a new connection, since an election must not wait for a dead address. After that the
+/// connection setup continues in the background, for a later request.
 const SETUP_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Connections, used again and again; one request at a time on each.
-pub struct Sockets {
-    shared: Arc<Shared>,
+/// The production `Network`. It reuses connections, with one request in flight on each.
+pub struct SocketNetwork {
+    pool: Arc<ConnectionPool>,
 }
 
-struct Shared {
+struct ConnectionPool {
     env: Env,
     links: Links,
     options: ConnectionOptions,
-    /// The name of the listener whose addresses answers carry.
+    /// The name of the controller listener, to which the endpoints in responses belong.
     listener: String,
     idle: Mutex<BTreeMap<Address, Vec<Connection>>>,
-    /// The addresses to which a setup goes on in the background. There is at most one for each.
+    /// The addresses to which a connection is being set up in the background, at most one each.
     slow_setups: Mutex<BTreeSet<Address>>,
 }
 
-impl Sockets {
+impl SocketNetwork {
     pub fn new(env: &Env, node_id: BrokerId, listener: &str, links: Links) -> Self {
         let options = ConnectionOptions {
             client_id: format!("raft-client-{node_id}"),
@@ -72,28 +71,28 @@ impl Sockets {
             ..ConnectionOptions::default()
         };
         let (listener, idle, slow_setups) = (listener.to_owned(), Mutex::default(), Mutex::default());
-        Self { shared: Arc::new(Shared { env: env.clone(), links, options, listener, idle, slow_setups }) }
+        Self { pool: Arc::new(ConnectionPool { env: env.clone(), links, options, listener, idle, slow_setups }) }
     }
 }
 
-impl Network for Sockets {
-    fn ask(
+impl Network for SocketNetwork {
+    fn send(
         &self,
         address: Address,
         request: QuorumRequest,
         within: Duration,
-    ) -> BoxFuture<Result<Answered, Unanswered>> {
-        let shared = self.shared.clone();
+    ) -> BoxFuture<Result<ReceivedResponse, RequestFailure>> {
+        let pool = self.pool.clone();
         Box::pin(async move {
             let purpose = purpose_of(&request);
-            let attempt = shared.links.attempt(&shared.env, None, &address, purpose);
-            let mut idle = shared.take_idle(&address);
+            let attempt = pool.links.attempt(&pool.env, None, &address, purpose);
+            let mut idle = pool.take_idle(&address);
             let (connection, outcome) = loop {
                 let (connection, was_idle) = match idle.take() {
                     Some(connection) => (connection, true),
-                    None => (shared.open(&address, purpose, within).await?, false),
+                    None => (pool.open(&address, purpose, within).await?, false),
                 };
-                match shared.ask(&connection, &request, within).await {
+                match pool.send(&connection, &request, within).await {
                     // The peer may have closed an idle connection a moment ago, so a new one is tried.
                     Err(CallError::Closed { .. }) if was_idle => {}
                     outcome => break (connection, outcome),
@@ -101,18 +100,18 @@ impl Network for Sockets {
             };
             if let Err(CallError::Timeout { .. }) = outcome {
                 // A firewall that has dropped this connection has probably dropped the idle ones too.
-                shared.idle.lock().remove(&address);
+                pool.idle.lock().remove(&address);
             }
             note_outcome(&attempt, &connection, &request, &outcome, within).await;
-            shared.keep(address, connection);
-            outcome.map_err(|error| unanswered(&error))
+            pool.keep(address, connection);
+            outcome.map_err(|error| failure_of(&error))
         })
     }
 }
 
-/// Requests that need different permissions, or fail for different reasons, are different links.
+/// The category under which failures are tracked. Each needs other permissions, or fails for other reasons.
 fn purpose_of(request: &QuorumRequest) -> &'static str {
-    match request.ask {
+    match request.body {
         RequestBody::Identify => "discovery",
         RequestBody::AddVoter { .. } | RequestBody::RemoveVoter { .. } | RequestBody::UpdateVoter { .. } => {
             "voter-changes"
@@ -127,16 +126,16 @@ async fn note_outcome(
     attempt: &Attempt,
     connection: &Connection,
     request: &QuorumRequest,
-    outcome: &Result<Answered, CallError>,
+    outcome: &Result<ReceivedResponse, CallError>,
     within: Duration,
 ) {
-    match outcome.as_ref().map(|answered| &answered.answer) {
-        Ok(QuorumAnswer::Refused(ErrorCode::InconsistentClusterId)) => {
+    match outcome.as_ref().map(|received| &received.response) {
+        Ok(QuorumResponse::Error(ErrorCode::InconsistentClusterId)) => {
             attempt.failed_because(cause_of_other_cluster(connection, request, within).await);
         }
-        Ok(QuorumAnswer::Refused(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
-        Ok(QuorumAnswer::Refused(error)) => attempt.refused(*error),
-        Ok(QuorumAnswer::VoterChanged { error, message }) => match (error, message) {
+        Ok(QuorumResponse::Error(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
+        Ok(QuorumResponse::Error(error)) => attempt.refused(*error),
+        Ok(QuorumResponse::VoterChanged { error, message }) => match (error, message) {
             (ErrorCode::None | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound, _) => attempt.succeeded(),
             (ErrorCode::ClusterAuthorizationFailed, _) | (_, None) => attempt.refused(*error),
             (_, Some(message)) => attempt.failed_because(format!(
@@ -144,18 +143,18 @@ async fn note_outcome(
             )),
         },
         Ok(_) => attempt.succeeded(),
-        // A voter of Kafka 3.9 knows no pre-vote, and is asked for a real vote next.
-        Err(CallError::Encode { .. }) if matches!(request.ask, RequestBody::Vote { is_pre_vote: true, .. }) => {}
+        // A Kafka 3.9 voter does not support pre-vote. That is no failure, since a standard vote follows.
+        Err(CallError::Encode { .. }) if matches!(request.body, RequestBody::Vote { is_pre_vote: true, .. }) => {}
         Err(error) => attempt.failed(error),
     }
 }
 
-/// A controller with an empty disk may refuse requests with the same error as one of another cluster, so it is asked
-/// which of the two it is.
+/// Explains an INCONSISTENT_CLUSTER_ID error. It can come from a controller with an empty disk or from one of another
+/// cluster, so DescribeCluster is used to tell which.
 async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest, within: Duration) -> String {
     const REMEDY: &str = "correct the list of controllers, or log.dirs on the node that has the wrong directory";
     let ours = request.cluster_id.as_deref().unwrap_or_default();
-    let described = connection.call_within(&asking::identify().0, 1..=2, within).await;
+    let described = connection.call_within(&outbound::identify().0, 1..=2, within).await;
     match described.ok().filter(|described| described.error_code == 0).map(|described| described.cluster_id) {
         Some(theirs) if theirs.is_empty() || theirs == ours => NO_METADATA.to_owned(),
         Some(theirs) => format!("it belongs to cluster {theirs}, and this node to cluster {ours}; {REMEDY}"),
@@ -163,15 +162,15 @@ async fn cause_of_other_cluster(connection: &Connection, request: &QuorumRequest
     }
 }
 
-fn unanswered(error: &CallError) -> Unanswered {
+fn failure_of(error: &CallError) -> RequestFailure {
     match error {
-        CallError::Connect { kind: ConnectFailure::Refused, .. } => Unanswered::Refused,
-        CallError::Encode { .. } | CallError::Unsupported { .. } => Unanswered::Unsupported,
-        _ => Unanswered::Failed,
+        CallError::Connect { kind: ConnectFailure::Refused, .. } => RequestFailure::ConnectionRefused,
+        CallError::Encode { .. } | CallError::Unsupported { .. } => RequestFailure::Unsupported,
+        _ => RequestFailure::Failed,
     }
 }
 
-impl Shared {
+impl ConnectionPool {
     fn take_idle(&self, address: &Address) -> Option<Connection> {
         let mut idle = self.idle.lock();
         let known = idle.get_mut(address)?;
@@ -184,28 +183,28 @@ impl Shared {
         address: &Address,
         purpose: &'static str,
         within: Duration,
-    ) -> Result<Connection, Unanswered> {
-        let (shared, to) = (self.clone(), address.clone());
+    ) -> Result<Connection, RequestFailure> {
+        let (pool, to) = (self.clone(), address.clone());
         let mut setup = Box::pin(async move {
-            let options = ConnectionOptions { request_timeout: within, ..shared.options.clone() };
-            shared.links.attempt(&shared.env, None, &to, purpose).connect(&shared.env, &to, options).await
+            let options = ConnectionOptions { request_timeout: within, ..pool.options.clone() };
+            pool.links.attempt(&pool.env, None, &to, purpose).connect(&pool.env, &to, options).await
         });
         tokio::select! { biased;
-            outcome = &mut setup => return outcome.map_err(|error| unanswered(&error)),
+            outcome = &mut setup => return outcome.map_err(|error| failure_of(&error)),
             () = self.env.clock.sleep_until(self.env.clock.now() + SETUP_WAIT_MAX) => {}
         }
         if self.slow_setups.lock().insert(address.clone()) {
-            let (shared, address) = (self.clone(), address.clone());
+            let (pool, address) = (self.clone(), address.clone());
             let finish = async move {
                 let outcome = setup.await;
-                shared.slow_setups.lock().remove(&address);
+                pool.slow_setups.lock().remove(&address);
                 if let Ok(connection) = outcome {
-                    shared.keep(address, connection);
+                    pool.keep(address, connection);
                 }
             };
             self.env.spawn.task("quorum-connect", Box::pin(finish));
         }
-        Err(Unanswered::Failed)
+        Err(RequestFailure::Failed)
     }
 
     fn keep(&self, address: Address, connection: Connection) {
@@ -218,51 +217,53 @@ impl Shared {
         }
     }
 
-    async fn ask(
+    async fn send(
         &self,
         connection: &Connection,
         request: &QuorumRequest,
         within: Duration,
-    ) -> Result<Answered, CallError> {
+    ) -> Result<ReceivedResponse, CallError> {
         let listener = &self.listener;
-        let answer = match &request.ask {
+        let response = match &request.body {
             RequestBody::Vote { voter, last, is_pre_vote } => {
-                let wire = asking::vote(request, *voter, *last, *is_pre_vote);
-                asking::voted(call(connection, &wire, within).await?, listener)
+                let wire = outbound::vote(request, *voter, *last, *is_pre_vote);
+                outbound::vote_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::BeginEpoch { voter, endpoints } => {
-                let wire = asking::begin_epoch(request, *voter, endpoints);
-                asking::begun(call(connection, &wire, within).await?, listener)
+                let wire = outbound::begin_epoch(request, *voter, endpoints);
+                outbound::begin_epoch_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::EndEpoch { successors, endpoints } => {
-                let wire = asking::end_epoch(request, successors, endpoints);
-                asking::ended(call(connection, &wire, within).await?, listener)
+                let wire = outbound::end_epoch(request, successors, endpoints);
+                outbound::end_epoch_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::Fetch(fetch) => {
                 let version = connection.version_of(ApiKey::Fetch, FETCH)?;
-                let wire = asking::fetch(request, fetch, FETCH_BYTES, version);
+                let wire = outbound::fetch(request, fetch, FETCH_BYTES, version);
                 let response = connection.call_within(&wire, version..=version, within).await?;
-                let (answer, bytes) = asking::fetched(response, listener);
-                return Ok(Answered { answer, bytes });
+                let (response, bytes) = outbound::fetch_response(response, listener);
+                return Ok(ReceivedResponse { response, bytes });
             }
             RequestBody::FetchSnapshot(fetch) => {
-                let wire = asking::fetch_snapshot(request, fetch, FETCH_BYTES);
-                let (answer, bytes) = asking::snapshot_fetched(call(connection, &wire, within).await?, listener);
-                return Ok(Answered { answer, bytes });
+                let wire = outbound::fetch_snapshot(request, fetch, FETCH_BYTES);
+                let (response, bytes) =
+                    outbound::fetch_snapshot_response(call(connection, &wire, within).await?, listener);
+                return Ok(ReceivedResponse { response, bytes });
             }
             RequestBody::AddVoter { voter, waits_for_commit } => {
-                // Before Kafka 4.2 a leader always waits for the commit, and the request cannot ask for anything else.
+                // Before Kafka 4.2, AddRaftVoter always waits for the commit, and has no field to turn that off.
                 let must_wait = connection.version_of(ApiKey::AddRaftVoter, ApiKey::AddRaftVoter.versions())? == 0;
-                let wire = asking::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
-                asking::voter_added(call(connection, &wire, within).await?)
+                let wire =
+                    outbound::add_voter(request, voter, *waits_for_commit || must_wait, within.as_millis() as i32);
+                outbound::add_voter_response(call(connection, &wire, within).await?)
             }
             RequestBody::RemoveVoter { voter } => {
-                let wire = asking::remove_voter(request, *voter);
-                asking::voter_removed(call(connection, &wire, within).await?)
+                let wire = outbound::remove_voter(request, *voter);
+                outbound::remove_voter_response(call(connection, &wire, within).await?)
             }
             RequestBody::UpdateVoter { voter } => {
-                let wire = asking::update_voter(request, voter);
-                asking::voter_updated(call(connection, &wire, within).await?, listener)
+                let wire = outbound::update_voter(request, voter);
+                outbound::update_voter_response(call(connection, &wire, within).await?, listener)
             }
             RequestBody::ApiVersions => {
                 let wire = ApiVersionsRequest {
@@ -270,21 +271,21 @@ impl Shared {
                     client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
                     ..Default::default()
                 };
-                asking::versions(connection.call_within(&wire, 3..=4, within).await?)
+                outbound::versions(connection.call_within(&wire, 3..=4, within).await?)
             }
             RequestBody::Identify => {
-                let (cluster, quorum) = asking::identify();
+                let (cluster, quorum) = outbound::identify();
                 let cluster = connection.call_within(&cluster, 1..=2, within).await?;
-                // A node that cannot answer this request has no part in a founding.
+                // A node without DescribeQuorum version 2 can still report its cluster id, but not form a cluster.
                 let quorum = match connection.call_within(&quorum, 2..=2, within).await {
                     Err(CallError::Unsupported { .. }) => None,
                     response => Some(response?),
                 };
-                asking::identity(cluster, quorum)
+                outbound::identity(cluster, quorum)
             }
-            RequestBody::Unreadable => unreachable!("nobody asks that"),
+            RequestBody::Unreadable => unreachable!("an invalid request is never sent"),
         };
-        Ok(Answered { answer, bytes: Bytes::new() })
+        Ok(ReceivedResponse { response, bytes: Bytes::new() })
     }
 }
 

@@ -1,0 +1,99 @@
+//! Runs small clusters under random faults, one for each seed, and checks that no committed record is lost.
+use std::time::Duration;
+
+use super::Bug;
+use super::faults::{DEFAULT_FAULTS, Faults};
+use super::simulation::World;
+use crate::kraft::Timing;
+use crate::kraft::state_machine::Anomaly;
+
+/// The seeds that a test runs: `usual` many, unless `OTTLA_QUORUM_SEEDS` overrides the count.
+pub fn seeds(usual: u64) -> std::ops::Range<u64> {
+    let wanted = std::env::var("OTTLA_QUORUM_SEEDS").ok();
+    0..wanted.map_or(usual, |seeds| seeds.parse().expect("a number of seeds"))
+}
+
+fn cluster(seed: u64, bug: Option<Bug>) -> World {
+    let mut world = World::new(seed);
+    world.bug = bug;
+    let voters = 1 + world.rng.index(5);
+    world.start_cluster(voters as i32);
+    world
+}
+
+pub fn run_scenario(seed: u64, faults: Faults, bug: Option<Bug>) -> World {
+    let mut world = cluster(seed, bug);
+    world.run_with_faults(faults, Duration::from_secs(2));
+    world.assert_converges();
+    world.anomalies.retain(|(_, anomaly)| !matches!(anomaly, Anomaly::TruncatedAfterAbsence { .. }));
+    assert_eq!(world.anomalies, [], "seed {seed}");
+    world
+}
+
+#[test]
+fn committed_records_outlive_every_fault() {
+    let (mut events, mut leaders, mut committed, mut snapshots) = (0, 0, 0, 0);
+    for seed in seeds(2_000) {
+        let world = run_scenario(seed, DEFAULT_FAULTS, None);
+        events += world.steps;
+        leaders += world.invariants.leader_changes;
+        committed += world.invariants.end().0;
+        snapshots += world.nodes.iter().filter(|node| node.disk.start.0 > 0).count();
+    }
+    println!("{events} events, {leaders} leaders, {committed} records, {snapshots} logs that begin behind a snapshot");
+    assert!(leaders > 8_000 && committed > 100_000 && snapshots > 1_000, "nothing has happened");
+}
+
+#[test]
+fn a_disk_that_has_lost_something_costs_no_committed_record() {
+    for seed in seeds(1_000) {
+        run_scenario(seed, Faults { damage: 0.02, ..DEFAULT_FAULTS }, None);
+    }
+}
+
+#[test]
+fn a_replaced_disk_is_another_voter() {
+    for seed in seeds(1_000) {
+        run_scenario(seed, Faults { wipe: 0.02, ..DEFAULT_FAULTS }, None);
+    }
+}
+
+#[test]
+fn voters_come_and_go_one_at_a_time() {
+    for seed in seeds(1_000) {
+        run_scenario(seed, Faults { remove: 0.03, ..DEFAULT_FAULTS }, None);
+    }
+}
+
+#[test]
+fn logs_that_begin_behind_snapshots_are_as_good_as_whole_ones() {
+    for seed in seeds(1_000) {
+        run_scenario(seed, Faults { snapshot: 0.5, ..DEFAULT_FAULTS }, None);
+    }
+}
+
+#[test]
+fn everything_at_once() {
+    for seed in seeds(1_000) {
+        run_scenario(seed, Faults { snapshot: 0.2, damage: 0.01, wipe: 0.01, remove: 0.02, ..DEFAULT_FAULTS }, None);
+    }
+}
+
+#[test]
+fn a_leader_whose_address_refuses_has_a_successor_at_once() {
+    let mut slowest = 0;
+    for seed in seeds(200) {
+        let mut world = World::new(seed);
+        (world.timing, world.refusals) = (Timing::default(), 1.0);
+        world.start_cluster(3);
+        world.run_ms(10_000);
+        world.crash(world.leader().expect("a leader is elected without faults"));
+        let took = (1..).find(|_| {
+            world.run_ms(1);
+            world.leader().is_some()
+        });
+        slowest = slowest.max(took.unwrap_or(i32::MAX));
+    }
+    println!("{slowest} ms at most");
+    assert!(slowest < 300, "{slowest} ms: a voter has waited for the fetch timeout");
+}
