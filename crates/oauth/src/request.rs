@@ -3,6 +3,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::Env;
 use env::tls::Secret;
+use form_urlencoded::{Serializer, byte_serialize};
 use serde_json::Value;
 
 use crate::assertion::{assertion, read_text};
@@ -75,7 +76,8 @@ fn request(env: &Env, endpoint: &Endpoint) -> Result<(Headers, String), String> 
     let scope = endpoint.scope.as_deref();
     let fields: Vec<(&str, String)> = match &endpoint.grant {
         Grant::ClientSecret { id, secret, is_encoded } => {
-            let part = |text: &str| if *is_encoded { encoded(text) } else { text.to_owned() };
+            let part =
+                |text: &str| if *is_encoded { byte_serialize(text.as_bytes()).collect() } else { text.to_owned() };
             let proof = BASE64.encode(format!("{}:{}", part(id), part(secret.reveal())));
             headers.push(("Authorization", format!("Basic {proof}")));
             // Here Kafka sends the scope as it is written.
@@ -97,16 +99,5 @@ fn request(env: &Env, endpoint: &Endpoint) -> Result<(Headers, String), String> 
         ],
     };
     let fields = fields.into_iter().chain(scope.map(|scope| ("scope", scope.to_owned())));
-    let form: Vec<String> = fields.map(|(name, value)| format!("{name}={}", encoded(&value))).collect();
-    Ok((headers, form.join("&")))
-}
-
-/// A value as forms have it (`application/x-www-form-urlencoded`).
-fn encoded(value: &str) -> String {
-    let letter = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'*' | b'_' => char::from(byte).to_string(),
-        b' ' => "+".to_owned(),
-        _ => format!("%{byte:02X}"),
-    };
-    value.bytes().map(letter).collect()
+    Ok((headers, Serializer::new(String::new()).extend_pairs(fields).finish()))
 }
