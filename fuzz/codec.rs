@@ -1,5 +1,5 @@
 //! What must hold for any bytes that claim to be a message. The fuzzer calls it, and so does `cargo test`
-//! (`crates/protocol/tests/any_bytes.rs`), so that it cannot rot. It panics where something does not hold.
+//! (`crates/protocol/tests/malformed_input.rs`), so that it cannot rot. It panics where something does not hold.
 
 use protocol::{ApiKey, EncodeError, MessageKind, RequestFrame, decode_response_header};
 

@@ -2,7 +2,7 @@
 //!
 //! `cargo xtask schema JAR...` needs `unzip` on the path; the five jars that hold messages are in
 //! `target/cache/protocol-oracle/jars` once the codec's tests have run. Only facts are written: names, types, versions,
-//! tags, defaults. The prose of the schemas stays in the jars. `crates/protocol/build/facts.rs` reads the files, and
+//! tags, defaults. The prose of the schemas stays in the jars. `crates/protocol/build/schema.rs` reads the files, and
 //! describes their format.
 
 use std::collections::BTreeMap;

@@ -12,7 +12,7 @@ use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, USER_AGEN
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 
-use crate::connect;
+use crate::connection;
 use crate::proxy::{Proxies, Proxy};
 use crate::url::Url;
 
@@ -102,9 +102,9 @@ async fn in_time(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&P
 
 async fn exchange(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&Proxy>) -> Result<Answer, String> {
     let connected = match proxy {
-        Some(proxy) if url.is_https => connect::tunnel(env, proxy, &url.address, question.time_max).await,
-        Some(proxy) => connect::direct(env, &proxy.address, question.time_max).await,
-        None => connect::direct(env, &url.address, question.time_max).await,
+        Some(proxy) if url.is_https => connection::tunnel(env, proxy, &url.address, question.time_max).await,
+        Some(proxy) => connection::direct(env, &proxy.address, question.time_max).await,
+        None => connection::direct(env, &url.address, question.time_max).await,
     };
     let mut connection = connected.map_err(|error| error.to_string())?;
     if url.is_https {

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::code::{camel_case, snake_case};
-use crate::facts::MessageFacts;
+use crate::rust_syntax::{camel_case, snake_case};
+use crate::schema::MessageFacts;
 
 pub fn api_keys(messages: &[MessageFacts]) -> String {
     let mut apis: Vec<(i16, &str, &MessageFacts)> = Vec::new();

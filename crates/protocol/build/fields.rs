@@ -1,7 +1,7 @@
 //! How one field of a message looks in Rust: its types, its default, and the code that reads, writes and copies it.
 
-use crate::code::{When, field_name, when};
-use crate::facts::{FieldFacts, FieldKind, Versions};
+use crate::rust_syntax::{When, field_name, when};
+use crate::schema::{FieldFacts, FieldKind, Versions};
 
 impl FieldFacts {
     pub fn rust_name(&self) -> String {

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::code::{When, snake_case, when};
-use crate::facts::{FieldFacts, FieldKind, MessageFacts, StructFacts, Versions};
+use crate::rust_syntax::{When, snake_case, when};
+use crate::schema::{FieldFacts, FieldKind, MessageFacts, StructFacts, Versions};
 
 pub fn all(messages: &[MessageFacts]) -> String {
     messages.iter().map(module).collect()

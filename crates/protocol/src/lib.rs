@@ -14,12 +14,12 @@ mod api_key;
 mod array;
 mod error_code;
 mod frame;
-mod hash_order;
+mod java_hash_order;
 mod message;
 mod metadata_record;
 mod reader;
 mod records;
-mod tagged;
+mod tagged_fields;
 mod uuid;
 mod writer;
 
@@ -29,13 +29,13 @@ pub use error_code::ErrorCode;
 pub use frame::{
     FrameError, RequestFrame, decode_response_header, encode_request, encode_response, encode_response_in_segments,
 };
-pub use hash_order::{HashOrder, hash_code};
+pub use java_hash_order::{HashOrder, hash_code};
 pub use kind::MessageKind;
 pub use message::{Message, Request, View, decode_with_version, encode_with_version};
 pub use metadata_record::{MetadataRecord, MetadataRecordError};
 pub use reader::{DecodeError, DecodeErrorKind, Reader};
 pub use records::{Records, Segment, Segments};
-pub use tagged::{TaggedField, UnknownTags};
+pub use tagged_fields::{TaggedField, UnknownTags};
 pub use uuid::{InvalidUuid, Uuid};
 pub use writer::{EncodeError, Writer};
 

@@ -7,7 +7,7 @@
 use std::fmt;
 
 use crate::array::{Array, Element};
-use crate::tagged::{TagSection, UnknownTags};
+use crate::tagged_fields::{TagSection, UnknownTags};
 use crate::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX, Uuid};
 
 /// What is left of a message, at the version that it is written in.

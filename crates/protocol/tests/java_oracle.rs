@@ -3,21 +3,21 @@
 //! Needs a JDK and maven, which fetches Kafka's jars to `target/cache/protocol-oracle` at the first run. Without them
 //! the tests print `not run: reason`, and fail if `OTTLA_TEST_COMPLETE` is 1.
 
-#[path = "oracle/java.rs"]
-mod java;
+#[path = "oracle/field_coverage.rs"]
+mod field_coverage;
+#[path = "oracle/java_process.rs"]
+mod java_process;
 #[path = "oracle/json.rs"]
 mod json;
-#[path = "oracle/shapes.rs"]
-mod shapes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use java::{Outcome, Question, ask_text, ask_transcode};
+use field_coverage::{Seen, expected, look_at};
+use java_process::{Outcome, Question, ask_text, ask_transcode};
 use json::json_of_message;
 use protocol::{ARRAY_ELEMENTS_MAX, ApiKey, DecodeErrorKind, ErrorCode, MessageKind, TAGGED_FIELDS_MAX};
-use shapes::{Seen, expected, look_at};
 
-use crate::random::{Rng, random_message};
+use crate::random_messages::{Rng, random_message};
 
 const MESSAGES_PER_VERSION_MIN: usize = 8;
 const MESSAGES_PER_VERSION_MAX: usize = 20_000;
@@ -75,7 +75,7 @@ fn java_reads_what_we_write_and_writes_the_same_bytes() {
 fn we_read_what_java_writes_and_write_the_same_bytes() {
     let pairs: Vec<(MessageKind, i16, i64)> =
         every_version().flat_map(|(kind, version)| (0..8).map(move |seed| (kind, version, seed))).collect();
-    let Some(answers) = java::ask_random(&pairs) else { return };
+    let Some(answers) = java_process::ask_random(&pairs) else { return };
     let mut seen: BTreeMap<(&str, i16), Seen> = BTreeMap::new();
     for ((kind, version, _), (by_schema, outcome)) in pairs.iter().zip(answers) {
         let context = || format!("{} v{version}: {by_schema:02x?}", kind.name());
@@ -171,7 +171,7 @@ fn java_and_we_count_the_same_errors() {
             responses.push((kind, version, random_message(kind, &mut rng, version)));
         }
     }
-    let Some(answers) = java::ask_error_counts(&responses) else { return };
+    let Some(answers) = java_process::ask_error_counts(&responses) else { return };
     let (mut counted, mut wrong) = (0, BTreeMap::new());
     for ((kind, version, bytes), theirs) in responses.iter().zip(answers) {
         let Some(theirs) = theirs else { continue };
@@ -209,7 +209,7 @@ fn java_and_we_agree_on_how_much_is_too_much() {
         asked.push((kind("ResponseHeader"), 1, [vec![0; 4], tags.clone()].concat()));
         asked.push((kind("ApiVersionsResponse"), 3, [vec![0; 2], vec![1], vec![0; 4], tags].concat()));
     }
-    let Some(answers) = java::ask_check(&asked) else { return };
+    let Some(answers) = java_process::ask_check(&asked) else { return };
     let mut verdicts = Vec::new();
     for ((kind, version, bytes), theirs) in asked.iter().zip(answers) {
         let ours = kind.check(*version, bytes).map(|rest| bytes.len() - rest.len());

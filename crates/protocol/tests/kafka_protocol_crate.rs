@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
 use protocol::{ApiKey, MessageKind};
 
-use crate::random::{Rng, random_message};
+use crate::random_messages::{Rng, random_message};
 
 const MESSAGES_PER_VERSION: usize = 6;
 

@@ -1,6 +1,6 @@
 //! Replaces placeholders of the form `${provider:path:key}` as Kafka's file, directory and environment variable providers do
 //! (KIP-421, KIP-993). It is only for configurations that the owner of the process has written, never for values from clients.
-mod host;
+mod host_access;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use configs::{Wrong, properties};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 
-pub use host::Host;
+pub use host_access::Host;
 
 const LIST: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";

@@ -1,11 +1,11 @@
 //! The names of users, and the ways to prove them. Every login is a state machine that answers messages. Knows no socket, no
 //! clock and no request.
 pub mod jaas;
-mod mapping;
+pub mod jwt;
 mod principal;
+mod principal_mapping;
 pub mod sasl;
 pub mod tls;
-pub mod token;
 
-pub use mapping::MappingRules;
 pub use principal::Principal;
+pub use principal_mapping::MappingRules;

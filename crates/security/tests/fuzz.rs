@@ -2,8 +2,8 @@
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
+use security::jwt::{KeySet, TokenRules};
 use security::sasl::{Decoy, Exchange, Judge, Mechanism, Proven, ScramCredential, ScramHash, Step, TokenCredential};
-use security::token::{KeySet, TokenRules};
 use security::{MappingRules, Principal, jaas};
 
 /// Knows every user, and accepts every token that follows its rules, whoever has signed it.

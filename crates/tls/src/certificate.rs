@@ -72,7 +72,7 @@ impl<'a> Certificate<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{hostname, name, pem, support};
+    use crate::{distinguished_name, hostname_verification, pem, support};
 
     /// A peer sends its certificate before it is authenticated.
     #[test]
@@ -87,7 +87,7 @@ mod tests {
                     let mut changed = whole.clone();
                     changed[at] = byte;
                     if let Ok(parsed) = Certificate::parse(&changed) {
-                        drop((name::of(parsed.subject), hostname::all(&parsed)));
+                        drop((distinguished_name::of(parsed.subject), hostname_verification::all(&parsed)));
                     }
                 }
             }

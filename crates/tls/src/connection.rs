@@ -117,7 +117,8 @@ impl Receiver {
                 [_, 0] => self.has_ended = true,
                 // With TLS 1.3, a client learns only here that its certificate is refused.
                 [_, alert] => {
-                    let reason = format!("the peer has ended the connection: {}", crate::explain::alert(alert.into()));
+                    let reason =
+                        format!("the peer has ended the connection: {}", crate::error_messages::alert(alert.into()));
                     return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
                 }
                 _ => return Err(invalid("an alert is broken")),

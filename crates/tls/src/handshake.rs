@@ -10,7 +10,7 @@ use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{CommonState, Error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::explain::{self, Role};
+use crate::error_messages::{self, Role};
 use crate::record::{self, invalid};
 
 /// Most alerts that are sent after a failed handshake.
@@ -92,7 +92,7 @@ pub async fn shake(session: &mut impl Session, connection: &mut Connection, role
             Ok(Step::Receive) if !session.state().is_handshaking() => return Ok(received),
             Ok(Step::Receive) => {
                 let Some(len) = next_record(&mut received, shown, connection).await? else {
-                    let reason = explain::closed(role, has_received || !received.is_empty());
+                    let reason = error_messages::closed(role, has_received || !received.is_empty());
                     return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
                 };
                 shown += len;
@@ -100,7 +100,7 @@ pub async fn shake(session: &mut impl Session, connection: &mut Connection, role
             }
             Err(error) => {
                 say_why(session, sent, connection).await;
-                return Err(invalid(explain::error(&error, role)));
+                return Err(invalid(error_messages::error(&error, role)));
             }
         }
     }

@@ -2,29 +2,29 @@
 //! keep keys in. Knows no Kafka but the meaning of its `ssl.*`. Only the crate `ottla` depends on it: no test and no simulation
 //! builds it.
 mod certificate;
-mod chain;
+mod certificate_chain;
+mod certificate_expiry;
+mod certificate_generation;
+mod certificate_verifiers;
 mod connection;
 mod der;
-mod encryption;
-mod explain;
+mod distinguished_name;
+mod error_messages;
 mod handshake;
-mod hostname;
-mod issue;
+mod hostname_verification;
 mod jks;
+mod jwt_signature;
 mod keystore;
-mod lifetimes;
-mod name;
+mod keystore_loader;
+mod password_encryption;
 mod pem;
 mod pkcs12;
 mod record;
-mod reload;
+mod reload_checks;
 mod settings;
-mod signature;
-mod store;
 #[cfg(test)]
 #[path = "../tests/support/mod.rs"]
 mod support;
-mod trust;
 
 #[cfg(test)]
 extern crate self as tls; // `support` names the crate so.
@@ -43,7 +43,7 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, ServerConfig};
 
 use certificate::Certificate;
-use explain::Role;
+use error_messages::Role;
 use settings::Loaded;
 
 /// An implementation of TLS that reads keystores from `disk`.
@@ -65,11 +65,12 @@ impl Tls for Provider {
     }
 
     fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String> {
-        issue::issue(authority, wanted).map_err(|error| format!("the certificates could not be made: {error}"))
+        certificate_generation::issue(authority, wanted)
+            .map_err(|error| format!("the certificates could not be made: {error}"))
     }
 
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
-        signature::is_good(algorithm, key, message, signature)
+        jwt_signature::is_good(algorithm, key, message, signature)
     }
 
     fn sign(
@@ -79,7 +80,7 @@ impl Tls for Provider {
         key_password: Option<&Secret>,
         message: &[u8],
     ) -> Result<Vec<u8>, String> {
-        signature::sign(algorithm, key.reveal(), key_password.map(Secret::reveal), message)
+        jwt_signature::sign(algorithm, key.reveal(), key_password.map(Secret::reveal), message)
     }
 }
 
@@ -112,7 +113,8 @@ impl TlsServer for Side<ServerConfig> {
             let received = handshake::shake(&mut session, &mut connection, Role::Server(own)).await?;
             let subject = match session.peer_certificates().and_then(<[_]>::first) {
                 Some(certificate) => {
-                    let subject = Certificate::parse(certificate).and_then(|certificate| name::of(certificate.subject));
+                    let subject = Certificate::parse(certificate)
+                        .and_then(|certificate| distinguished_name::of(certificate.subject));
                     Some(subject.map_err(|_| record::invalid("the name in the client's certificate cannot be read"))?)
                 }
                 None => None,
@@ -129,11 +131,13 @@ impl TlsStores for Side<ServerConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::server(&*self.disk, settings)?);
         match trigger {
-            ReloadTrigger::AlterConfigs => reload::check_names(&old.stores, &new.stores, settings.may_differ)?,
-            ReloadTrigger::FileChange => reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?,
+            ReloadTrigger::AlterConfigs => reload_checks::check_names(&old.stores, &new.stores, settings.may_differ)?,
+            ReloadTrigger::FileChange => {
+                reload_checks::check_changed_files(&old.stores, &new.stores, settings.may_differ)?
+            }
         }
         if settings.is_between_nodes && settings.client_auth == env::tls::ClientAuth::Required {
-            reload::check_client_usage(&old.stores, &new.stores)?;
+            reload_checks::check_client_usage(&old.stores, &new.stores)?;
         }
         Ok(self.reload(new))
     }
@@ -168,10 +172,10 @@ impl TlsStores for Side<ClientConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::client(&*self.disk, settings)?);
         if trigger == ReloadTrigger::FileChange {
-            reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
-            reload::check_own_trust(&old.stores, &new.stores)?;
+            reload_checks::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
+            reload_checks::check_own_trust(&old.stores, &new.stores)?;
             if settings.client_auth == env::tls::ClientAuth::Required {
-                reload::check_client_usage(&old.stores, &new.stores)?;
+                reload_checks::check_client_usage(&old.stores, &new.stores)?;
             }
         }
         Ok(self.reload(new))

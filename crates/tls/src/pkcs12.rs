@@ -4,8 +4,8 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 use crate::certificate::Certificate;
 use crate::der::{self, Malformed, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE, SET};
-use crate::encryption;
 use crate::keystore::{Entry, Error};
+use crate::password_encryption;
 
 const DATA: &str = "1.2.840.113549.1.7.1";
 const ENCRYPTED_DATA: &str = "1.2.840.113549.1.7.6";
@@ -22,12 +22,12 @@ impl From<Malformed> for Error {
     }
 }
 
-impl From<encryption::Error> for Error {
-    fn from(error: encryption::Error) -> Self {
+impl From<password_encryption::Error> for Error {
+    fn from(error: password_encryption::Error) -> Self {
         match error {
-            encryption::Error::Malformed => Self::Malformed,
-            encryption::Error::Unknown(scheme) => Self::Unknown(scheme),
-            encryption::Error::WrongPassword => Self::WrongPassword,
+            password_encryption::Error::Malformed => Self::Malformed,
+            password_encryption::Error::Unknown(scheme) => Self::Unknown(scheme),
+            password_encryption::Error::WrongPassword => Self::WrongPassword,
         }
     }
 }
@@ -54,7 +54,7 @@ pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) ->
     // Writers encode an empty password in two ways, and Java tries both.
     if entries.is_err()
         && password.is_none_or(str::is_empty)
-        && let Ok(entries) = read_once(bytes, Some(encryption::NO_BYTES), key_password)
+        && let Ok(entries) = read_once(bytes, Some(password_encryption::NO_BYTES), key_password)
     {
         return Ok(entries);
     }
@@ -70,7 +70,7 @@ fn read_once(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -
     }
     let safes = content.inside(der::context(0))?.bytes(OCTET_STRING)?;
     if let (Some(password), false) = (password, file.is_empty()) {
-        encryption::check_seal(file.inside(SEQUENCE)?, password, &safes)?;
+        password_encryption::check_seal(file.inside(SEQUENCE)?, password, &safes)?;
     }
     let mut bags = Bags::default();
     let mut safes = Reader::new(&safes).inside(SEQUENCE)?;
@@ -84,7 +84,8 @@ fn read_once(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -
                 let mut encrypted = encrypted.inside(SEQUENCE)?;
                 encrypted.content(OBJECT_IDENTIFIER)?;
                 let scheme = encrypted.value(SEQUENCE)?.whole;
-                let opened = encryption::decrypt(scheme, password.unwrap_or_default(), &encrypted.bytes(0x80)?)?;
+                let opened =
+                    password_encryption::decrypt(scheme, password.unwrap_or_default(), &encrypted.bytes(0x80)?)?;
                 bags.read(&opened, password, key_password)?;
             }
             _ => return Err(Error::Malformed),
@@ -154,7 +155,7 @@ impl Bags {
 pub fn open_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
     let mut closed = Reader::new(closed).inside(SEQUENCE)?;
     let scheme = closed.value(SEQUENCE)?.whole;
-    let opened = encryption::decrypt(scheme, password, &closed.bytes(OCTET_STRING)?);
+    let opened = password_encryption::decrypt(scheme, password, &closed.bytes(OCTET_STRING)?);
     let opened = opened.map_err(|error| match Error::from(error) {
         Error::WrongPassword => Error::WrongKeyPassword,
         other => other,

@@ -11,9 +11,9 @@ use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedProtocolVersion};
 
-use crate::lifetimes;
-use crate::store::{self, Identity};
-use crate::trust::{Clients, Servers, Trusted};
+use crate::certificate_expiry;
+use crate::certificate_verifiers::{Clients, Servers, Trusted};
+use crate::keystore_loader::{self, Identity};
 
 /// The configuration for new connections of a server or a client.
 pub struct Loaded<Config> {
@@ -40,13 +40,13 @@ impl Stores {
         let chain = identity.as_ref().map_or(&[][..], |identity| &identity.certified.cert);
         let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], Trusted::listed);
         let own_trust = trusted.map_or(Ok(()), |trusted| trusted.accepts(chain, provider));
-        Self { lifetimes: lifetimes::of(chain, listed), own_trust, identity }
+        Self { lifetimes: certificate_expiry::of(chain, listed), own_trust, identity }
     }
 }
 
 pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerConfig>, String> {
     let keystore = settings.keystore.as_ref().ok_or("a listener with TLS needs a certificate: set ssl.keystore.*")?;
-    let identity = store::identity(disk, keystore)?;
+    let identity = keystore_loader::identity(disk, keystore)?;
     let provider = provider(settings)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings)?)
@@ -89,7 +89,7 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerCo
 pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientConfig>, String> {
     let provider = provider(settings)?;
     let trusted = trusted(disk, settings.truststore.as_ref())?;
-    let identity = settings.keystore.as_ref().map(|keystore| store::identity(disk, keystore)).transpose()?;
+    let identity = settings.keystore.as_ref().map(|keystore| keystore_loader::identity(disk, keystore)).transpose()?;
     let stores = Stores::new(identity, Some(&trusted), settings, &provider);
     let servers = Servers::new(trusted, settings.checks_host, &provider);
     let builder = ClientConfig::builder_with_provider(provider)
@@ -111,8 +111,10 @@ pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientCo
 
 fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<Trusted, String> {
     match truststore {
-        Some(truststore) => Trusted::new(store::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
-            .inspect(Trusted::warn_of_version_1_cas),
+        Some(truststore) => {
+            Trusted::new(keystore_loader::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
+                .inspect(Trusted::warn_of_version_1_cas)
+        }
         None => Trusted::new(of_system()?, "the system"),
     }
 }

@@ -1,13 +1,13 @@
 //! The integration tests of `tls`. They are one program, so that what they share is compiled and linked once.
 
 // Helpers.
-mod made;
 mod support;
+mod test_certificates;
 
 // Tests.
-mod chains;
+mod certificate_chains;
+mod client_certificates;
 mod connections;
-mod explanations;
-mod reload;
-mod stores;
-mod trust;
+mod error_messages;
+mod keystore_reload;
+mod keystores;

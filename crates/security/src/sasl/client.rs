@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use env::tls::Secret;
 use subtle::ConstantTimeEq;
 
-use super::bearer::NOTED;
+use super::oauthbearer::NOTED;
 use super::scram::{ITERATIONS_MIN, attribute, escaped};
 use super::{Mechanism, ScramHash};
 

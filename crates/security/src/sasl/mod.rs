@@ -1,7 +1,7 @@
 //! Logins by SASL, with the mechanisms of Kafka. Each login is a state machine that answers one message after the other. A
 //! [`Judge`] knows the users, their passwords and tokens.
-mod bearer;
 mod client;
+mod oauthbearer;
 mod plain;
 pub mod scram;
 
@@ -169,15 +169,15 @@ impl Exchange {
                 None => self.invalid(),
             },
             // Instead of the confirmation, a client may also send another token.
-            (State::Refused, _) if message == bearer::NOTED => Step::Failed(bearer::INVALID_TOKEN.to_owned()),
+            (State::Refused, _) if message == oauthbearer::NOTED => Step::Failed(oauthbearer::INVALID_TOKEN.to_owned()),
             (State::First | State::Refused, Mechanism::OAuthBearer) => {
-                match bearer::check(message, judge, &mut self.attempt) {
+                match oauthbearer::check(message, judge, &mut self.attempt) {
                     Ok(proven) => Step::Proven { answer: Vec::new(), proven },
-                    Err(bearer::Refused::Token) => {
+                    Err(oauthbearer::Refused::Token) => {
                         self.state = State::Refused;
-                        Step::Challenge(bearer::INVALID_TOKEN.into())
+                        Step::Challenge(oauthbearer::INVALID_TOKEN.into())
                     }
-                    Err(bearer::Refused::Message) => self.invalid(),
+                    Err(oauthbearer::Refused::Message) => self.invalid(),
                 }
             }
             (State::Over | State::Refused, _) => self.invalid(),

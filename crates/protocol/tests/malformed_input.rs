@@ -9,7 +9,7 @@ use std::path::Path;
 use allocation_counter::{AllocationInfo, measure};
 use protocol::{MessageKind, RequestFrame};
 
-use crate::random::{Rng, random_message};
+use crate::random_messages::{Rng, random_message};
 
 const MUTANTS_PER_VERSION: usize = 60;
 /// What may be allocated to copy a message to its owned shape.

@@ -10,7 +10,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::certificate::Certificate;
 use crate::keystore::{Entry, Error};
-use crate::{jks, name, pem, pkcs12};
+use crate::{distinguished_name, jks, pem, pkcs12};
 
 /// The largest file that is read as a keystore.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -63,7 +63,7 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
     }
     let unreadable = |_| format!("{place} has a certificate that cannot be read: make it again as X.509");
     let own = Certificate::parse(certificates.first().ok_or("a key has a certificate")?).map_err(unreadable)?;
-    let subject = name::of(own.subject).map_err(unreadable)?;
+    let subject = distinguished_name::of(own.subject).map_err(unreadable)?;
     let certified = Arc::new(CertifiedKey::new(certificates, key));
     Ok(Identity { certified, subject, entries: count })
 }

@@ -7,8 +7,8 @@ use rcgen::{
     KeyUsagePurpose, NameConstraints, SanType, date_time_ymd,
 };
 
-use crate::made::Made;
 use crate::support::{VERSIONS, client, judged, run, shake, store};
+use crate::test_certificates::Made;
 
 fn with(mut parameters: CertificateParams, change: impl FnOnce(&mut CertificateParams)) -> CertificateParams {
     change(&mut parameters);

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::code::{snake_case, when};
-use crate::facts::{FieldFacts, FieldKind, MessageFacts, StructFacts};
+use crate::rust_syntax::{snake_case, when};
+use crate::schema::{FieldFacts, FieldKind, MessageFacts, StructFacts};
 
 pub fn random(messages: &[MessageFacts]) -> String {
     let mut out = per_struct(messages, "Random", |out, part| {

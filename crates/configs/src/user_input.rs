@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::key::{ConfigKey, ConfigType, Rule, Unit};
-use crate::nearest::nearest;
+use crate::suggestions::nearest;
 use crate::value::Value;
 
 /// Why a value is wrong, and what to write instead.

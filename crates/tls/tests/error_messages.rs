@@ -4,8 +4,8 @@ use env::tls::{ClientAuth, TlsSettings};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 use tokio::io::AsyncReadExt;
 
-use crate::made::Made;
 use crate::support::{VERSIONS, client, plain, provider, run, server, shake, store};
+use crate::test_certificates::Made;
 
 #[test]
 fn a_certificate_for_another_host_is_not_blamed_on_the_truststore() {

@@ -1,6 +1,6 @@
 //! Names and conditions in the generated Rust.
 
-use crate::facts::Versions;
+use crate::schema::Versions;
 
 /// `ClusterId` to `cluster_id`, `KRaftVersionFeature` to `kraft_version_feature`; keywords become raw identifiers.
 pub fn field_name(name: &str) -> String {

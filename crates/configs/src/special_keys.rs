@@ -1,7 +1,7 @@
 //! Names that stand in configurations besides those of the tables: keys for one listener, and keys that Kafka does not
 //! have any more.
 use crate::key::{ConfigKey, Effect};
-use crate::table::{broker_areas, broker_key, pairs};
+use crate::key_tables::{broker_areas, broker_key, pairs};
 
 /// What one listener may have for itself, and what has an effect there, beside the keys of security.
 const OF_LISTENER: [&str; 2] = ["max.connection.creation.rate", "max.connections"];

@@ -8,7 +8,7 @@ use x509_parser::asn1_rs::Tag;
 use x509_parser::extensions::GeneralName;
 
 use crate::certificate::Certificate;
-use crate::name;
+use crate::distinguished_name;
 
 /// The tag of a DNS name among the alternative names.
 const DNS_NAME: Tag = Tag(2);
@@ -33,7 +33,7 @@ fn patterns(certificate: &Certificate<'_>) -> Vec<String> {
         _ => None,
     };
     let names: Vec<String> = certificate.alternative_names.iter().filter_map(dns_name).collect();
-    if names.is_empty() { name::common_name(certificate.subject).into_iter().collect() } else { names }
+    if names.is_empty() { distinguished_name::common_name(certificate.subject).into_iter().collect() } else { names }
 }
 
 fn addresses(certificate: &Certificate<'_>) -> Vec<IpAddr> {

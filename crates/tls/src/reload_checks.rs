@@ -4,8 +4,8 @@ use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 
 use crate::certificate::Certificate;
+use crate::keystore_loader::Identity;
 use crate::settings::Stores;
-use crate::store::Identity;
 
 /// Kafka's rules for a new certificate (`DynamicBrokerConfig`, `SslFactory`): clients that accept the old one, and know its
 /// names, must accept the new one.

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use crate::request::{self, Failed};
 use crate::settings::{RefreshSettings, TokenSettings, TokenSource};
+use crate::token_request::{self, Failed};
 
 /// How long Kafka waits after all attempts have failed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
@@ -123,7 +123,7 @@ impl OwnToken {
         };
         let deadline = clock.now() + attempts_max;
         loop {
-            match request::token(&self.env, source).await {
+            match token_request::token(&self.env, source).await {
                 Ok(text) => {
                     return Token::read(text, clock.wall_ms())
                         .map_err(|why| format!("the token of {} {why}", source.shown()));

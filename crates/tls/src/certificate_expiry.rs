@@ -5,7 +5,7 @@ use env::tls::CertificateLifetime;
 use rustls::pki_types::CertificateDer;
 
 use crate::certificate::Certificate;
-use crate::name;
+use crate::distinguished_name;
 
 /// Most certificates that are listed for one store: those that expire first.
 const LISTED_MAX: usize = 100;
@@ -18,7 +18,7 @@ pub fn of(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Vec<C
 fn of_store(store: &'static str, certificates: &[CertificateDer<'_>]) -> Vec<CertificateLifetime> {
     let lifetime = |certificate: &CertificateDer<'_>| {
         let Certificate { subject, begins_ms, expires_ms, .. } = Certificate::parse(certificate).ok()?;
-        Some(CertificateLifetime { store, subject: name::of(subject).ok()?, begins_ms, expires_ms })
+        Some(CertificateLifetime { store, subject: distinguished_name::of(subject).ok()?, begins_ms, expires_ms })
     };
     let mut lifetimes: Vec<_> = certificates.iter().filter_map(lifetime).collect();
     if store == "truststore" {

@@ -12,8 +12,8 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
 use crate::certificate::Certificate;
-use crate::chain::{self, Chain, Purpose};
-use crate::{explain, hostname, name};
+use crate::certificate_chain::{self, Chain, Purpose};
+use crate::{distinguished_name, error_messages, hostname_verification};
 
 /// The trusted certificates of a truststore.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Trusted {
         let parsed = self.listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
         for ca in parsed.filter(|certificate| certificate.is_old && certificate.is_authority) {
             tracing::warn!(
-                common_name = ?name::common_name(ca.subject),
+                common_name = ?distinguished_name::common_name(ca.subject),
                 "the truststore has a self-signed version 1 certificate, which counts as a CA: its owner can sign for any \
                  name. If it is no CA, replace it with a version 3 certificate"
             );
@@ -67,7 +67,7 @@ impl Trusted {
         let (own, others) = chain.split_first().ok_or("is missing")?;
         let checked = self.check_server(own, others, UnixTime::now(), &provider.signature_verification_algorithms);
         checked.map_err(|error| match error {
-            Error::InvalidCertificate(error) => explain::certificate(&error),
+            Error::InvalidCertificate(error) => error_messages::certificate(&error),
             other => format!("is refused: {other}"),
         })
     }
@@ -139,7 +139,7 @@ fn check_key(
     }
     let fitting = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
     let mut fitting = fitting.flat_map(|(_, algorithms)| algorithms.iter());
-    match fitting.any(|algorithm| chain::is_signed(*algorithm, key, message, signed.signature())) {
+    match fitting.any(|algorithm| certificate_chain::is_signed(*algorithm, key, message, signed.signature())) {
         true => Ok(HandshakeSignatureValid::assertion()),
         false => Err(CertificateError::BadSignature.into()),
     }
@@ -273,8 +273,12 @@ fn check_name(own: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Err
         return Ok(());
     }
     let own = Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?;
-    if hostname::is_named(&own, host) {
+    if hostname_verification::is_named(&own, host) {
         return Ok(());
     }
-    Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented: hostname::all(&own) }.into())
+    Err(CertificateError::NotValidForNameContext {
+        expected: host.to_owned(),
+        presented: hostname_verification::all(&own),
+    }
+    .into())
 }

@@ -3,8 +3,8 @@
 use env::tls::{ReloadTrigger, Store, TlsSettings, TlsStores};
 use rcgen::date_time_ymd;
 
-use crate::made::{Made, text};
 use crate::support::provider;
+use crate::test_certificates::{Made, text};
 
 fn settings(keystore: Store, truststore: Store) -> TlsSettings {
     TlsSettings { keystore: Some(keystore), truststore: Some(truststore), ..TlsSettings::default() }

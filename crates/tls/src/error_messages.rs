@@ -2,10 +2,10 @@
 //! libraries use them differently, so its explanation names every likely cause.
 use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
 
-use crate::chain::UncheckedNameConstraints;
+use crate::certificate_chain::UncheckedNameConstraints;
 use crate::der::{self, OBJECT_IDENTIFIER, Reader};
-use crate::hostname;
-use crate::store::Identity;
+use crate::hostname_verification;
+use crate::keystore_loader::Identity;
 
 /// Most names of a certificate that a message lists.
 const HOSTS_MAX: usize = 10;
@@ -149,7 +149,7 @@ fn hosts(names: &[String]) -> String {
 
 /// What a client means by the alert that it ends a handshake with.
 fn alert_of_client(description: AlertDescription, own: &Identity) -> String {
-    let hosts = hosts(&hostname::all(&own.own()));
+    let hosts = hosts(&hostname_verification::all(&own.own()));
     let what = match description {
         // rustls and OpenSSL send this alert for a wrong name, and UnknownCA for an unknown CA.
         AlertDescription::BadCertificate => format!(

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use env::tls::{Secret, Store, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 
-use crate::made::{Made, text};
 use crate::support::{self, VERSIONS, client, judged, run, server, shake, store};
+use crate::test_certificates::{Made, text};
 
 const NOBODY: &str = "signed by nobody who is trusted";
 
