@@ -5,7 +5,7 @@ use protocol::{ApiKey, EncodeError, MessageKind, RequestFrame, decode_response_h
 
 /// The first byte chooses the message, the second its version, the third a version to write it at; the rest is the
 /// message. The same bytes are also taken for a frame.
-pub fn hold(data: &[u8]) {
+pub fn check(data: &[u8]) {
     frame(data);
     let [kind, version, other, bytes @ ..] = data else { return };
     let kind = MessageKind::ALL[usize::from(*kind) % MessageKind::ALL.len()];

@@ -4,4 +4,4 @@
 #[path = "../codec.rs"]
 mod codec;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| codec::hold(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| codec::check(data));

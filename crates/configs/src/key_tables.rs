@@ -6,18 +6,18 @@ use crate::key::{ConfigKey, ConfigType, Effect, Rule, UpdateMode};
 
 /// Keys of brokers that stand under one heading of the documentation.
 #[derive(Debug)]
-pub struct Area {
+pub struct KeySection {
     pub heading: &'static str,
     pub keys: Vec<ConfigKey>,
 }
 
 /// The keys of `server.properties` in the order of the documentation.
-pub fn broker_areas() -> &'static [Area] {
-    static AREAS: LazyLock<Vec<Area>> = LazyLock::new(|| {
+pub fn broker_sections() -> &'static [KeySection] {
+    static AREAS: LazyLock<Vec<KeySection>> = LazyLock::new(|| {
         let (_, areas) = include_str!("../keys/broker.txt").split_once("\n## ").expect("the file has headings");
         let area = |text: &'static str| {
             let (heading, keys) = text.split_once('\n').expect("keys follow a heading");
-            Area { heading, keys: table(keys) }
+            KeySection { heading, keys: table(keys) }
         };
         areas.split("\n## ").map(area).collect()
     });
@@ -27,7 +27,7 @@ pub fn broker_areas() -> &'static [Area] {
 /// The keys of `server.properties`, sorted by name.
 pub fn broker_keys() -> &'static [&'static ConfigKey] {
     static KEYS: LazyLock<Vec<&'static ConfigKey>> = LazyLock::new(|| {
-        let mut keys: Vec<&ConfigKey> = broker_areas().iter().flat_map(|area| &area.keys).collect();
+        let mut keys: Vec<&ConfigKey> = broker_sections().iter().flat_map(|area| &area.keys).collect();
         keys.sort_by_key(|key| key.name);
         keys
     });

@@ -10,9 +10,9 @@ mod value;
 
 pub use key::{ConfigKey, ConfigType, Effect, Rule, Unit, UpdateMode};
 pub use key_tables::{
-    Area, broker_areas, broker_key, broker_keys, client_metrics_keys, group_keys, topic_key, topic_keys,
+    KeySection, broker_key, broker_keys, broker_sections, client_metrics_keys, group_keys, topic_key, topic_keys,
 };
-pub use special_keys::{Foreign, foreign, of_listener, served_of_listener};
+pub use special_keys::{UnsupportedKey, listener_override_key, split_listener_key, unsupported_key};
 pub use suggestions::nearest;
-pub use user_input::Wrong;
+pub use user_input::InvalidValue;
 pub use value::Value;

@@ -8,7 +8,7 @@ use crate::value::Value;
 
 /// Why a value is wrong, and what to write instead.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Wrong {
+pub struct InvalidValue {
     pub rule: String,
     pub remedy: String,
 }
@@ -40,14 +40,14 @@ const DURATIONS: &[(&str, u64)] = &[
 
 impl ConfigKey {
     /// Checks a value and brings it into the form that Kafka prints.
-    pub fn read(&self, text: &str) -> Result<String, Wrong> {
+    pub fn read(&self, text: &str) -> Result<String, InvalidValue> {
         let text = text.trim();
         let plain = match self.kind {
             ConfigType::Class => return Ok(text.to_owned()), // Kafka would look for it.
             ConfigType::Double | ConfigType::Int | ConfigType::Long | ConfigType::Short => {
                 with_suffix(text, self.unit()).map_or_else(|| text.to_owned(), |number| number.to_string())
             }
-            ConfigType::List => once_each(text),
+            ConfigType::List => deduplicated(text),
             ConfigType::Boolean | ConfigType::Password | ConfigType::String => text.to_owned(),
         };
         match self.parse(&plain) {
@@ -60,7 +60,7 @@ impl ConfigKey {
     }
 
     /// What to say of a text that is no value of this key.
-    fn wrong(&self, text: &str) -> Wrong {
+    fn wrong(&self, text: &str) -> InvalidValue {
         let rule = &self.rule;
         let (rule, remedy) = match (self.kind, rule) {
             (ConfigType::Boolean, _) => ("must be true or false".to_owned(), "write true or false".to_owned()),
@@ -76,20 +76,22 @@ impl ConfigKey {
                 ("must not be empty".to_owned(), "write a value, or take it out".to_owned())
             }
             (ConfigType::List, Rule::SomeOf(names)) if text.is_empty() => {
-                (format!("must be {rule}"), choose(text, names))
+                (format!("must be {rule}"), suggestion(text, names))
             }
             (ConfigType::List, Rule::AnyOf(names) | Rule::SomeOf(names))
-                if let Some(other) = stranger(text, names).filter(|other| !other.is_empty()) =>
+                if let Some(other) = first_unknown(text, names).filter(|other| !other.is_empty()) =>
             {
-                (format!("must be {rule}, and {other} is none of them"), choose(other, names))
+                (format!("must be {rule}, and {other} is none of them"), suggestion(other, names))
             }
             (ConfigType::List, _) => {
                 ("must be a list without empty elements".to_owned(), "take the superfluous comma out".to_owned())
             }
-            (_, Rule::OneOf(names) | Rule::OneOfInAnyCase(names)) => (format!("must be {rule}"), choose(text, names)),
+            (_, Rule::OneOf(names) | Rule::OneOfInAnyCase(names)) => {
+                (format!("must be {rule}"), suggestion(text, names))
+            }
             _ => ("must not be empty".to_owned(), "write a value, or take the line out".to_owned()),
         };
-        Wrong { rule, remedy }
+        InvalidValue { rule, remedy }
     }
 
     fn wrong_number(&self, text: &str, least: i64, most: i64) -> (String, String) {
@@ -118,7 +120,7 @@ impl ConfigKey {
 }
 
 /// Kafka takes an element that stands twice for one (KIP-1161).
-fn once_each(text: &str) -> String {
+fn deduplicated(text: &str) -> String {
     let mut elements: Vec<&str> = Vec::new();
     for element in text.split(',').map(str::trim) {
         if !elements.contains(&element) {
@@ -129,11 +131,11 @@ fn once_each(text: &str) -> String {
 }
 
 /// The first element that is none of the names.
-fn stranger<'t>(text: &'t str, names: &[&str]) -> Option<&'t str> {
+fn first_unknown<'t>(text: &'t str, names: &[&str]) -> Option<&'t str> {
     text.split(',').map(str::trim).find(|element| !names.contains(element))
 }
 
-fn choose(text: &str, names: &[&str]) -> String {
+fn suggestion(text: &str, names: &[&str]) -> String {
     match nearest(text, names.iter().copied()) {
         Some(name) => format!("did you mean {name}?"),
         None => format!("write {}", names.join(" or ")),
@@ -166,7 +168,7 @@ fn with_suffix(text: &str, unit: Unit) -> Option<i64> {
     i64::try_from(scaled / divisor).ok()
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for InvalidValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}; {}", self.rule, self.remedy)
     }

@@ -19,12 +19,12 @@ use crate::url::Url;
 /// The longest answer.
 pub const BYTES_MAX: usize = 1024 * 1024;
 /// How long a question may take if nobody says it.
-pub const TIME_MAX: Duration = Duration::from_secs(10);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 const REDIRECTS_MAX: usize = 5;
 
 /// What a server is asked for.
-pub struct Question<'q> {
+pub struct HttpRequest<'q> {
     pub url: &'q str,
     /// Headers beside those that every request has.
     pub headers: &'q [(&'static str, String)],
@@ -34,26 +34,28 @@ pub struct Question<'q> {
     pub tls: &'q TlsSettings,
     pub proxies: &'q Proxies,
     /// The timeout of each connection with its request.
-    pub time_max: Duration,
+    pub timeout: Duration,
 }
 
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub body: Vec<u8>,
     location: Option<String>,
 }
 
 /// An error is the end of a sentence that names the server.
-pub async fn ask(env: &Env, question: Question<'_>) -> Result<Answer, String> {
-    let mut url = Url::parse(question.url)?;
+pub async fn send(env: &Env, request: HttpRequest<'_>) -> Result<HttpResponse, String> {
+    let mut url = Url::parse(request.url)?;
     for _ in 0..=REDIRECTS_MAX {
-        let answer = by_any_route(env, &question, &url).await?;
-        let (301..=303 | 307 | 308, Some(location)) = (answer.status, &answer.location) else { return Ok(answer) };
+        let response = send_with_fallback(env, &request, &url).await?;
+        let (301..=303 | 307 | 308, Some(location)) = (response.status, &response.location) else {
+            return Ok(response);
+        };
         let target = url.join(location).map_err(|why| format!("it redirects to a URL that cannot be used: {why}"))?;
         // The other statuses ask for a GET, which gets no token.
-        let keeps_method = question.form.is_none() || answer.status >= 307;
+        let keeps_method = request.form.is_none() || response.status >= 307;
         if !keeps_method || !url.may_redirect_to(&target) {
-            let (status, target) = (answer.status, shown(&target.to_string()));
+            let (status, target) = (response.status, redacted(&target.to_string()));
             return Err(format!(
                 "it redirects with the status {status} to {target}; configure that URL if you trust it"
             ));
@@ -65,22 +67,23 @@ pub async fn ask(env: &Env, question: Question<'_>) -> Result<Answer, String> {
 
 /// A failed proxy is followed by a direct request. A proxy variable is often meant for other programs, and a provider
 /// within the own network must stay reachable beside it.
-async fn by_any_route(env: &Env, question: &Question<'_>, url: &Url) -> Result<Answer, String> {
+async fn send_with_fallback(env: &Env, request: &HttpRequest<'_>, url: &Url) -> Result<HttpResponse, String> {
     static WARNING: Once = Once::new();
-    let of_proxy = match question.proxies.find(url.is_https, &url.address.host) {
-        None => return in_time(env, question, url, None).await,
+    let of_proxy = match request.proxies.find(url.is_https, &url.address.host) {
+        None => return send_with_timeout(env, request, url, None).await,
         Some(Err(wrong)) => wrong.clone(),
-        Some(Ok(proxy)) => match in_time(env, question, url, Some(proxy)).await {
+        Some(Ok(proxy)) => match send_with_timeout(env, request, url, Some(proxy)).await {
             // Without a tunnel, a proxy reports its own refusals and failures by these statuses.
-            Ok(Answer { status: status @ (403 | 407 | 500..), .. }) if !url.is_https => {
+            Ok(HttpResponse { status: status @ (403 | 407 | 500..), .. }) if !url.is_https => {
                 format!("the proxy {} responds with the status {status}", proxy.address)
             }
-            Ok(answer) => return Ok(answer),
+            Ok(response) => return Ok(response),
             Err(why) => format!("through the proxy {}: {why}", proxy.address),
         },
     };
-    let answer =
-        in_time(env, question, url, None).await.map_err(|why| format!("{of_proxy}; without a proxy: {why}"))?;
+    let response = send_with_timeout(env, request, url, None)
+        .await
+        .map_err(|why| format!("{of_proxy}; without a proxy: {why}"))?;
     WARNING.call_once(|| {
         tracing::warn!(
             host = url.address.host,
@@ -88,70 +91,80 @@ async fn by_any_route(env: &Env, question: &Question<'_>, url: &Url) -> Result<A
             "an OAuth provider was reached only without the proxy; add its host to NO_PROXY or -Dhttp.nonProxyHosts"
         );
     });
-    Ok(answer)
+    Ok(response)
 }
 
-async fn in_time(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&Proxy>) -> Result<Answer, String> {
-    let deadline = env.clock.now() + question.time_max;
+async fn send_with_timeout(
+    env: &Env,
+    request: &HttpRequest<'_>,
+    url: &Url,
+    proxy: Option<&Proxy>,
+) -> Result<HttpResponse, String> {
+    let deadline = env.clock.now() + request.timeout;
     tokio::select! {
         biased;
-        answer = Box::pin(exchange(env, question, url, proxy)) => answer,
+        response = Box::pin(exchange(env, request, url, proxy)) => response,
         () = env.clock.sleep_until(deadline) => Err("the answer has not come in time".to_owned()),
     }
 }
 
-async fn exchange(env: &Env, question: &Question<'_>, url: &Url, proxy: Option<&Proxy>) -> Result<Answer, String> {
+async fn exchange(
+    env: &Env,
+    request: &HttpRequest<'_>,
+    url: &Url,
+    proxy: Option<&Proxy>,
+) -> Result<HttpResponse, String> {
     let connected = match proxy {
-        Some(proxy) if url.is_https => connection::tunnel(env, proxy, &url.address, question.time_max).await,
-        Some(proxy) => connection::direct(env, &proxy.address, question.time_max).await,
-        None => connection::direct(env, &url.address, question.time_max).await,
+        Some(proxy) if url.is_https => connection::tunnel(env, proxy, &url.address, request.timeout).await,
+        Some(proxy) => connection::direct(env, &proxy.address, request.timeout).await,
+        None => connection::direct(env, &url.address, request.timeout).await,
     };
     let mut connection = connected.map_err(|error| error.to_string())?;
     if url.is_https {
         let tls = env.tls.as_ref().ok_or("this program was built without TLS")?;
-        let handshake = tls.client(question.tls)?.connect(connection, &url.address.host);
+        let handshake = tls.client(request.tls)?.connect(connection, &url.address.host);
         connection = handshake.await.map_err(|error| error.to_string())?;
     }
 
-    let mut request = Request::builder().uri(&url.path).header(HOST, &url.authority);
+    let mut outgoing = Request::builder().uri(&url.path).header(HOST, &url.authority);
     if proxy.is_some() && !url.is_https {
-        request = request.uri(url.to_string());
+        outgoing = outgoing.uri(url.to_string());
     }
     // Kubernetes serves its keys only as a JWK set, and web firewalls refuse requests without a user agent.
-    request = request.header(ACCEPT, "application/json, application/jwk-set+json");
-    request = request.header(USER_AGENT, AGENT).header(CACHE_CONTROL, "no-cache").header(CONNECTION, "close");
-    for (name, value) in question.headers {
-        request = request.header(*name, value);
+    outgoing = outgoing.header(ACCEPT, "application/json, application/jwk-set+json");
+    outgoing = outgoing.header(USER_AGENT, AGENT).header(CACHE_CONTROL, "no-cache").header(CONNECTION, "close");
+    for (name, value) in request.headers {
+        outgoing = outgoing.header(*name, value);
     }
-    let request = request.method(if question.form.is_some() { Method::POST } else { Method::GET });
-    let request = request
-        .body(Full::new(Bytes::from(question.form.clone().unwrap_or_default())))
+    let outgoing = outgoing.method(if request.form.is_some() { Method::POST } else { Method::GET });
+    let outgoing = outgoing
+        .body(Full::new(Bytes::from(request.form.clone().unwrap_or_default())))
         .map_err(|error| error.to_string())?;
 
     let stream = TokioIo::new(tokio::io::join(connection.receiver, connection.sender));
-    let (mut sender, driver) = http1::handshake(stream).await.map_err(|error| wrong(&error))?;
-    let asked = async move {
-        let response = sender.send_request(request).await.map_err(|error| wrong(&error))?;
+    let (mut sender, driver) = http1::handshake(stream).await.map_err(|error| describe(&error))?;
+    let receive = async move {
+        let response = sender.send_request(outgoing).await.map_err(|error| describe(&error))?;
         let status = response.status().as_u16();
         let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
         let body = body.map_err(|error| format!("its answer cannot be read: {error}"))?.to_bytes().to_vec();
-        Ok(Answer { status, body, location })
+        Ok(HttpResponse { status, body, location })
     };
-    // The driver reads and writes until the answer is complete. What ends it early is told to `asked`.
-    let (answer, _) = tokio::join!(asked, driver);
-    answer
+    // The driver reads and writes until the answer is complete. What ends it early is told to `receive`.
+    let (response, _) = tokio::join!(receive, driver);
+    response
 }
 
 /// An address without what may be secret in it: names and passwords before the host, and questions behind the path.
-pub fn shown(url: &str) -> String {
+pub fn redacted(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let path = rest.split('?').next().unwrap_or_default();
     let (authority, path) = path.split_once('/').unwrap_or((path, ""));
     format!("{scheme}://{}/{path}", authority.rsplit('@').next().unwrap_or_default())
 }
 
-fn wrong(error: &hyper::Error) -> String {
+fn describe(error: &hyper::Error) -> String {
     match error.is_parse() {
         true => "the answer is none of HTTP".to_owned(),
         false => error.to_string(),

@@ -14,4 +14,4 @@ pub use settings::{
     AssertionSettings, AssertionSource, Endpoint, Grant, RefreshSettings, TokenSettings, TokenSource, file_of_url,
     provider_tls,
 };
-pub use token_refresher::OwnToken;
+pub use token_refresher::TokenRefresher;

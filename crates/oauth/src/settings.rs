@@ -6,8 +6,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use env::tls::{Secret, TlsSettings};
-use security::jaas::Login;
-use security::tls::{WrongValue, tls_settings};
+use security::jaas::JaasConfig;
+use security::tls::{InvalidConfig, tls_settings};
 
 use crate::http;
 use crate::proxy::Proxies;
@@ -29,10 +29,10 @@ pub enum TokenSource {
 
 impl TokenSource {
     /// The file or the address, without secrets.
-    pub fn shown(&self) -> String {
+    pub fn redacted(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
-            Self::Provider(endpoint) => http::shown(&endpoint.url),
+            Self::Provider(endpoint) => http::redacted(&endpoint.url),
         }
     }
 }
@@ -46,11 +46,11 @@ pub struct Endpoint {
     pub grant: Grant,
     pub scope: Option<String>,
     /// `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms` together.
-    pub time_max: Duration,
+    pub timeout: Duration,
     /// The first pause between attempts.
-    pub pause: Duration,
+    pub backoff: Duration,
     /// Attempts end after this time.
-    pub attempts_max: Duration,
+    pub retry_timeout: Duration,
 }
 
 /// The OAuth grant for which a provider gives a token.
@@ -110,8 +110,8 @@ const ENDPOINT_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 impl TokenSettings {
     /// `value` finds the value that is set for a key.
-    pub fn read(value: &dyn Fn(&str) -> Option<String>, login: &Login) -> Result<Self, WrongValue> {
-        let values = Values { value, login };
+    pub fn read(value: &dyn Fn(&str) -> Option<String>, login: &JaasConfig) -> Result<Self, InvalidConfig> {
+        let values = ConfigLookup { value, login };
         let handler = "sasl.login.callback.handler.class";
         if let Some(class) = values.text(handler)
             && [PACKAGE, OLD_PACKAGE].iter().all(|package| class.strip_prefix(package) != Some(LOGIN_HANDLER))
@@ -168,41 +168,41 @@ pub fn file_of_url(url: &str) -> Option<PathBuf> {
 }
 
 /// The TLS of connections to a provider, which Kafka takes from the options of the login only.
-pub fn provider_tls(login: Option<&Login>) -> Result<TlsSettings, WrongValue> {
+pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
     tls_settings(&|key| match login.and_then(|login| login.option(key)) {
         Some(value) => Some(value.reveal().to_owned()),
         None => configs::broker_key(key).and_then(|key| key.default).map(str::to_owned),
     })
 }
 
-fn java_class(key: &'static str, class: &str, known: &str) -> WrongValue {
+fn java_class(key: &'static str, class: &str, known: &str) -> InvalidConfig {
     (key, format!("names the Java class {class}, and Ottla has no JVM to load it"), format!("write {key}={known}"))
 }
 
-struct Values<'v> {
+struct ConfigLookup<'v> {
     value: &'v dyn Fn(&str) -> Option<String>,
-    login: &'v Login,
+    login: &'v JaasConfig,
 }
 
-impl Values<'_> {
+impl ConfigLookup<'_> {
     /// The value that is set, or Kafka's default.
     fn text(&self, key: &str) -> Option<String> {
         let default = || configs::broker_key(key).and_then(|key| key.default).map(str::to_owned);
         (self.value)(key).or_else(default).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
     }
 
-    fn required(&self, key: &'static str, what: &str) -> Result<String, WrongValue> {
+    fn required(&self, key: &'static str, what: &str) -> Result<String, InvalidConfig> {
         let missing = || (key, "must be set: a login by OAUTHBEARER needs it".to_owned(), format!("write {what}"));
         self.text(key).ok_or_else(missing)
     }
 
-    fn parsed<T: FromStr<Err: Display>>(&self, key: &'static str) -> Result<T, WrongValue> {
+    fn parsed<T: FromStr<Err: Display>>(&self, key: &'static str) -> Result<T, InvalidConfig> {
         let text = self.text(key).unwrap_or_default();
         text.parse()
             .map_err(|error| (key, format!("must be a number, and {text} is none: {error}"), "correct it".to_owned()))
     }
 
-    fn ms(&self, key: &'static str) -> Result<Duration, WrongValue> {
+    fn ms(&self, key: &'static str) -> Result<Duration, InvalidConfig> {
         self.parsed::<i64>(key).map(|ms| Duration::from_millis(ms.max(0) as u64))
     }
 
@@ -213,22 +213,22 @@ impl Values<'_> {
             .or_else(|| Some(self.login.option(option)?.reveal().trim().to_owned()).filter(|text| !text.is_empty()))
     }
 
-    fn endpoint(&self, url: String, grant: Grant) -> Result<Box<Endpoint>, WrongValue> {
-        let time_max = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http::TIME_MAX) };
+    fn endpoint(&self, url: String, grant: Grant) -> Result<Box<Endpoint>, InvalidConfig> {
+        let timeout = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http::DEFAULT_TIMEOUT) };
         Ok(Box::new(Endpoint {
             url,
             tls: provider_tls(Some(self.login))?,
             proxies: Proxies::default(),
             grant,
             scope: self.or_option("sasl.oauthbearer.scope", "scope"),
-            time_max: time_max("sasl.login.connect.timeout.ms")? + time_max("sasl.login.read.timeout.ms")?,
-            pause: self.ms("sasl.login.retry.backoff.ms")?,
-            attempts_max: self.ms("sasl.login.retry.backoff.max.ms")?,
+            timeout: timeout("sasl.login.connect.timeout.ms")? + timeout("sasl.login.read.timeout.ms")?,
+            backoff: self.ms("sasl.login.retry.backoff.ms")?,
+            retry_timeout: self.ms("sasl.login.retry.backoff.max.ms")?,
         }))
     }
 
     /// If both an assertion and a secret are set, the assertion counts, as in Kafka.
-    fn client_credentials(&self) -> Result<Grant, WrongValue> {
+    fn client_credentials(&self) -> Result<Grant, InvalidConfig> {
         let (id_key, secret_key) =
             ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret");
         let id = self.or_option(id_key, "clientId");
@@ -253,7 +253,7 @@ impl Values<'_> {
         })
     }
 
-    fn assertion(&self) -> Result<AssertionSource, WrongValue> {
+    fn assertion(&self) -> Result<AssertionSource, InvalidConfig> {
         if let Some(file) = self.text("sasl.oauthbearer.assertion.file") {
             return Ok(AssertionSource::File(file.into()));
         }

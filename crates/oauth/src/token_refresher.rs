@@ -12,28 +12,28 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use crate::settings::{RefreshSettings, TokenSettings, TokenSource};
-use crate::token_request::{self, Failed};
+use crate::token_request::{self, RetrievalError};
 
 /// How long Kafka waits after all attempts have failed.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
+const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Cheap to clone. A task gets new tokens for as long as the process lives.
 #[derive(Clone)]
-pub struct OwnToken {
+pub struct TokenRefresher {
     env: Env,
-    shared: Arc<Shared>,
+    shared: Arc<RefresherState>,
 }
 
-struct Shared {
-    latest: Mutex<Latest>,
+struct RefresherState {
+    latest: Mutex<LatestToken>,
     /// Told when `latest` changes.
     changed: Notify,
     extensions: Vec<(String, Secret)>,
 }
 
 #[derive(Default)]
-struct Latest {
+struct LatestToken {
     token: Option<Token>,
     /// Why there is no newer token.
     failure: Option<String>,
@@ -46,12 +46,12 @@ struct Token {
     expires_ms: i64,
 }
 
-impl OwnToken {
+impl TokenRefresher {
     pub fn start(env: &Env, settings: TokenSettings) -> Self {
         let extensions = settings.extensions.clone();
-        let shared = Arc::new(Shared { latest: Mutex::default(), changed: Notify::new(), extensions });
+        let shared = Arc::new(RefresherState { latest: Mutex::default(), changed: Notify::new(), extensions });
         let own = Self { env: env.clone(), shared };
-        env.spawn.task("own token", Box::pin(own.clone().follow(settings)));
+        env.spawn.task("own token", Box::pin(own.clone().refresh_loop(settings)));
         own
     }
 
@@ -82,7 +82,7 @@ impl OwnToken {
         Credentials::Token { current, extensions: self.shared.extensions.clone() }
     }
 
-    async fn follow(self, settings: TokenSettings) {
+    async fn refresh_loop(self, settings: TokenSettings) {
         let clock = self.env.clock.clone();
         let mut next_warning = clock.now();
         loop {
@@ -90,10 +90,10 @@ impl OwnToken {
                 Ok(token) => {
                     let mut random = [0; 4];
                     self.env.rng.fill(&mut random);
-                    let chance = f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX);
+                    let random_fraction = f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX);
                     let now_ms = clock.wall_ms();
-                    let due_ms = settings.refresh.due_ms(&token, now_ms, chance);
-                    *self.shared.latest.lock() = Latest { token: Some(token), failure: None };
+                    let due_ms = settings.refresh.due_ms(&token, now_ms, random_fraction);
+                    *self.shared.latest.lock() = LatestToken { token: Some(token), failure: None };
                     due_ms.max(now_ms + 1000)
                 }
                 Err(failure) => {
@@ -102,14 +102,14 @@ impl OwnToken {
                         tracing::warn!(reason = failure, "no new OAuth token can be fetched; it is retried every 10 s");
                     }
                     self.shared.latest.lock().failure = Some(failure);
-                    clock.wall_ms() + PAUSE_AFTER_FAILURE.as_millis() as i64
+                    clock.wall_ms() + BACKOFF_AFTER_FAILURE.as_millis() as i64
                 }
             };
             self.shared.changed.notify_waiters();
             // Tokens end by the wall clock, which may jump.
             while clock.wall_ms() < due_ms {
-                let pause = Duration::from_millis((due_ms - clock.wall_ms()).max(0) as u64);
-                clock.sleep_until(clock.now() + pause.min(PAUSE_AFTER_FAILURE)).await;
+                let backoff = Duration::from_millis((due_ms - clock.wall_ms()).max(0) as u64);
+                clock.sleep_until(clock.now() + backoff.min(BACKOFF_AFTER_FAILURE)).await;
             }
         }
     }
@@ -117,23 +117,25 @@ impl OwnToken {
     /// Tries until the time for attempts is over.
     async fn fetch(&self, source: &TokenSource) -> Result<Token, String> {
         let clock = &self.env.clock;
-        let (mut pause, attempts_max) = match source {
+        let (mut backoff, retry_timeout) = match source {
             TokenSource::File(_) => (Duration::ZERO, Duration::ZERO),
-            TokenSource::Provider(endpoint) => (endpoint.pause, endpoint.attempts_max),
+            TokenSource::Provider(endpoint) => (endpoint.backoff, endpoint.retry_timeout),
         };
-        let deadline = clock.now() + attempts_max;
+        let deadline = clock.now() + retry_timeout;
         loop {
             match token_request::token(&self.env, source).await {
                 Ok(text) => {
                     return Token::read(text, clock.wall_ms())
-                        .map_err(|why| format!("the token of {} {why}", source.shown()));
+                        .map_err(|why| format!("the token of {} {why}", source.redacted()));
                 }
-                Err(Failed { reason, is_passing }) if !is_passing || pause.is_zero() || clock.now() >= deadline => {
+                Err(RetrievalError { reason, is_retriable })
+                    if !is_retriable || backoff.is_zero() || clock.now() >= deadline =>
+                {
                     return Err(reason);
                 }
-                Err(_) => clock.sleep_until((clock.now() + pause).min(deadline)).await,
+                Err(_) => clock.sleep_until((clock.now() + backoff).min(deadline)).await,
             }
-            pause *= 2;
+            backoff *= 2;
         }
     }
 }
@@ -155,9 +157,9 @@ impl Token {
 }
 
 impl RefreshSettings {
-    /// When the next token is due. `chance` is from 0 to 1.
-    fn due_ms(&self, token: &Token, now_ms: i64, chance: f64) -> i64 {
-        let part = self.factor + self.jitter * chance;
+    /// When the next token is due. `random_fraction` is from 0 to 1.
+    fn due_ms(&self, token: &Token, now_ms: i64, random_fraction: f64) -> i64 {
+        let part = self.factor + self.jitter * random_fraction;
         let after = |begin_ms: i64| begin_ms + ((token.expires_ms - begin_ms) as f64 * part) as i64;
         if now_ms + 1000 * (self.min_period_s + self.buffer_s) > token.expires_ms {
             // Too short a life for both of the times around a refresh.
@@ -174,9 +176,9 @@ mod tests {
 
     const MINUTE_MS: i64 = 60_000;
 
-    fn due_ms(issued_ms: Option<i64>, expires_ms: i64, chance: f64) -> i64 {
+    fn due_ms(issued_ms: Option<i64>, expires_ms: i64, random_fraction: f64) -> i64 {
         let refresh = RefreshSettings { factor: 0.8, jitter: 0.05, min_period_s: 60, buffer_s: 300 };
-        refresh.due_ms(&Token { text: Secret::new(""), issued_ms, expires_ms }, 0, chance)
+        refresh.due_ms(&Token { text: Secret::new(""), issued_ms, expires_ms }, 0, random_fraction)
     }
 
     #[test]

@@ -7,51 +7,53 @@ use form_urlencoded::{Serializer, byte_serialize};
 use serde_json::Value;
 
 use crate::assertion::{assertion, read_text};
-use crate::http::{self, Question};
+use crate::http::{self, HttpRequest};
 use crate::settings::{Endpoint, Grant, TokenSource};
 
 /// Why an attempt has failed, as a sentence without secrets.
 #[derive(Debug)]
-pub struct Failed {
+pub struct RetrievalError {
     pub reason: String,
     /// Another attempt may succeed soon.
-    pub is_passing: bool,
+    pub is_retriable: bool,
 }
 
-impl From<String> for Failed {
+impl From<String> for RetrievalError {
     fn from(reason: String) -> Self {
-        Self { reason, is_passing: false }
+        Self { reason, is_retriable: false }
     }
 }
 
 /// Statuses after which Kafka makes no further attempt: what is wrong is in the request.
-const FINAL: [u16; 17] = [400, 401, 402, 403, 404, 405, 406, 407, 409, 410, 411, 412, 413, 414, 415, 501, 505];
+const NON_RETRIABLE_STATUSES: [u16; 17] =
+    [400, 401, 402, 403, 404, 405, 406, 407, 409, 410, 411, 412, 413, 414, 415, 501, 505];
 /// Most characters of a provider's error that are shown.
 const SHOWN_MAX: usize = 300;
 
-pub async fn token(env: &Env, source: &TokenSource) -> Result<Secret, Failed> {
+pub async fn token(env: &Env, source: &TokenSource) -> Result<Secret, RetrievalError> {
     match source {
         TokenSource::File(path) => Ok(Secret::new(read_text(env, path)?.trim())),
-        TokenSource::Provider(endpoint) => ask(env, endpoint).await,
+        TokenSource::Provider(endpoint) => from_provider(env, endpoint).await,
     }
 }
 
-async fn ask(env: &Env, endpoint: &Endpoint) -> Result<Secret, Failed> {
-    let wrong = |why: &str| format!("{} gives no token: {why}", http::shown(&endpoint.url));
-    let (headers, form) = request(env, endpoint)?;
-    let question = Question {
+async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, RetrievalError> {
+    let wrong = |why: &str| format!("{} gives no token: {why}", http::redacted(&endpoint.url));
+    let (headers, form) = headers_and_form(env, endpoint)?;
+    let request = HttpRequest {
         url: &endpoint.url,
         headers: &headers,
         form: Some(form),
         tls: &endpoint.tls,
         proxies: &endpoint.proxies,
-        time_max: endpoint.time_max,
+        timeout: endpoint.timeout,
     };
-    let answer = http::ask(env, question).await.map_err(|why| Failed { reason: wrong(&why), is_passing: true })?;
+    let answer =
+        http::send(env, request).await.map_err(|why| RetrievalError { reason: wrong(&why), is_retriable: true })?;
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if !matches!(answer.status, 200 | 201) {
-        let reason = wrong(&format!("it answers with the status {}{}", answer.status, told(&body)));
-        return Err(Failed { reason, is_passing: !FINAL.contains(&answer.status) });
+        let reason = wrong(&format!("it answers with the status {}{}", answer.status, error_description(&body)));
+        return Err(RetrievalError { reason, is_retriable: !NON_RETRIABLE_STATUSES.contains(&answer.status) });
     }
     let token = ["access_token", "id_token"].iter().filter_map(|name| body[name].as_str()).map(str::trim);
     let token = token.into_iter().find(|token| !token.is_empty());
@@ -59,7 +61,7 @@ async fn ask(env: &Env, endpoint: &Endpoint) -> Result<Secret, Failed> {
 }
 
 /// What a provider says about its refusal (RFC 6749, 5.2). Such texts have no secrets.
-fn told(body: &Value) -> String {
+fn error_description(body: &Value) -> String {
     let pairs = [("error", "error_description"), ("errorCode", "errorSummary")];
     let found =
         pairs.iter().find_map(|(code, text)| Some((body[code].as_str()?, body[text].as_str().unwrap_or_default())));
@@ -71,7 +73,7 @@ fn told(body: &Value) -> String {
 type Headers = Vec<(&'static str, String)>;
 
 /// The headers and the form by which a token is asked for.
-fn request(env: &Env, endpoint: &Endpoint) -> Result<(Headers, String), String> {
+fn headers_and_form(env: &Env, endpoint: &Endpoint) -> Result<(Headers, String), String> {
     let mut headers = vec![("Content-Type", "application/x-www-form-urlencoded".to_owned())];
     let scope = endpoint.scope.as_deref();
     let fields: Vec<(&str, String)> = match &endpoint.grant {

@@ -10,21 +10,21 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use env::sim::{Machine, Settings, World, simulate};
 use env::tls::Secret;
 use env::{BoxFuture, Connection, Env, Listener, Listening, Net};
-use oauth::{AssertionSource, Endpoint, Grant, OwnToken, Proxies, RefreshSettings, TokenSettings, TokenSource};
-use security::jaas::Login;
+use oauth::{AssertionSource, Endpoint, Grant, Proxies, RefreshSettings, TokenRefresher, TokenSettings, TokenSource};
+use security::jaas::JaasConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// What the provider was asked, as text.
-type Asked = Arc<Mutex<Vec<String>>>;
+type Requests = Arc<Mutex<Vec<String>>>;
 
 /// Answers each request by `answer`, which gets its number and the time.
-fn provide(machine: &Machine, answer: fn(usize, i64) -> String) -> Asked {
-    let (asked, env) = (Asked::default(), machine.env());
+fn provide(machine: &Machine, answer: fn(usize, i64) -> String) -> Requests {
+    let (requests, env) = (Requests::default(), machine.env());
     let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 80);
     let mut listener = env.net.listen(address, Listening::with_backlog(9)).expect("a free port");
-    let (notes, clock) = (asked.clone(), env.clock.clone());
+    let (notes, clock) = (requests.clone(), env.clock.clone());
     let serve = async move {
         while let Ok(mut connection) = listener.accept().await {
             let mut request = String::new();
@@ -43,7 +43,7 @@ fn provide(machine: &Machine, answer: fn(usize, i64) -> String) -> Asked {
         }
     };
     env.spawn.task("provider", Box::pin(serve));
-    asked
+    requests
 }
 
 fn is_whole(request: &str) -> bool {
@@ -59,12 +59,12 @@ fn token(number: usize, now_ms: i64) -> String {
     format!("{}.{}.c2lnbmVk", BASE64.encode("{}"), BASE64.encode(claims))
 }
 
-fn answered(status: &str, body: &str) -> String {
+fn http_response(status: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
 fn given(number: usize, now_ms: i64) -> String {
-    answered("200 OK", &format!(r#"{{"access_token":"{}","token_type":"Bearer"}}"#, token(number, now_ms)))
+    http_response("200 OK", &format!(r#"{{"access_token":"{}","token_type":"Bearer"}}"#, token(number, now_ms)))
 }
 
 fn settings(provider: &Machine, grant: Grant) -> TokenSettings {
@@ -74,9 +74,9 @@ fn settings(provider: &Machine, grant: Grant) -> TokenSettings {
         proxies: Proxies::default(),
         grant,
         scope: Some("kafka brokers".to_owned()),
-        time_max: 5 * SECOND,
-        pause: SECOND / 10,
-        attempts_max: 10 * SECOND,
+        timeout: 5 * SECOND,
+        backoff: SECOND / 10,
+        retry_timeout: 10 * SECOND,
     };
     TokenSettings {
         source: TokenSource::Provider(Box::new(endpoint)),
@@ -95,7 +95,7 @@ fn subject(token: &Secret) -> String {
     String::from_utf8(claims).expect("text").split('"').nth(3).expect("a subject").to_owned()
 }
 
-fn story<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Machine, Machine) -> F + Send + 'static) {
+fn scenario<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Machine, Machine) -> F + Send + 'static) {
     simulate(Settings::seed(5), |world| async move {
         let (node, provider) = (world.machine("node"), world.machine("provider"));
         test(world, node, provider).await;
@@ -103,9 +103,9 @@ fn story<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Machi
 }
 
 #[test]
-fn a_token_is_asked_for_in_the_form_of_its_grant() {
-    story(|world, node, provider| async move {
-        let asked = provide(&provider, given);
+fn a_token_is_requested_in_the_form_of_its_grant() {
+    scenario(|world, node, provider| async move {
+        let requests = provide(&provider, given);
         let file = node.env();
         env::disk::replace_file(&*file.disk, std::path::Path::new("/assertion"), b" a.b.c \n").expect("an empty disk");
         let assertion = || AssertionSource::File("/assertion".into());
@@ -122,8 +122,8 @@ fn a_token_is_asked_for_in_the_form_of_its_grant() {
             ),
         ] {
             let has_secret = matches!(grant, Grant::ClientSecret { .. });
-            OwnToken::start(&node.env(), settings(&provider, grant)).get().await.expect("a token");
-            let request = asked.lock().unwrap().last().cloned().expect("a request");
+            TokenRefresher::start(&node.env(), settings(&provider, grant)).get().await.expect("a token");
+            let request = requests.lock().unwrap().last().cloned().expect("a request");
             let (head, body) = request.split_once("\r\n\r\n").expect("a head");
             assert!(head.starts_with("POST /oauth/token?of=kafka HTTP/1.1\r\n"), "{head}");
             assert_eq!(head.to_lowercase().contains("authorization: basic ynjva2vyonmzy3jlda=="), has_secret, "{head}");
@@ -135,54 +135,56 @@ fn a_token_is_asked_for_in_the_form_of_its_grant() {
 
 #[test]
 fn a_token_is_replaced_before_it_ends() {
-    story(|world, node, provider| async move {
-        let asked = provide(&provider, given);
-        let own = OwnToken::start(&node.env(), settings(&provider, by_secret()));
+    scenario(|world, node, provider| async move {
+        let requests = provide(&provider, given);
+        let own = TokenRefresher::start(&node.env(), settings(&provider, by_secret()));
         let began = world.now();
         for (at, number) in [(0, 1), (479, 1), (511, 2), (2 * 511, 3)] {
             world.sleep((SECOND * at).saturating_sub(world.now() - began)).await;
             assert_eq!(subject(&own.get().await.expect("a token")), format!("broker-{number}"), "after {at} s");
         }
-        assert_eq!(asked.lock().unwrap().len(), 3);
+        assert_eq!(requests.lock().unwrap().len(), 3);
     });
 }
 
 #[test]
-fn a_provider_that_is_down_is_asked_again_and_one_that_refuses_is_not() {
+fn a_provider_that_is_down_is_retried_and_one_that_refuses_is_not() {
     fn late(number: usize, now_ms: i64) -> String {
-        if number < 5 { answered("503 Service Unavailable", "") } else { given(number, now_ms) }
+        if number < 5 { http_response("503 Service Unavailable", "") } else { given(number, now_ms) }
     }
     fn refused(_: usize, _: i64) -> String {
-        answered("401 Unauthorized", r#"{"error":"invalid_client","error_description":"no such client"}"#)
+        http_response("401 Unauthorized", r#"{"error":"invalid_client","error_description":"no such client"}"#)
     }
     fn useless(_: usize, _: i64) -> String {
-        answered("200 OK", r#"{"access_token":"opaque"}"#)
+        http_response("200 OK", r#"{"access_token":"opaque"}"#)
     }
     fn expired(number: usize, now_ms: i64) -> String {
         given(number, now_ms - 700_000)
     }
-    story(|world, node, provider| async move {
-        let asked = provide(&provider, late);
-        let own = OwnToken::start(&node.env(), settings(&provider, by_secret()));
+    scenario(|world, node, provider| async move {
+        let requests = provide(&provider, late);
+        let own = TokenRefresher::start(&node.env(), settings(&provider, by_secret()));
         assert_eq!(subject(&own.get().await.expect("it comes up in time")), "broker-5");
-        assert_eq!(asked.lock().unwrap().len(), 5);
+        assert_eq!(requests.lock().unwrap().len(), 5);
         for (answer, why) in [
             (refused as fn(usize, i64) -> String, "status 401: invalid_client no such client"),
             (useless, "no JSON web token"),
             (expired, "has expired"),
         ] {
             let other = world.machine(&format!("provider that says {why}"));
-            let asked = provide(&other, answer);
-            let own = OwnToken::start(&node.env(), settings(&other, by_secret()));
+            let requests = provide(&other, answer);
+            let own = TokenRefresher::start(&node.env(), settings(&other, by_secret()));
             let error = own.get().await.expect_err(why);
             assert!(error.contains(why) && !error.contains("s3cret"), "{error}");
-            assert_eq!(asked.lock().unwrap().len(), 1);
+            assert_eq!(requests.lock().unwrap().len(), 1);
             world.sleep(11 * SECOND).await;
-            assert_eq!(asked.lock().unwrap().len(), 2, "it is asked again after ten seconds");
+            assert_eq!(requests.lock().unwrap().len(), 2, "it is asked again after ten seconds");
         }
         let silent = world.machine("nobody");
-        let error =
-            OwnToken::start(&node.env(), settings(&silent, by_secret())).get().await.expect_err("nobody is there");
+        let error = TokenRefresher::start(&node.env(), settings(&silent, by_secret()))
+            .get()
+            .await
+            .expect_err("nobody is there");
         assert!(error.contains("gives no token"), "{error}");
     });
 }
@@ -195,7 +197,7 @@ fn configured(keys: &[(&str, &str)]) -> TokenSettings {
         ("sasl.oauthbearer.client.credentials.client.secret", "s3cret"),
     ];
     let value = |key: &str| keys.iter().chain(&common).find(|(name, _)| *name == key).map(|(_, value)| (*value).into());
-    let login = Login::parse("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;");
+    let login = JaasConfig::parse("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;");
     TokenSettings::read(&value, &login.expect("it is valid")).expect("they are valid")
 }
 
@@ -203,10 +205,13 @@ const NO_RETRY: (&str, &str) = ("sasl.login.retry.backoff.max.ms", "0");
 
 #[test]
 fn the_request_for_a_token_has_what_the_keys_say() {
-    story(|_, node, provider| async move {
-        let asked = provide(&provider, given);
-        OwnToken::start(&node.env(), configured(&[("sasl.oauthbearer.scope", "kafka")])).get().await.expect("a token");
-        let request = asked.lock().unwrap()[0].clone();
+    scenario(|_, node, provider| async move {
+        let requests = provide(&provider, given);
+        TokenRefresher::start(&node.env(), configured(&[("sasl.oauthbearer.scope", "kafka")]))
+            .get()
+            .await
+            .expect("a token");
+        let request = requests.lock().unwrap()[0].clone();
         assert!(request.starts_with("POST /token ") && request.ends_with("&scope=kafka"), "{request}");
         assert!(request.contains("Basic YnJva2VyOnMzY3JldA=="), "{request}");
     });
@@ -222,54 +227,54 @@ fn the_keys_of_the_refresh_say_when_a_token_is_replaced() {
         ([(factor, "0.6"), (jitter, "0"), (period, "400"), (buffer, "0")], 398, 401),
         ([(factor, "0.9"), (jitter, "0"), (period, "0"), (buffer, "150")], 448, 451),
     ] {
-        story(move |world, node, provider| async move {
-            let asked = provide(&provider, given);
-            OwnToken::start(&node.env(), configured(&keys));
+        scenario(move |world, node, provider| async move {
+            let requests = provide(&provider, given);
+            TokenRefresher::start(&node.env(), configured(&keys));
             world.sleep(SECOND * earliest_s).await;
-            assert_eq!(asked.lock().unwrap().len(), 1, "{keys:?}");
+            assert_eq!(requests.lock().unwrap().len(), 1, "{keys:?}");
             world.sleep(SECOND * (latest_s - earliest_s)).await;
-            assert_eq!(asked.lock().unwrap().len(), 2, "{keys:?}");
+            assert_eq!(requests.lock().unwrap().len(), 2, "{keys:?}");
         });
     }
-    story(move |world, node, provider| async move {
-        let asked = provide(&provider, given);
+    scenario(move |world, node, provider| async move {
+        let requests = provide(&provider, given);
         for _ in 0..20 {
-            OwnToken::start(&node.env(), configured(&[(factor, "0.5"), (jitter, "0.25"), (buffer, "0")]));
+            TokenRefresher::start(&node.env(), configured(&[(factor, "0.5"), (jitter, "0.25"), (buffer, "0")]));
             world.sleep(SECOND / 10).await;
         }
         world.sleep(SECOND * 375).await;
-        assert!((21..40).contains(&asked.lock().unwrap().len()), "the clients are spread from 300 s to 450 s");
+        assert!((21..40).contains(&requests.lock().unwrap().len()), "the clients are spread from 300 s to 450 s");
         world.sleep(SECOND * 80).await;
-        assert_eq!(asked.lock().unwrap().len(), 40);
+        assert_eq!(requests.lock().unwrap().len(), 40);
     });
 }
 
 #[test]
 fn the_keys_of_timeouts_and_retries_say_when_a_request_fails() {
-    story(|world, node, provider| async move {
-        let asked = provide(&provider, |_, _| answered("503 Service Unavailable", ""));
+    scenario(|world, node, provider| async move {
+        let requests = provide(&provider, |_, _| http_response("503 Service Unavailable", ""));
         let retries = [("sasl.login.retry.backoff.ms", "1000"), ("sasl.login.retry.backoff.max.ms", "5000")];
         let began = world.now();
-        OwnToken::start(&node.env(), configured(&retries)).get().await.expect_err("the provider is down");
-        assert_eq!((asked.lock().unwrap().len(), (world.now() - began).as_secs()), (4, 5));
+        TokenRefresher::start(&node.env(), configured(&retries)).get().await.expect_err("the provider is down");
+        assert_eq!((requests.lock().unwrap().len(), (world.now() - began).as_secs()), (4, 5));
 
         world.part(&node, &provider);
         let timeouts = [("sasl.login.connect.timeout.ms", "1000"), ("sasl.login.read.timeout.ms", "2000"), NO_RETRY];
         let began = world.now();
-        OwnToken::start(&node.env(), configured(&timeouts)).get().await.expect_err("nothing arrives");
+        TokenRefresher::start(&node.env(), configured(&timeouts)).get().await.expect_err("nothing arrives");
         assert_eq!((world.now() - began).as_secs(), 3);
     });
 }
 
 #[test]
 fn a_proxy_gets_the_request_and_one_that_fails_is_left_out() {
-    story(|world, node, provider| async move {
+    scenario(|world, node, provider| async move {
         let direct = provide(&provider, given);
         let through = provide(&world.machine("proxy"), given);
-        provide(&world.machine("strict"), |_, _| answered("407 Proxy Authentication Required", ""));
+        provide(&world.machine("strict"), |_, _| http_response("407 Proxy Authentication Required", ""));
         let token = async |variable: &str, value: &str| {
             let proxies = Proxies::of(&[(variable.to_owned(), value.to_owned())]);
-            OwnToken::start(&node.env(), configured(&[NO_RETRY]).with_proxies(&proxies)).get().await
+            TokenRefresher::start(&node.env(), configured(&[NO_RETRY]).with_proxies(&proxies)).get().await
         };
         token("KAFKA_OPTS", "-Dhttp.proxyHost=proxy").await.expect("a token");
         let request = through.lock().unwrap()[0].clone();
@@ -297,17 +302,17 @@ fn a_redirect_is_followed_within_the_server_and_named_otherwise() {
     fn redirect(status: u16, to: &str) -> String {
         format!("HTTP/1.1 {status} Moved\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n")
     }
-    story(|world, node, provider| async move {
-        let asked = provide(&provider, |number, now_ms| match number {
+    scenario(|world, node, provider| async move {
+        let requests = provide(&provider, |number, now_ms| match number {
             1 => redirect(308, "/new"),
             2 => given(number, now_ms),
             3 => redirect(307, "http://other/token?key=s3cret"),
             _ => redirect(307, "/again"),
         });
         let other = provide(&world.machine("other"), given);
-        let token = async || OwnToken::start(&node.env(), configured(&[NO_RETRY])).get().await;
+        let token = async || TokenRefresher::start(&node.env(), configured(&[NO_RETRY])).get().await;
         token().await.expect("a token");
-        assert!(asked.lock().unwrap()[1].starts_with("POST /new "));
+        assert!(requests.lock().unwrap()[1].starts_with("POST /new "));
         let error = token().await.expect_err("the secret stays with its server");
         assert!(error.contains("307 to http://other/token; configure") && other.lock().unwrap().is_empty(), "{error}");
         assert!(token().await.expect_err("it never ends").contains("more than 5 times"));
@@ -333,14 +338,14 @@ impl Net for Resolving {
 
 #[test]
 fn an_address_that_never_responds_does_not_hold_up_the_next() {
-    story(|world, node, provider| async move {
+    scenario(|world, node, provider| async move {
         provide(&provider, given);
         let (silent, refusing) = (world.machine("silent"), world.machine("refusing"));
         world.part(&node, &silent);
         let addresses = [&silent, &refusing, &provider].map(|machine| SocketAddr::new(machine.ip(), 80));
         let env = Env { net: Arc::new(Resolving(node.env().net, addresses.to_vec())), ..node.env() };
         let began = world.now();
-        OwnToken::start(&env, configured(&[NO_RETRY])).get().await.expect("a token");
+        TokenRefresher::start(&env, configured(&[NO_RETRY])).get().await.expect("a token");
         assert!(world.now() - began < SECOND);
     });
 }

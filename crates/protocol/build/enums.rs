@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use crate::rust_syntax::{camel_case, snake_case};
-use crate::schema::MessageFacts;
+use crate::schema::MessageSpec;
 
-pub fn api_keys(messages: &[MessageFacts]) -> String {
-    let mut apis: Vec<(i16, &str, &MessageFacts)> = Vec::new();
+pub fn api_keys(messages: &[MessageSpec]) -> String {
+    let mut apis: Vec<(i16, &str, &MessageSpec)> = Vec::new();
     for message in messages.iter().filter(|message| message.kind == "request") {
         let name = message.name.strip_suffix("Request").expect("requests are named so");
         apis.push((message.key.expect("requests have a key"), name, message));
@@ -20,7 +20,7 @@ pub fn api_keys(messages: &[MessageFacts]) -> String {
     apis.iter().for_each(|(_, name, _)| writeln!(out, "Self::{name},").unwrap());
     out.push_str("];\npub fn from_code(code: i16) -> Option<Self> {\nOption::Some(match code {\n");
     apis.iter().for_each(|(key, name, _)| writeln!(out, "{key} => Self::{name},").unwrap());
-    out.push_str("_ => return Option::None,\n})\n}\npub fn facts(self) -> &'static ApiFacts {\nmatch self {\n");
+    out.push_str("_ => return Option::None,\n})\n}\npub fn spec(self) -> &'static ApiSpec {\nmatch self {\n");
     for (_, name, request) in &apis {
         let flexible_from = match request.flexible.low {
             _ if request.flexible.is_empty() => i16::MAX,
@@ -30,7 +30,7 @@ pub fn api_keys(messages: &[MessageFacts]) -> String {
         let listens = |listener: &str| request.listeners.iter().any(|name| name == listener);
         writeln!(
             out,
-            "Self::{name} => &ApiFacts {{ name: \"{name}\", versions: {}..={}, flexible_from: {flexible_from}, \
+            "Self::{name} => &ApiSpec {{ name: \"{name}\", versions: {}..={}, flexible_from: {flexible_from}, \
             latest_version_unstable: {}, listeners: Listeners {{ broker: {}, controller: {} }} }},",
             request.versions.low,
             request.versions.high,
@@ -40,13 +40,13 @@ pub fn api_keys(messages: &[MessageFacts]) -> String {
         )
         .unwrap();
     }
-    out.push_str("}\n}\n/// The message that answers a request of this API.\npub fn response_kind(self) -> crate::MessageKind {\nmatch self {\n");
+    out.push_str("}\n}\n/// The response to a request of this API.\npub fn response_kind(self) -> crate::MessageKind {\nmatch self {\n");
     apis.iter().for_each(|(_, name, _)| writeln!(out, "Self::{name} => crate::MessageKind::{name}Response,").unwrap());
     out.push_str("}\n}\n}\n");
     out
 }
 
-pub fn metadata_records(messages: &[MessageFacts]) -> String {
+pub fn metadata_records(messages: &[MessageSpec]) -> String {
     let mut records: Vec<(i16, &str, String)> = messages
         .iter()
         .filter(|message| message.kind == "metadata")
@@ -85,7 +85,7 @@ pub fn metadata_records(messages: &[MessageFacts]) -> String {
     out
 }
 
-pub fn message_kinds(messages: &[MessageFacts]) -> String {
+pub fn message_kinds(messages: &[MessageSpec]) -> String {
     let mut out = "mod kind {\nuse crate::{DecodeError, EncodeError, Message, View};\n\
         /// Names every message, for code that treats all alike: tests, fuzzing, tools.\n\
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]\npub enum MessageKind {\n"
@@ -153,7 +153,7 @@ pub fn error_codes(text: &str) -> String {
     out.push_str("}\n}\n/// Whether Kafka's clients try again.\npub fn is_retriable(self) -> bool {\n");
     out.push_str(&matches(&errors, "retriable"));
     out.push_str(
-        "}\n/// Whether Kafka's clients fetch their metadata anew.\npub fn is_invalid_metadata(self) -> bool {\n",
+        "}\n/// Whether Kafka's clients fetch their metadata again.\npub fn is_invalid_metadata(self) -> bool {\n",
     );
     out.push_str(&matches(&errors, "metadata"));
     out.push_str("}\n}\n");

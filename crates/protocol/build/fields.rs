@@ -1,9 +1,9 @@
 //! How one field of a message looks in Rust: its types, its default, and the code that reads, writes and copies it.
 
-use crate::rust_syntax::{When, field_name, when};
-use crate::schema::{FieldFacts, FieldKind, Versions};
+use crate::rust_syntax::{VersionCondition, field_name, when};
+use crate::schema::{FieldKind, FieldSpec, Versions};
 
-impl FieldFacts {
+impl FieldSpec {
     pub fn rust_name(&self) -> String {
         field_name(&self.name)
     }
@@ -105,7 +105,12 @@ impl FieldFacts {
         let nullable = when(self.nullable, in_place.and(among), "version");
         let read = match &self.kind {
             FieldKind::Struct(name) if self.is_option() => {
-                assert_eq!(nullable, When::Always, "{}: a struct that is nullable in some versions only", self.name);
+                assert_eq!(
+                    nullable,
+                    VersionCondition::Always,
+                    "{}: a struct that is nullable in some versions only",
+                    self.name
+                );
                 format!("r.nullable_struct::<{name}View<'_>>()")
             }
             FieldKind::Struct(name) => format!("{name}View::read(r)"),
@@ -139,9 +144,11 @@ impl FieldFacts {
         let name = self.rust_name();
         let null_check = match when(self.nullable, among, "version") {
             _ if !self.is_option() => String::new(),
-            When::Always => String::new(),
-            When::Never => format!("if self.{name}.is_none() {{ w.fail(EncodeError::Null(\"{name}\")); }}\n"),
-            When::If(nullable) => {
+            VersionCondition::Always => String::new(),
+            VersionCondition::Never => {
+                format!("if self.{name}.is_none() {{ w.fail(EncodeError::Null(\"{name}\")); }}\n")
+            }
+            VersionCondition::If(nullable) => {
                 format!("if self.{name}.is_none() && !({nullable}) {{ w.fail(EncodeError::Null(\"{name}\")); }}\n")
             }
         };

@@ -2,19 +2,19 @@
 
 use std::fmt::Write as _;
 
-use crate::rust_syntax::{When, snake_case, when};
-use crate::schema::{FieldFacts, FieldKind, MessageFacts, StructFacts, Versions};
+use crate::rust_syntax::{VersionCondition, snake_case, when};
+use crate::schema::{FieldKind, FieldSpec, MessageSpec, StructSpec, Versions};
 
-pub fn all(messages: &[MessageFacts]) -> String {
+pub fn all(messages: &[MessageSpec]) -> String {
     messages.iter().map(module).collect()
 }
 
-fn module(message: &MessageFacts) -> String {
-    let MessageFacts { name, versions: Versions { low, high }, .. } = message;
+fn module(message: &MessageSpec) -> String {
+    let MessageSpec { name, versions: Versions { low, high }, .. } = message;
     let flexible = match when(message.flexible, message.versions, "version") {
-        When::Always => "all of them flexible".into(),
-        When::Never => "none of them flexible".into(),
-        When::If(_) => format!("flexible from {}", message.flexible.low),
+        VersionCondition::Always => "all of them flexible".into(),
+        VersionCondition::Never => "none of them flexible".into(),
+        VersionCondition::If(_) => format!("flexible from {}", message.flexible.low),
     };
     let mut out = format!("/// `{name}`: versions {low} to {high}, {flexible}.\n");
     writeln!(
@@ -28,7 +28,7 @@ fn module(message: &MessageFacts) -> String {
     );
     out.push_str("TaggedField, UnknownTags, Uuid, View, Writer};\n");
     for (index, part) in message.structs.iter().enumerate() {
-        let part = StructFacts {
+        let part = StructSpec {
             name: part.name.clone(),
             versions: part.versions,
             fields: part.fields.iter().filter(|field| !field.versions.is_empty()).cloned().collect(),
@@ -53,12 +53,12 @@ fn module(message: &MessageFacts) -> String {
 }
 
 /// Whether the view of a struct needs a default: it is a field by itself and may be absent.
-fn is_struct_field(message: &MessageFacts, name: &str) -> bool {
+fn is_struct_field(message: &MessageSpec, name: &str) -> bool {
     let fields = message.structs.iter().flat_map(|part| &part.fields);
     fields.into_iter().any(|field| field.kind == FieldKind::Struct(name.to_owned()))
 }
 
-fn owned(part: &StructFacts) -> String {
+fn owned(part: &StructSpec) -> String {
     let rusts_defaults = part.fields.iter().all(|field| field.default_is_rusts());
     let derives = if rusts_defaults { "Clone, Debug, Default, PartialEq" } else { "Clone, Debug, PartialEq" };
     let mut out = format!("#[derive({derives})]\npub struct {} {{\n", part.name);
@@ -73,7 +73,7 @@ fn owned(part: &StructFacts) -> String {
     out
 }
 
-fn default(part: &StructFacts, suffix: &str, of_view: bool) -> String {
+fn default(part: &StructSpec, suffix: &str, of_view: bool) -> String {
     let mut out = format!("impl Default for {}{suffix} {{ fn default() -> Self {{ Self {{\n", part.name);
     for field in &part.fields {
         let default = if of_view { field.view_default() } else { field.owned_default() };
@@ -86,19 +86,19 @@ fn default(part: &StructFacts, suffix: &str, of_view: bool) -> String {
 fn field_doc(versions: Versions, among: Versions, tag: Option<u32>) -> String {
     let tag = tag.map_or(String::new(), |tag| format!(", tag {tag}"));
     match when(versions, among, "") {
-        When::Always if tag.is_empty() => String::new(),
+        VersionCondition::Always if tag.is_empty() => String::new(),
         _ if versions.low == versions.high => format!("/// Version {}{tag}.\n", versions.low),
         _ => format!("/// Versions {} to {}{tag}.\n", versions.low, versions.high),
     }
 }
 
-fn write(part: &StructFacts, message: &MessageFacts, is_message: bool) -> String {
+fn write(part: &StructSpec, message: &MessageSpec, is_message: bool) -> String {
     let name = &part.name;
     let mut out = if is_message {
         let flexible = match when(message.flexible, message.versions, "version") {
-            When::Always => "true".into(),
-            When::Never => "false".into(),
-            When::If(condition) => condition,
+            VersionCondition::Always => "true".into(),
+            VersionCondition::Never => "false".into(),
+            VersionCondition::If(condition) => condition,
         };
         let Versions { low, high } = message.versions;
         let throttle = match part.fields.iter().any(|field| field.rust_name() == "throttle_time_ms") {
@@ -119,7 +119,7 @@ fn write(part: &StructFacts, message: &MessageFacts, is_message: bool) -> String
     for field in &part.fields {
         let in_place = when(field.in_place(), part.versions, "version");
         let write = match &in_place {
-            When::Never => String::new(),
+            VersionCondition::Never => String::new(),
             _ => field.write_in_place(field.in_place().and(part.versions)),
         };
         let absent =
@@ -155,32 +155,34 @@ fn write(part: &StructFacts, message: &MessageFacts, is_message: bool) -> String
 }
 
 /// The method that tells the error codes of a response, for the message and for each struct that has some.
-fn each_error_code(part: &StructFacts, message: &MessageFacts) -> String {
+fn each_error_code(part: &StructSpec, message: &MessageSpec) -> String {
     if message.kind != "response" {
         return String::new();
     }
-    let mut out = "fn each_error_code(&self, version: i16, tell: &mut impl FnMut(i16)) {\n".to_owned();
+    let mut out = "fn each_error_code(&self, version: i16, report: &mut impl FnMut(i16)) {\n".to_owned();
     let mut has_any = false;
     for field in part.fields.iter().filter(|field| has_error_code(field, message)) {
         has_any = true;
         let name = field.rust_name();
-        let tell = match (&field.kind, field.is_option()) {
-            (FieldKind::Int16, _) => format!("tell(self.{name});"),
+        let report = match (&field.kind, field.is_option()) {
+            (FieldKind::Int16, _) => format!("report(self.{name});"),
             (FieldKind::Array(_), true) => {
-                format!("for each in self.{name}.iter().flatten() {{ each.each_error_code(version, tell); }}")
+                format!("for each in self.{name}.iter().flatten() {{ each.each_error_code(version, report); }}")
             }
             (FieldKind::Array(_), false) => {
-                format!("for each in &self.{name} {{ each.each_error_code(version, tell); }}")
+                format!("for each in &self.{name} {{ each.each_error_code(version, report); }}")
             }
-            (_, true) => format!("if let Some(each) = &self.{name} {{ each.each_error_code(version, tell); }}"),
-            (_, false) => format!("self.{name}.each_error_code(version, tell);"),
+            (_, true) => format!("if let Some(each) = &self.{name} {{ each.each_error_code(version, report); }}"),
+            (_, false) => format!("self.{name}.each_error_code(version, report);"),
         };
         let counts = match field.kind {
             FieldKind::Int16 => counts_where(&part.name),
             _ => None,
         };
         let in_its_versions = when(field.versions, part.versions, "version");
-        out.push_str(&counts.map_or(in_its_versions, |counts| When::If(counts.to_owned())).perform(&tell, ""));
+        out.push_str(
+            &counts.map_or(in_its_versions, |counts| VersionCondition::If(counts.to_owned())).perform(&report, ""),
+        );
     }
     out.push_str("}\n");
     if has_any { out } else { String::new() }
@@ -202,7 +204,7 @@ fn counts_where(part: &str) -> Option<&'static str> {
     })
 }
 
-fn has_error_code(field: &FieldFacts, message: &MessageFacts) -> bool {
+fn has_error_code(field: &FieldSpec, message: &MessageSpec) -> bool {
     if let Some(name) = field.kind.struct_name() {
         let part = message.structs.iter().find(|part| part.name == name).expect("a struct of the message");
         return part.fields.iter().any(|field| has_error_code(field, message));
@@ -210,7 +212,7 @@ fn has_error_code(field: &FieldFacts, message: &MessageFacts) -> bool {
     field.name == "ErrorCode" && field.kind == FieldKind::Int16
 }
 
-fn view(part: &StructFacts) -> String {
+fn view(part: &StructSpec) -> String {
     let mut out = format!("#[derive(Clone, Copy, Debug)]\npub struct {}View<'a> {{\n", part.name);
     for field in &part.fields {
         out.push_str(&field_doc(field.versions, part.versions, field.tag));
@@ -220,7 +222,7 @@ fn view(part: &StructFacts) -> String {
     out
 }
 
-fn read(part: &StructFacts) -> String {
+fn read(part: &StructSpec) -> String {
     let name = &part.name;
     let mut out = format!("impl<'a> Element<'a> for {name}View<'a> {{\nfn read(r: &mut Reader<'a>) -> Self {{\n");
     out.push_str("let version = r.version();\n");
@@ -248,7 +250,7 @@ fn read(part: &StructFacts) -> String {
     out
 }
 
-fn to_owned(part: &StructFacts) -> String {
+fn to_owned(part: &StructSpec) -> String {
     let name = &part.name;
     let mut out = format!("impl {name}View<'_> {{\n/// Copies what is borrowed.\n");
     writeln!(out, "pub fn to_owned(&self) -> {name} {{ {name} {{").unwrap();

@@ -35,31 +35,31 @@ pub fn camel_case(name: &str) -> String {
 
 /// What the generated code asks of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum When {
+pub enum VersionCondition {
     Always,
     Never,
     If(String),
 }
 
 /// Whether a version that is known to be in `among` is in `versions`, as an expression over `version`.
-pub fn when(versions: Versions, among: Versions, version: &str) -> When {
+pub fn when(versions: Versions, among: Versions, version: &str) -> VersionCondition {
     let inside = versions.and(among);
     if inside.is_empty() {
-        When::Never
+        VersionCondition::Never
     } else if inside == among {
-        When::Always
+        VersionCondition::Always
     } else if inside.high == among.high {
-        When::If(format!("{version} >= {}", inside.low))
+        VersionCondition::If(format!("{version} >= {}", inside.low))
     } else if inside.low == among.low {
-        When::If(format!("{version} <= {}", inside.high))
+        VersionCondition::If(format!("{version} <= {}", inside.high))
     } else if inside.low == inside.high {
-        When::If(format!("{version} == {}", inside.low))
+        VersionCondition::If(format!("{version} == {}", inside.low))
     } else {
-        When::If(format!("({}..={}).contains(&{version})", inside.low, inside.high))
+        VersionCondition::If(format!("({}..={}).contains(&{version})", inside.low, inside.high))
     }
 }
 
-impl When {
+impl VersionCondition {
     /// An expression that is one of two.
     pub fn choose(&self, then: &str, otherwise: &str) -> String {
         match self {

@@ -16,7 +16,7 @@ pub struct Versions {
 }
 
 #[derive(Debug)]
-pub struct MessageFacts {
+pub struct MessageSpec {
     pub kind: String,
     pub name: String,
     pub versions: Versions,
@@ -25,19 +25,19 @@ pub struct MessageFacts {
     pub listeners: Vec<String>,
     pub unstable: bool,
     /// The message itself first, then every struct inside it.
-    pub structs: Vec<StructFacts>,
+    pub structs: Vec<StructSpec>,
 }
 
 #[derive(Debug)]
-pub struct StructFacts {
+pub struct StructSpec {
     pub name: String,
     /// The versions in which it can occur.
     pub versions: Versions,
-    pub fields: Vec<FieldFacts>,
+    pub fields: Vec<FieldSpec>,
 }
 
 #[derive(Clone, Debug)]
-pub struct FieldFacts {
+pub struct FieldSpec {
     pub name: String,
     pub kind: FieldKind,
     pub versions: Versions,
@@ -128,7 +128,7 @@ impl FieldKind {
 }
 
 /// All messages of all files of a folder but the error codes, by file name.
-pub fn read_folder(folder: &Path) -> Vec<MessageFacts> {
+pub fn read_folder(folder: &Path) -> Vec<MessageSpec> {
     let mut paths: Vec<_> =
         std::fs::read_dir(folder).expect("schema folder").map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| !path.ends_with("error_codes.txt"));
@@ -164,12 +164,12 @@ impl<'t> Line<'t> {
     }
 }
 
-fn message(rest: &mut &[Line<'_>]) -> MessageFacts {
+fn message(rest: &mut &[Line<'_>]) -> MessageSpec {
     let (line, tail) = rest.split_first().expect("a message");
     assert_eq!(line.depth, 0, "a message begins at the margin: {:?}", line.words);
     *rest = tail;
     let versions = Versions::parse(line.value("versions").expect("versions="));
-    let mut message = MessageFacts {
+    let mut message = MessageSpec {
         kind: line.words[0].into(),
         name: line.words[1].into(),
         versions,
@@ -180,7 +180,7 @@ fn message(rest: &mut &[Line<'_>]) -> MessageFacts {
         structs: Vec::new(),
     };
     let fields = struct_fields(rest, 1, versions, &mut message.structs);
-    message.structs.insert(0, StructFacts { name: message.name.clone(), versions, fields });
+    message.structs.insert(0, StructSpec { name: message.name.clone(), versions, fields });
     while let Some((line, tail)) = rest.split_first()
         && line.depth == 1
     {
@@ -188,7 +188,7 @@ fn message(rest: &mut &[Line<'_>]) -> MessageFacts {
         *rest = tail;
         let versions = Versions::parse(line.words[2]).and(versions);
         let fields = struct_fields(rest, 2, versions, &mut message.structs);
-        message.structs.push(StructFacts { name: line.words[1].into(), versions, fields });
+        message.structs.push(StructSpec { name: line.words[1].into(), versions, fields });
     }
     message
 }
@@ -198,8 +198,8 @@ fn struct_fields(
     rest: &mut &[Line<'_>],
     depth: usize,
     parent: Versions,
-    structs: &mut Vec<StructFacts>,
-) -> Vec<FieldFacts> {
+    structs: &mut Vec<StructSpec>,
+) -> Vec<FieldSpec> {
     let mut fields = Vec::new();
     while let Some((line, tail)) = rest.split_first()
         && line.depth == depth
@@ -211,20 +211,20 @@ fn struct_fields(
         if !inner.is_empty() {
             let name = field.kind.struct_name().expect("only structs have fields").to_owned();
             assert!(structs.iter().all(|known| known.name != name), "struct {name} twice in one message");
-            structs.push(StructFacts { name, versions: field.versions, fields: inner });
+            structs.push(StructSpec { name, versions: field.versions, fields: inner });
         }
         fields.push(field);
     }
     fields
 }
 
-fn field(line: &Line<'_>, parent: Versions) -> FieldFacts {
+fn field(line: &Line<'_>, parent: Versions) -> FieldSpec {
     let versions = Versions::parse(line.words[2]).and(parent);
     let (tag, tagged) = match line.value("tag").map(|tag| tag.split_once('@').expect("tag=N@V")) {
         Some((tag, tagged)) => (Some(tag.parse().expect("tag")), Versions::parse(tagged).and(versions)),
         None => (None, Versions::NONE),
     };
-    FieldFacts {
+    FieldSpec {
         name: line.words[0].into(),
         kind: FieldKind::parse(line.words[1]),
         versions,

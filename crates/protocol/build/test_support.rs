@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::rust_syntax::{snake_case, when};
-use crate::schema::{FieldFacts, FieldKind, MessageFacts, StructFacts};
+use crate::schema::{FieldKind, FieldSpec, MessageSpec, StructSpec};
 
-pub fn random(messages: &[MessageFacts]) -> String {
+pub fn random(messages: &[MessageSpec]) -> String {
     let mut out = per_struct(messages, "Random", |out, part| {
         writeln!(out, "fn random(rng: &mut Rng, version: i16) -> Self {{ Self {{").unwrap();
         for field in fields(part) {
@@ -27,9 +27,9 @@ pub fn random(messages: &[MessageFacts]) -> String {
 }
 
 /// For each message the shapes that its versions can show, and code that finds the shapes of one message.
-pub fn shapes(messages: &[MessageFacts]) -> String {
+pub fn shapes(messages: &[MessageSpec]) -> String {
     let mut out = per_struct(messages, "Walk", |out, part| {
-        out.push_str("fn walk(&self, seen: &mut Seen) {\n");
+        out.push_str("fn walk(&self, seen: &mut ShapeCoverage) {\n");
         for field in fields(part) {
             let (name, label) = (field.rust_name(), label(part, field));
             writeln!(out, "self.{name}.shape(\"{label}\", seen);").unwrap();
@@ -53,14 +53,14 @@ pub fn shapes(messages: &[MessageFacts]) -> String {
     per_message(
         &mut out,
         messages,
-        "look_at(kind: MessageKind, version: i16, bytes: &[u8], seen: &mut Seen)",
+        "record_shapes(kind: MessageKind, version: i16, bytes: &[u8], seen: &mut ShapeCoverage)",
         |path| format!("walk_through::<{path}>(version, bytes, seen)"),
     );
     out
 }
 
 /// Which shapes a field can have, and in which versions.
-fn expected(message: &MessageFacts) -> BTreeMap<(String, &'static str), Vec<i16>> {
+fn expected(message: &MessageSpec) -> BTreeMap<(String, &'static str), Vec<i16>> {
     let mut found = BTreeMap::new();
     for version in message.versions.low..=message.versions.high {
         expected_in(message, &message.structs[0], version, &mut found);
@@ -69,8 +69,8 @@ fn expected(message: &MessageFacts) -> BTreeMap<(String, &'static str), Vec<i16>
 }
 
 fn expected_in(
-    message: &MessageFacts,
-    part: &StructFacts,
+    message: &MessageSpec,
+    part: &StructSpec,
     version: i16,
     found: &mut BTreeMap<(String, &'static str), Vec<i16>>,
 ) {
@@ -108,11 +108,11 @@ fn expected_in(
     }
 }
 
-fn label(part: &StructFacts, field: &FieldFacts) -> String {
+fn label(part: &StructSpec, field: &FieldSpec) -> String {
     format!("{}.{}", part.name, field.name)
 }
 
-pub fn json(messages: &[MessageFacts]) -> String {
+pub fn json(messages: &[MessageSpec]) -> String {
     let mut out = per_struct(messages, "ToJson", |out, part| {
         out.push_str("fn to_json(&self, version: i16) -> Value { let mut object = Map::new();\n");
         for field in fields(part) {
@@ -132,7 +132,7 @@ pub fn json(messages: &[MessageFacts]) -> String {
     out
 }
 
-fn per_struct(messages: &[MessageFacts], name: &str, body: impl Fn(&mut String, &StructFacts)) -> String {
+fn per_struct(messages: &[MessageSpec], name: &str, body: impl Fn(&mut String, &StructSpec)) -> String {
     let mut out = String::new();
     for message in messages {
         let module = snake_case(&message.name);
@@ -147,7 +147,7 @@ fn per_struct(messages: &[MessageFacts], name: &str, body: impl Fn(&mut String, 
     out
 }
 
-fn per_message(out: &mut String, messages: &[MessageFacts], head: &str, body: impl Fn(&str) -> String) {
+fn per_message(out: &mut String, messages: &[MessageSpec], head: &str, body: impl Fn(&str) -> String) {
     writeln!(out, "pub fn {head} {{ match kind {{").unwrap();
     for message in messages {
         let path = format!("protocol::{}::{}", snake_case(&message.name), message.name);
@@ -156,11 +156,11 @@ fn per_message(out: &mut String, messages: &[MessageFacts], head: &str, body: im
     out.push_str("} }\n");
 }
 
-fn fields(part: &StructFacts) -> impl Iterator<Item = &FieldFacts> {
+fn fields(part: &StructSpec) -> impl Iterator<Item = &FieldSpec> {
     part.fields.iter().filter(|field| !field.versions.is_empty())
 }
 
-fn random_field(field: &FieldFacts, part: &StructFacts) -> String {
+fn random_field(field: &FieldSpec, part: &StructSpec) -> String {
     let plain = "Random::random(rng, version)";
     let value = if field.is_option() {
         let nullable = when(field.nullable, field.versions.and(part.versions), "version");
@@ -175,7 +175,7 @@ fn random_field(field: &FieldFacts, part: &StructFacts) -> String {
     in_place.choose(&value, &tagged.choose(&set_or_not, &default))
 }
 
-fn json_field(field: &FieldFacts) -> String {
+fn json_field(field: &FieldSpec) -> String {
     let name = field.rust_name();
     // Kafka's names in JSON begin with a small letter, whatever follows.
     let mut json_name = field.name.clone();

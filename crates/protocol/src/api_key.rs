@@ -7,7 +7,7 @@ include!(concat!(env!("OUT_DIR"), "/api_keys.rs"));
 
 /// What the schema says about an API.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ApiFacts {
+pub struct ApiSpec {
     pub name: &'static str,
     pub versions: RangeInclusive<i16>,
     /// The first flexible version (KIP-482); `i16::MAX` if none is, `i16::MIN` if all are, unknown ones included.
@@ -30,22 +30,22 @@ impl ApiKey {
     }
 
     pub fn name(self) -> &'static str {
-        self.facts().name
+        self.spec().name
     }
 
     /// All versions that decode and encode here.
     pub fn versions(self) -> RangeInclusive<i16> {
-        self.facts().versions.clone()
+        self.spec().versions.clone()
     }
 
     /// The versions without one that is not released.
     pub fn stable_versions(self) -> RangeInclusive<i16> {
-        let facts = self.facts();
-        *facts.versions.start()..=*facts.versions.end() - i16::from(facts.latest_version_unstable)
+        let spec = self.spec();
+        *spec.versions.start()..=*spec.versions.end() - i16::from(spec.latest_version_unstable)
     }
 
     pub fn is_flexible(self, version: i16) -> bool {
-        version >= self.facts().flexible_from
+        version >= self.spec().flexible_from
     }
 
     /// Unknown versions have a header too, so that ApiVersions can be answered at any.

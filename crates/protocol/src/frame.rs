@@ -50,7 +50,7 @@ impl RequestFrame<'_> {
     /// The version to answer at, of those that are served: the one that was asked for. ApiVersions at a version that is
     /// not served is answered at version 0 with UNSUPPORTED_VERSION, its body unread (KIP-511); on all else Kafka closes
     /// the connection, which is `None`.
-    pub fn answered_at(&self, served: &RangeInclusive<i16>) -> Option<i16> {
+    pub fn response_version(&self, served: &RangeInclusive<i16>) -> Option<i16> {
         match served.contains(&self.api_version) {
             true => Some(self.api_version),
             false => (self.api_key == ApiKey::ApiVersions).then_some(0),
@@ -65,7 +65,7 @@ pub fn encode_request<R: Request>(
     correlation_id: i32,
     client_id: Option<&str>,
 ) -> Result<Vec<u8>, EncodeError> {
-    let mut frame = frame_begun();
+    let mut frame = new_frame();
     let header = RequestHeader {
         request_api_key: R::KEY.code(),
         request_api_version: version,
@@ -92,7 +92,7 @@ pub fn encode_response<M: Message>(
     put_length(frame, length)
 }
 
-/// As [`encode_response`], but records may be [`Records::Elsewhere`](crate::Records::Elsewhere): the frame comes in
+/// As [`encode_response`], but records may be [`Records::External`](crate::Records::Elsewhere): the frame comes in
 /// segments between which the caller writes them, with `writev` or `sendfile`. Nothing of the records is copied.
 pub fn encode_response_in_segments<M: Message>(
     response: &M,
@@ -117,14 +117,14 @@ pub fn decode_response_header(api_key: ApiKey, version: i16, frame: &[u8]) -> Re
 }
 
 fn response_header(api_key: ApiKey, version: i16, correlation_id: i32) -> Result<Vec<u8>, EncodeError> {
-    let mut frame = frame_begun();
+    let mut frame = new_frame();
     let header = ResponseHeader { correlation_id, ..Default::default() };
     header.encode(api_key.response_header_version(version), &mut frame)?;
     Ok(frame)
 }
 
 /// Room for the length, and for most responses: a vector that grows from nothing costs more than the encoding.
-fn frame_begun() -> Vec<u8> {
+fn new_frame() -> Vec<u8> {
     let mut frame = Vec::with_capacity(FRAME_CAPACITY);
     frame.extend_from_slice(&[0; 4]);
     frame
@@ -153,12 +153,12 @@ mod tests {
     use crate::api_versions_response::{ApiVersionsResponse, ApiVersionsResponseView};
 
     #[test]
-    fn api_versions_of_the_future_is_answered_at_version_0_with_the_oldest_header() {
+    fn api_versions_of_the_future_gets_a_version_0_response_with_the_oldest_header() {
         // Key 18, version 99, correlation id 7, no client id, no tagged fields; then a body that nobody knows.
         let bytes = [0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 0xde, 0xad];
         let frame = RequestFrame::parse(&bytes).expect("its header is flexible like that of the newest version");
         assert_eq!((frame.api_version, frame.correlation_id, frame.body), (99, 7, &[0xde, 0xad][..]));
-        let version = frame.answered_at(&(0..=5)).expect("ApiVersions is always answered");
+        let version = frame.response_version(&(0..=5)).expect("ApiVersions is always answered");
         let response = ApiVersionsResponse { error_code: 35, ..Default::default() };
         let response = encode_response(&response, frame.api_key, version, frame.correlation_id).expect("it fits");
         assert_eq!(response, [0, 0, 0, 10, 0, 0, 0, 7, 0, 35, 0, 0, 0, 0]);
@@ -167,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn any_other_api_is_answered_at_versions_that_are_served_only() {
+    fn any_other_api_gets_a_response_only_at_supported_versions() {
         let bytes = [0, 3, 0, 14, 0, 0, 0, 7, 0xff, 0xff, 0];
         let frame = RequestFrame::parse(&bytes).expect("a header");
-        assert_eq!(frame.answered_at(&(0..=13)), None);
-        assert_eq!(frame.answered_at(&(0..=14)), Some(14));
+        assert_eq!(frame.response_version(&(0..=13)), None);
+        assert_eq!(frame.response_version(&(0..=14)), Some(14));
     }
 
     #[test]

@@ -23,7 +23,7 @@ mod tagged_fields;
 mod uuid;
 mod writer;
 
-pub use api_key::{ApiFacts, ApiKey, Listeners};
+pub use api_key::{ApiKey, ApiSpec, Listeners};
 pub use array::{Array, ArrayIter, Element};
 pub use error_code::ErrorCode;
 pub use frame::{

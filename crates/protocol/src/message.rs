@@ -23,7 +23,7 @@ pub trait Message: Clone + Debug + Default + PartialEq {
 
     /// Each error code of a response, as it counts in Kafka's metrics of errors (`AbstractResponse.errorCounts`). A
     /// code that the version lacks does not count.
-    fn each_error_code(&self, _version: i16, _tell: &mut impl FnMut(i16)) {}
+    fn each_error_code(&self, _version: i16, _report: &mut impl FnMut(i16)) {}
 
     /// Appends the message to `out`, or fails and leaves `out` as it was. A field that the version lacks must have its
     /// default, unless the schema says that it may be ignored.

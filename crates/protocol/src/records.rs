@@ -8,12 +8,12 @@ use bytes::Bytes;
 /// The value of a `records` field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Records {
-    Here(Bytes),
+    InMemory(Bytes),
     /// This many bytes, which the sender of the frame puts in itself. See [`Segments`].
-    Elsewhere(usize),
+    External(usize),
 }
 
-/// An encoded frame with holes in it where records that are [`Records::Elsewhere`] belong, in the order of the fields.
+/// An encoded frame with holes in it where records that are [`Records::External`] belong, in the order of the fields.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Segments {
     pub(crate) bytes: Vec<u8>,
@@ -39,13 +39,13 @@ pub enum Segment<B> {
 
 impl Records {
     pub(crate) fn copy_of(bytes: &[u8]) -> Self {
-        Self::Here(Bytes::copy_from_slice(bytes))
+        Self::InMemory(Bytes::copy_from_slice(bytes))
     }
 
     pub fn len(&self) -> usize {
         match self {
-            Self::Here(bytes) => bytes.len(),
-            Self::Elsewhere(length) => *length,
+            Self::InMemory(bytes) => bytes.len(),
+            Self::External(length) => *length,
         }
     }
 
@@ -56,13 +56,13 @@ impl Records {
 
 impl Default for Records {
     fn default() -> Self {
-        Self::Here(Bytes::new())
+        Self::InMemory(Bytes::new())
     }
 }
 
 impl<B: Into<Bytes>> From<B> for Records {
     fn from(bytes: B) -> Self {
-        Self::Here(bytes.into())
+        Self::InMemory(bytes.into())
     }
 }
 

@@ -9,7 +9,7 @@ use crate::records::Hole;
 use crate::{Records, STRING_BYTES_MAX, TaggedField, Uuid};
 
 /// Little follows a field of bytes. The bytes are not moved if there is room for that from the beginning.
-const FEW_BYTES: usize = 64;
+const TRAILING_BYTES: usize = 64;
 
 /// Appends a message to a buffer, at the version that it is written in.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub enum EncodeError {
     /// The version does not allow null here.
     Null(&'static str),
     /// Records are elsewhere, but the frame was to be encoded into one buffer.
-    RecordsElsewhere,
+    ExternalRecords,
     /// An unknown tagged field that is a known one, comes twice, is out of order or above 31 bits.
     TagOrder(u32),
     /// Strings end at `STRING_BYTES_MAX`, all else at what 31 bits count.
@@ -147,7 +147,7 @@ impl<'o> Writer<'o> {
     }
 
     pub fn bytes(&mut self, value: &[u8]) {
-        self.out.reserve(value.len() + FEW_BYTES);
+        self.out.reserve(value.len() + TRAILING_BYTES);
         self.length(value.len());
         self.out.extend_from_slice(value);
     }
@@ -161,13 +161,13 @@ impl<'o> Writer<'o> {
 
     pub fn records(&mut self, value: &Records) {
         match value {
-            Records::Here(bytes) => self.bytes(bytes),
-            Records::Elsewhere(length) => {
+            Records::InMemory(bytes) => self.bytes(bytes),
+            Records::External(length) => {
                 self.length(*length);
                 let at = self.out.len();
                 match &mut self.holes {
                     Some(holes) => holes.push(Hole { at, length: *length }),
-                    None => self.fail(EncodeError::RecordsElsewhere),
+                    None => self.fail(EncodeError::ExternalRecords),
                 }
             }
         }
@@ -316,7 +316,7 @@ impl fmt::Display for EncodeError {
         match self {
             Self::FieldNotInVersion(field) => write!(f, "{field} is set, and this version has no such field"),
             Self::Null(field) => write!(f, "{field} is null, which this version does not allow"),
-            Self::RecordsElsewhere => f.write_str("records are elsewhere, and one buffer was asked for"),
+            Self::ExternalRecords => f.write_str("records are elsewhere, and one buffer was asked for"),
             Self::TagOrder(tag) => write!(f, "unknown tagged field {tag} is out of order"),
             Self::TooLong => f.write_str("a string, array or byte field is longer than its length can say"),
             Self::UnknownTags => f.write_str("unknown tagged fields are set, and this version is not flexible"),

@@ -12,8 +12,8 @@ mod json;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use field_coverage::{Seen, expected, look_at};
-use java_process::{Outcome, Question, ask_text, ask_transcode};
+use field_coverage::{ShapeCoverage, expected, record_shapes};
+use java_process::{Outcome, TranscodeRequest, query_text, transcode};
 use json::json_of_message;
 use protocol::{ARRAY_ELEMENTS_MAX, ApiKey, DecodeErrorKind, ErrorCode, MessageKind, TAGGED_FIELDS_MAX};
 
@@ -29,13 +29,13 @@ fn every_version() -> impl Iterator<Item = (MessageKind, i16)> {
 
 /// Random messages that together show all that the schema allows in this version.
 fn messages_of_every_shape(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
-    let (mut seen, mut messages) = (Seen::default(), Vec::new());
+    let (mut seen, mut messages) = (ShapeCoverage::default(), Vec::new());
     for drawn in 0..MESSAGES_PER_VERSION_MAX {
         if drawn >= MESSAGES_PER_VERSION_MIN && seen.missing(kind, version).is_empty() {
             return messages;
         }
         let (bytes, seen_before) = (random_message(kind, rng, version), seen.len());
-        look_at(kind, version, &bytes, &mut seen);
+        record_shapes(kind, version, &bytes, &mut seen);
         if drawn < MESSAGES_PER_VERSION_MIN || seen.len() > seen_before {
             messages.push(bytes);
         }
@@ -56,12 +56,12 @@ fn java_reads_what_we_write_and_writes_the_same_bytes() {
     let mut questions = Vec::new();
     for (kind, version) in every_version() {
         for bytes in messages_of_every_shape(kind, version, &mut rng) {
-            questions.push(Question { kind, version, to: version, bytes });
+            questions.push(TranscodeRequest { kind, version, to: version, bytes });
         }
     }
     println!("{} messages: {}", questions.len(), what_they_cover());
-    let Some(outcomes) = ask_transcode(&questions) else { return };
-    for (Question { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
+    let Some(outcomes) = transcode(&questions) else { return };
+    for (TranscodeRequest { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
         let context = || format!("{} v{version}: {bytes:02x?}", kind.name());
         let Outcome::Transcoded { consumed, encoded, json } = outcome else { panic!("{outcome:?} {}", context()) };
         assert_eq!(consumed, bytes.len(), "{}", context());
@@ -75,8 +75,8 @@ fn java_reads_what_we_write_and_writes_the_same_bytes() {
 fn we_read_what_java_writes_and_write_the_same_bytes() {
     let pairs: Vec<(MessageKind, i16, i64)> =
         every_version().flat_map(|(kind, version)| (0..8).map(move |seed| (kind, version, seed))).collect();
-    let Some(answers) = java_process::ask_random(&pairs) else { return };
-    let mut seen: BTreeMap<(&str, i16), Seen> = BTreeMap::new();
+    let Some(answers) = java_process::random_messages(&pairs) else { return };
+    let mut seen: BTreeMap<(&str, i16), ShapeCoverage> = BTreeMap::new();
     for ((kind, version, _), (by_schema, outcome)) in pairs.iter().zip(answers) {
         let context = || format!("{} v{version}: {by_schema:02x?}", kind.name());
         let Outcome::Transcoded { consumed, encoded, json } = outcome else { panic!("{outcome:?} {}", context()) };
@@ -87,7 +87,7 @@ fn we_read_what_java_writes_and_write_the_same_bytes() {
             assert_eq!(kind.reencode(*version, *version, bytes), Ok(Ok(encoded.clone())), "{}", context());
         }
         assert_eq!(json, json_of_message(*kind, *version, &encoded), "{}", context());
-        look_at(*kind, *version, &encoded, seen.entry((kind.name(), *version)).or_default());
+        record_shapes(*kind, *version, &encoded, seen.entry((kind.name(), *version)).or_default());
     }
     let missing = |(kind, version): (MessageKind, i16)| seen[&(kind.name(), version)].missing(kind, version).len();
     let missing: usize = every_version().map(missing).sum();
@@ -105,12 +105,12 @@ fn java_and_we_agree_on_what_is_no_message() {
         for _ in 0..MUTANTS_PER_VERSION {
             let mut bytes = random_message(kind, &mut rng, version);
             mutate(&mut bytes, &mut rng);
-            questions.push(Question { kind, version, to: version, bytes });
+            questions.push(TranscodeRequest { kind, version, to: version, bytes });
         }
     }
-    let Some(outcomes) = ask_transcode(&questions) else { return };
+    let Some(outcomes) = transcode(&questions) else { return };
     let (mut taken, mut refused, mut stricter) = (0, 0, 0);
-    for (Question { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
+    for (TranscodeRequest { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
         let context = || format!("{} v{version}: {bytes:02x?}", kind.name());
         let ours = kind.check(*version, bytes).map(|rest| bytes.len() - rest.len());
         match (ours, &outcome) {
@@ -140,13 +140,13 @@ fn java_and_we_agree_on_what_another_version_can_hold() {
     for (kind, version) in every_version() {
         for to in kind.versions().filter(|to| *to != version) {
             for _ in 0..3 {
-                questions.push(Question { kind, version, to, bytes: random_message(kind, &mut rng, version) });
+                questions.push(TranscodeRequest { kind, version, to, bytes: random_message(kind, &mut rng, version) });
             }
         }
     }
-    let Some(outcomes) = ask_transcode(&questions) else { return };
+    let Some(outcomes) = transcode(&questions) else { return };
     let (mut held, mut not_held) = (0, 0);
-    for (Question { kind, version, to, bytes }, outcome) in questions.iter().zip(outcomes) {
+    for (TranscodeRequest { kind, version, to, bytes }, outcome) in questions.iter().zip(outcomes) {
         let ours = kind.reencode(*version, *to, bytes).expect("what we wrote ourselves");
         match (ours, &outcome) {
             (Ok(ours), Outcome::Transcoded { encoded, .. }) if ours == *encoded => held += 1,
@@ -171,7 +171,7 @@ fn java_and_we_count_the_same_errors() {
             responses.push((kind, version, random_message(kind, &mut rng, version)));
         }
     }
-    let Some(answers) = java_process::ask_error_counts(&responses) else { return };
+    let Some(answers) = java_process::error_counts(&responses) else { return };
     let (mut counted, mut wrong) = (0, BTreeMap::new());
     for ((kind, version, bytes), theirs) in responses.iter().zip(answers) {
         let Some(theirs) = theirs else { continue };
@@ -209,7 +209,7 @@ fn java_and_we_agree_on_how_much_is_too_much() {
         asked.push((kind("ResponseHeader"), 1, [vec![0; 4], tags.clone()].concat()));
         asked.push((kind("ApiVersionsResponse"), 3, [vec![0; 2], vec![1], vec![0; 4], tags].concat()));
     }
-    let Some(answers) = java_process::ask_check(&asked) else { return };
+    let Some(answers) = java_process::check_messages(&asked) else { return };
     let mut verdicts = Vec::new();
     for ((kind, version, bytes), theirs) in asked.iter().zip(answers) {
         let ours = kind.check(*version, bytes).map(|rest| bytes.len() - rest.len());
@@ -247,7 +247,7 @@ fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
 
 #[test]
 fn there_is_every_message_of_kafka_at_each_of_its_versions() {
-    let Some(theirs) = ask_text(b'M') else { return };
+    let Some(theirs) = query_text(b'M') else { return };
     let line = |kind: &MessageKind| format!("{} {} {}", kind.name(), kind.versions().start(), kind.versions().end());
     let ours: BTreeSet<String> = MessageKind::ALL.iter().map(line).collect();
     let theirs: BTreeSet<String> = theirs.lines().map(str::to_owned).collect();
@@ -257,7 +257,7 @@ fn there_is_every_message_of_kafka_at_each_of_its_versions() {
 
 #[test]
 fn error_codes_are_kafkas() {
-    let Some(theirs) = ask_text(b'E') else { return };
+    let Some(theirs) = query_text(b'E') else { return };
     let mut ours: Vec<String> = Vec::new();
     for error in ErrorCode::ALL {
         let retriable = if error.is_retriable() { " retriable" } else { "" };
@@ -271,7 +271,7 @@ fn error_codes_are_kafkas() {
 
 #[test]
 fn api_keys_have_kafkas_names_versions_and_header_versions() {
-    let Some(theirs) = ask_text(b'K') else { return };
+    let Some(theirs) = query_text(b'K') else { return };
     let mut ours: Vec<String> = Vec::new();
     for key in ApiKey::ALL {
         let (versions, stable) = (key.versions(), key.stable_versions());

@@ -26,7 +26,7 @@ fn inputs_that_the_fuzzer_once_kept_still_hold() {
     let files: Vec<_> =
         std::fs::read_dir(&corpus).expect("the corpus is committed").map(|file| file.unwrap()).collect();
     for file in &files {
-        codec::hold(&std::fs::read(file.path()).expect("a file"));
+        codec::check(&std::fs::read(file.path()).expect("a file"));
     }
     assert!(files.len() >= 50, "{} files in {}", files.len(), corpus.display());
 }
@@ -64,7 +64,7 @@ fn any_bytes_are_a_frame_or_refused() {
         let key = rng.below(100) as i16 - 2;
         let mut frame = [key.to_be_bytes(), (rng.below(20) as i16 - 2).to_be_bytes()].concat();
         frame.extend((0..rng.below(24)).map(|_| if rng.one_in(2) { 0 } else { rng.next() as u8 }));
-        codec::hold(&frame);
+        codec::check(&frame);
         let allocated = measure(|| parsed += usize::from(RequestFrame::parse(&frame).is_ok()));
         assert_eq!(allocated, AllocationInfo::default(), "{frame:02x?}");
     }
@@ -79,7 +79,7 @@ fn memory_is_bounded_by_what_was_received() {
     let mut rng = Rng::new(7);
     let (mut judged, mut taken, mut worst, mut worst_of) = (0, 0, 0.0, String::new());
     for (kind, version) in every_version() {
-        for bytes in [liars(kind, version, &mut rng), thin(kind, version, &mut rng)].concat() {
+        for bytes in [with_false_lengths(kind, version, &mut rng), minimal(kind, version, &mut rng)].concat() {
             let checked = measure(|| taken += usize::from(kind.check(version, &bytes).is_ok()));
             assert_eq!(checked, AllocationInfo::default(), "{} v{version}: {bytes:02x?}", kind.name());
             // No message has that version: it is decoded, and then not encoded.
@@ -96,18 +96,18 @@ fn memory_is_bounded_by_what_was_received() {
 }
 
 /// Messages of thousands of elements, each of as few bytes as possible.
-fn thin(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
+fn minimal(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
     let one = |array: usize| {
-        rng.thin = Some(array / 2);
+        rng.minimal = Some(array / 2);
         random_message(kind, rng, version)
     };
     let all = (0..8).map(one).filter(|bytes| bytes.len() > 4000).collect();
-    rng.thin = None;
+    rng.minimal = None;
     all
 }
 
 /// Messages with zeros behind them, and in turn at each of their first bytes a length that claims all that follows.
-fn liars(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
+fn with_false_lengths(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
     const ZEROS: usize = 16 << 10;
     let message = random_message(kind, rng, version);
     let mut all = Vec::new();

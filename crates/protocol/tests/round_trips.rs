@@ -42,7 +42,7 @@ fn metadata_goes_from_client_to_server_and_back() {
 }
 
 #[test]
-fn a_fetch_response_leaves_holes_for_records_that_are_elsewhere() {
+fn a_fetch_response_leaves_holes_for_external_records() {
     let partition =
         FetchPartition { partition: 3, fetch_offset: 40, partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = FetchTopic { topic: "orders".into(), partitions: vec![partition], ..Default::default() };
@@ -57,7 +57,7 @@ fn a_fetch_response_leaves_holes_for_records_that_are_elsewhere() {
         let answer = |partition: protocol::fetch_request::FetchPartitionView<'_>| PartitionData {
             partition_index: partition.partition,
             high_watermark: partition.fetch_offset + 2,
-            records: Some(Records::Elsewhere(records.len())),
+            records: Some(Records::External(records.len())),
             ..Default::default()
         };
         let partitions = topic.partitions.iter().map(answer).collect();

@@ -5,7 +5,7 @@ mod host_access;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use configs::{Wrong, properties};
+use configs::{InvalidValue, properties};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 
@@ -13,10 +13,10 @@ pub use host_access::Host;
 
 const LIST: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
-const CLASSES: [(&str, Kind); 3] = [
-    ("DirectoryConfigProvider", Kind::Directory),
-    ("EnvVarConfigProvider", Kind::Variable),
-    ("FileConfigProvider", Kind::File),
+const CLASSES: [(&str, ProviderKind); 3] = [
+    ("DirectoryConfigProvider", ProviderKind::Directory),
+    ("EnvVarConfigProvider", ProviderKind::Variable),
+    ("FileConfigProvider", ProviderKind::File),
 ];
 /// An `allowlist.pattern` is refused if it is larger than this when compiled.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
@@ -37,7 +37,7 @@ pub struct Resolved {
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
-enum Kind {
+enum ProviderKind {
     Directory,
     File,
     Variable,
@@ -70,7 +70,7 @@ impl<'a> Providers<'a> {
     ///
     /// Kafka leaves a placeholder in the value if its provider has no value for it, and may then use it as a password. Here
     /// that is an error. No error contains any part of the value other than the placeholder of a declared provider.
-    pub fn resolve(&self, text: &str, is_secret: bool) -> Result<Resolved, Wrong> {
+    pub fn resolve(&self, text: &str, is_secret: bool) -> Result<Resolved, InvalidValue> {
         let mut resolved = Resolved { text: String::new(), warning: None };
         let mut rest = text;
         while let Some((before, placeholder, after)) = next_placeholder(rest) {
@@ -81,7 +81,7 @@ impl<'a> Providers<'a> {
                     .whole
                     .split_once(":-")
                     .map_or(placeholder.whole.to_owned(), |(name, _)| format!("{name}:-...}}"));
-                let value = self.look_up(&placeholder).map_err(|Wrong { rule, remedy }| Wrong {
+                let value = self.look_up(&placeholder).map_err(|InvalidValue { rule, remedy }| InvalidValue {
                     rule: format!("has the placeholder {shown}, but {rule}"),
                     remedy,
                 })?;
@@ -106,7 +106,7 @@ impl<'a> Providers<'a> {
         self.values.get(LIST).into_iter().flat_map(|list| elements(list))
     }
 
-    fn kind(&self, provider: &str) -> Result<Kind, Wrong> {
+    fn kind(&self, provider: &str) -> Result<ProviderKind, InvalidValue> {
         let key = class_key(provider);
         let remedy =
             || format!("write {key}={PACKAGE}FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider");
@@ -115,22 +115,22 @@ impl<'a> Providers<'a> {
         known.map(|(_, kind)| *kind).ok_or_else(|| wrong(format!("Ottla cannot load the Java class {class}"), remedy()))
     }
 
-    fn look_up(&self, placeholder: &Placeholder<'_>) -> Result<String, Wrong> {
+    fn look_up(&self, placeholder: &Placeholder<'_>) -> Result<String, InvalidValue> {
         let Placeholder { provider, path, key, .. } = *placeholder;
         let kind = self.kind(provider)?;
         let parameter = parameter_key(provider, kind);
         match (kind, path) {
-            (Kind::Variable, "") => self.variable(key, &parameter),
-            (Kind::Variable, _) => Err(wrong("a variable has no path", format!("write ${{{provider}:NAME}}"))),
+            (ProviderKind::Variable, "") => self.variable(key, &parameter),
+            (ProviderKind::Variable, _) => Err(wrong("a variable has no path", format!("write ${{{provider}:NAME}}"))),
             (_, "") => Err(wrong("it has no path", format!("write ${{{provider}:PATH:KEY}}"))),
-            (Kind::Directory, _) if key.contains('/') => {
+            (ProviderKind::Directory, _) if key.contains('/') => {
                 Err(wrong("its key is not the name of a file", "move the directories from the key into the path"))
             }
-            (Kind::Directory, _) => {
+            (ProviderKind::Directory, _) => {
                 let file = self.allowed_path(path, &parameter)?.join(key);
                 self.host.read_text(&file).map_err(|error| unreadable(&file, &error))
             }
-            (Kind::File, _) => {
+            (ProviderKind::File, _) => {
                 let file = self.allowed_path(path, &parameter)?;
                 let bytes = self.host.read(&file).map_err(|error| unreadable(&file, &error))?;
                 let entries = properties::parse(&bytes).map_err(|bad| {
@@ -143,7 +143,7 @@ impl<'a> Providers<'a> {
         }
     }
 
-    fn variable(&self, name: &str, parameter: &str) -> Result<String, Wrong> {
+    fn variable(&self, name: &str, parameter: &str) -> Result<String, InvalidValue> {
         if let Some(pattern) = self.values.get(parameter) {
             let config = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
             let compiled = Compiler::new().configure(config).build(&format!("\\A(?:{pattern})\\z"));
@@ -160,7 +160,7 @@ impl<'a> Providers<'a> {
     }
 
     /// Checks a path against `allowed.paths`. Symbolic links and `..` are resolved on both sides first, as in Kafka.
-    fn allowed_path(&self, path: &str, parameter: &str) -> Result<PathBuf, Wrong> {
+    fn allowed_path(&self, path: &str, parameter: &str) -> Result<PathBuf, InvalidValue> {
         let Some(allowed) = self.values.get(parameter).filter(|list| !list.is_empty()) else { return Ok(path.into()) };
         if let Some(relative) = elements(allowed).find(|allowed| !allowed.starts_with('/')) {
             return Err(wrong(format!("{parameter} has the relative path {relative}"), "write an absolute path"));
@@ -202,8 +202,8 @@ fn class_key(provider: &str) -> String {
 }
 
 /// Each kind of provider has one parameter, which limits what it may read.
-fn parameter_key(provider: &str, kind: Kind) -> String {
-    let parameter = if kind == Kind::Variable { "allowlist.pattern" } else { "allowed.paths" };
+fn parameter_key(provider: &str, kind: ProviderKind) -> String {
+    let parameter = if kind == ProviderKind::Variable { "allowlist.pattern" } else { "allowed.paths" };
     format!("{LIST}.{provider}.param.{parameter}")
 }
 
@@ -211,10 +211,10 @@ fn elements(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|element| !element.is_empty())
 }
 
-fn unreadable(path: &Path, error: &std::io::Error) -> Wrong {
+fn unreadable(path: &Path, error: &std::io::Error) -> InvalidValue {
     wrong(format!("{} cannot be read: {error}", path.display()), "correct the path or the permissions")
 }
 
-fn wrong(rule: impl Into<String>, remedy: impl Into<String>) -> Wrong {
-    Wrong { rule: rule.into(), remedy: remedy.into() }
+fn wrong(rule: impl Into<String>, remedy: impl Into<String>) -> InvalidValue {
+    InvalidValue { rule: rule.into(), remedy: remedy.into() }
 }

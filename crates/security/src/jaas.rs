@@ -1,4 +1,4 @@
-//! Reads `sasl.jaas.config`, the login of one side of SASL: `Module required option="value" ... ;` (`JaasConfig`). Modules are
+//! Reads `sasl.jaas.config`, the login of one side of SASL: `LoginModule required option="value" ... ;` (`JaasConfig`). Modules are
 //! recognised by their names; nothing is ever loaded.
 mod file;
 
@@ -11,18 +11,18 @@ use env::tls::Secret;
 pub use file::{CLIENT_SECTION, JaasFile};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Module {
+pub enum LoginModule {
     Kerberos,
     OAuthBearer,
     Plain,
     Scram,
 }
 
-const MODULES: &[(&str, Module)] = &[
-    ("com.sun.security.auth.module.Krb5LoginModule", Module::Kerberos),
-    ("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule", Module::OAuthBearer),
-    ("org.apache.kafka.common.security.plain.PlainLoginModule", Module::Plain),
-    ("org.apache.kafka.common.security.scram.ScramLoginModule", Module::Scram),
+const MODULES: &[(&str, LoginModule)] = &[
+    ("com.sun.security.auth.module.Krb5LoginModule", LoginModule::Kerberos),
+    ("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule", LoginModule::OAuthBearer),
+    ("org.apache.kafka.common.security.plain.PlainLoginModule", LoginModule::Plain),
+    ("org.apache.kafka.common.security.scram.ScramLoginModule", LoginModule::Scram),
 ];
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 /// An option with this prefix has the password of a user whom PLAIN lets in.
@@ -32,15 +32,15 @@ const EXTENSION: &str = "extension_";
 
 /// One module with its options.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Login {
-    pub module: Module,
+pub struct JaasConfig {
+    pub module: LoginModule,
     options: BTreeMap<String, Secret>,
 }
 
-impl Login {
+impl JaasConfig {
     /// Errors contain no values, since values are secrets.
-    pub fn parse(text: &str) -> Result<Login, String> {
-        let mut words = Words { letters: text.chars().peekable() };
+    pub fn parse(text: &str) -> Result<JaasConfig, String> {
+        let mut words = Tokenizer { letters: text.chars().peekable() };
         let module =
             words.next()?.filter(|word| !word.is_quoted).ok_or("it must begin with the name of a login module")?;
         let names = || MODULES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
@@ -48,7 +48,7 @@ impl Login {
             module_named(&module.text).ok_or_else(|| format!("its login module must be one of {}", names()))?;
         let options = words.flag_and_options()?;
         match words.next()? {
-            None => Ok(Login { module, options }),
+            None => Ok(JaasConfig { module, options }),
             Some(_) => Err("it must have one login module, and nothing may stand behind its semicolon".to_owned()),
         }
     }
@@ -58,7 +58,7 @@ impl Login {
     }
 
     /// The name and the password with which this side logs in elsewhere.
-    pub fn own(&self) -> Option<(&str, &Secret)> {
+    pub fn credentials(&self) -> Option<(&str, &Secret)> {
         Some((self.option("username")?.reveal(), self.option("password")?))
     }
 
@@ -77,26 +77,26 @@ impl Login {
     }
 }
 
-fn module_named(class: &str) -> Option<Module> {
+fn module_named(class: &str) -> Option<LoginModule> {
     MODULES.iter().find(|(name, _)| *name == class).map(|(_, module)| *module)
 }
 
-struct Words<'t> {
+struct Tokenizer<'t> {
     letters: Peekable<Chars<'t>>,
 }
 
-struct Word {
+struct Token {
     text: String,
     is_quoted: bool,
 }
 
-impl Word {
+impl Token {
     fn is(&self, symbol: &str) -> bool {
         !self.is_quoted && self.text == symbol
     }
 }
 
-impl Words<'_> {
+impl Tokenizer<'_> {
     /// Reads what follows the class of a login module, up to its semicolon.
     fn flag_and_options(&mut self) -> Result<BTreeMap<String, Secret>, String> {
         let flag = self.next()?.filter(|word| FLAGS.contains(&word.text.to_ascii_lowercase().as_str()));
@@ -124,7 +124,7 @@ impl Words<'_> {
     }
 
     /// The next word, as Java's `StreamTokenizer` divides the text: a slash outside quotation marks begins a comment.
-    fn next(&mut self) -> Result<Option<Word>, String> {
+    fn next(&mut self) -> Result<Option<Token>, String> {
         loop {
             match self.letters.next() {
                 None => return Ok(None),
@@ -139,23 +139,23 @@ impl Words<'_> {
                 }
                 Some('/') => while self.letters.next_if(|letter| *letter != '\n').is_some() {},
                 Some(mark @ ('"' | '\'')) => return self.quoted(mark).map(Some),
-                Some(letter) if is_of_word(letter) => {
+                Some(letter) if is_word_character(letter) => {
                     let mut text = letter.to_string();
-                    while let Some(letter) = self.letters.next_if(|letter| is_of_word(*letter)) {
+                    while let Some(letter) = self.letters.next_if(|letter| is_word_character(*letter)) {
                         text.push(letter);
                     }
-                    return Ok(Some(Word { text, is_quoted: false }));
+                    return Ok(Some(Token { text, is_quoted: false }));
                 }
-                Some(letter) => return Ok(Some(Word { text: letter.to_string(), is_quoted: false })),
+                Some(letter) => return Ok(Some(Token { text: letter.to_string(), is_quoted: false })),
             }
         }
     }
 
-    fn quoted(&mut self, mark: char) -> Result<Word, String> {
+    fn quoted(&mut self, mark: char) -> Result<Token, String> {
         let mut text = String::new();
         loop {
             match self.letters.next_if(|letter| *letter != '\n') {
-                Some(letter) if letter == mark => return Ok(Word { text, is_quoted: true }),
+                Some(letter) if letter == mark => return Ok(Token { text, is_quoted: true }),
                 Some('\\') => text.extend(self.letters.next().map(|letter| match letter {
                     'n' => '\n',
                     'r' => '\r',
@@ -169,7 +169,7 @@ impl Words<'_> {
     }
 }
 
-fn is_of_word(letter: char) -> bool {
+fn is_word_character(letter: char) -> bool {
     letter.is_alphanumeric() || ".-_$*".contains(letter)
 }
 
@@ -184,9 +184,9 @@ mod tests {
         let text = format!(
             "{PLAIN} Required\n  username=\"broker\" password='b\"s\\\\1' user_broker=\"x\" user_alice=a-secret; // the end"
         );
-        let login = Login::parse(&text).unwrap();
-        assert_eq!(login.module, Module::Plain);
-        let (name, password) = login.own().unwrap();
+        let login = JaasConfig::parse(&text).unwrap();
+        assert_eq!(login.module, LoginModule::Plain);
+        let (name, password) = login.credentials().unwrap();
         assert_eq!((name, password.reveal()), ("broker", "b\"s\\1"));
         let users: Vec<(&str, &str)> = login.users().map(|(name, password)| (name, password.reveal())).collect();
         assert_eq!(users, [("alice", "a-secret"), ("broker", "x")]);
@@ -207,7 +207,7 @@ mod tests {
             (format!("{PLAIN} required password=\"a\"s3cret\";"), "option password is not followed"),
             (format!("{PLAIN} required; {PLAIN} required;"), "one login module"),
         ] {
-            let error = Login::parse(&text).unwrap_err();
+            let error = JaasConfig::parse(&text).unwrap_err();
             assert!(error.contains(why), "{text}: {error}");
             assert!(!error.contains("s3cret") && !error.contains("1234"), "{error}");
         }

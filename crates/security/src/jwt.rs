@@ -9,10 +9,10 @@ use env::tls::PublicKey;
 use serde_json::Value;
 
 use crate::Principal;
-use crate::sasl::Proven;
+use crate::sasl::Authenticated;
 
 /// The rules for tokens, from `sasl.oauthbearer.*`.
-pub struct TokenRules {
+pub struct JwtValidator {
     /// The token must name one of these. If there are none, its audience is not checked.
     pub audiences: Vec<String>,
     /// `None` accepts any issuer.
@@ -23,15 +23,15 @@ pub struct TokenRules {
     pub clock_skew_ms: i64,
     /// Is called for each token that names a key outside the key set. It must not wait.
     pub on_unknown_key: Box<dyn Fn() + Send + Sync>,
-    keys: ArcSwap<KeySet>,
+    keys: ArcSwap<JsonWebKeySet>,
 }
 
 /// The keys of an issuer (RFC 7517).
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct KeySet(Vec<Key>);
+pub struct JsonWebKeySet(Vec<JsonWebKey>);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-struct Key {
+struct JsonWebKey {
     id: Option<String>,
     /// The only algorithm that may use the key, if the key set names one.
     algorithm: Option<String>,
@@ -45,7 +45,7 @@ pub type IsSigned<'v> = dyn Fn(&str, &PublicKey, &[u8], &[u8]) -> bool + 'v;
 const ALGORITHMS: [&str; 10] =
     ["ES256", "ES384", "ES512", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
-impl TokenRules {
+impl JwtValidator {
     /// Nobody is let in before [`Self::set_keys`].
     pub fn new(
         audiences: Vec<String>,
@@ -58,7 +58,7 @@ impl TokenRules {
         Self { audiences, issuer, subject_claim, scope_claim, clock_skew_ms, on_unknown_key, keys }
     }
 
-    pub fn set_keys(&self, keys: KeySet) {
+    pub fn set_keys(&self, keys: JsonWebKeySet) {
         self.keys.store(Arc::new(keys));
     }
 
@@ -68,7 +68,7 @@ impl TokenRules {
     }
 
     /// An error says what is wrong, but nothing secret from the token.
-    pub fn check(&self, token: &str, now_ms: i64, is_signed: &IsSigned<'_>) -> Result<Proven, String> {
+    pub fn check(&self, token: &str, now_ms: i64, is_signed: &IsSigned<'_>) -> Result<Authenticated, String> {
         let (signed, signature) = token.rsplit_once('.').ok_or("it is no JSON web token")?;
         let (header, claims) = signed.split_once('.').ok_or("it is no JSON web token")?;
         let header = object(header).ok_or("its header cannot be read")?;
@@ -86,7 +86,7 @@ impl TokenRules {
         self.check_claims(&object(claims).ok_or("its claims cannot be read")?, now_ms)
     }
 
-    fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<Proven, String> {
+    fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<Authenticated, String> {
         let time_ms = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
         let expires_ms = time_ms("exp").ok_or("it has no time of expiry (exp)")?;
         if expires_ms.saturating_add(self.clock_skew_ms) <= now_ms {
@@ -119,7 +119,11 @@ impl TokenRules {
         }
         let subject = claims[&self.subject_claim].as_str().map(str::trim).filter(|subject| !subject.is_empty());
         let subject = subject.ok_or_else(|| format!("it names nobody in its claim {}", self.subject_claim))?;
-        Ok(Proven { principal: Principal::user(subject), is_by_token: false, expires_ms: Some(expires_ms) })
+        Ok(Authenticated {
+            principal: Principal::user(subject),
+            is_token_authenticated: false,
+            expires_ms: Some(expires_ms),
+        })
     }
 }
 
@@ -127,12 +131,12 @@ fn object(part: &str) -> Option<Value> {
     serde_json::from_slice(&BASE64.decode(part).ok()?).ok().filter(Value::is_object)
 }
 
-impl KeySet {
+impl JsonWebKeySet {
     /// Keys of kinds that are not known here are left out.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         let set: Value = serde_json::from_slice(text).map_err(|error| format!("it is no JSON: {error}"))?;
         let keys = set["keys"].as_array().ok_or("it has no list `keys`")?;
-        let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
+        let keys: Vec<JsonWebKey> = keys.iter().filter_map(JsonWebKey::parse).collect();
         if keys.is_empty() { Err("it has no RSA, EC or Ed25519 key".to_owned()) } else { Ok(Self(keys)) }
     }
 
@@ -146,7 +150,7 @@ impl KeySet {
     }
 }
 
-impl Key {
+impl JsonWebKey {
     fn parse(key: &Value) -> Option<Self> {
         let text = |name: &str| key[name].as_str().map(str::to_owned);
         let number = |name: &str| BASE64.decode(key[name].as_str()?.trim_end_matches('=')).ok();
@@ -173,11 +177,16 @@ mod tests {
 
     const NOW_MS: i64 = 1_000_000_000;
 
-    fn rules() -> TokenRules {
-        let rules =
-            TokenRules::new(vec!["kafka".into()], Some("https://issuer".into()), "sub".into(), "scope".into(), 30_000);
+    fn rules() -> JwtValidator {
+        let rules = JwtValidator::new(
+            vec!["kafka".into()],
+            Some("https://issuer".into()),
+            "sub".into(),
+            "scope".into(),
+            30_000,
+        );
         let keys = json!({"keys": [{"kty": "RSA", "kid": "one", "n": "AQAB", "e": "AQAB"}, {"kty": "oct", "kid": "two", "k": "AQAB"}]});
-        rules.set_keys(KeySet::parse(keys.to_string().as_bytes()).unwrap());
+        rules.set_keys(JsonWebKeySet::parse(keys.to_string().as_bytes()).unwrap());
         rules
     }
 
@@ -191,22 +200,25 @@ mod tests {
     }
 
     /// Checks a token whose signature is right if it is the text `signed`.
-    fn check(header: &Value, claims: &Value, signature: &str) -> Result<Proven, String> {
+    fn check(header: &Value, claims: &Value, signature: &str) -> Result<Authenticated, String> {
         rules().check(&token(header, claims, signature), NOW_MS, &|_, _, _, signature| signature == b"signed")
     }
 
     #[test]
     fn a_zero_byte_before_the_modulus_is_left_out() {
         let keys = |modulus| {
-            KeySet::parse(json!({"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]}).to_string().as_bytes())
+            JsonWebKeySet::parse(json!({"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]}).to_string().as_bytes())
         };
         assert_eq!(keys(BASE64.encode([0, 200, 0, 1])), keys(BASE64.encode([200, 0, 1])));
     }
 
     #[test]
     fn a_good_token_names_somebody_until_it_expires() {
-        let proven = check(&json!({"alg": "RS256", "kid": "one"}), &good(), "signed").unwrap();
-        assert_eq!((proven.principal, proven.expires_ms), (Principal::user("alice"), Some(1_000_060_000)));
+        let authenticated = check(&json!({"alg": "RS256", "kid": "one"}), &good(), "signed").unwrap();
+        assert_eq!(
+            (authenticated.principal, authenticated.expires_ms),
+            (Principal::user("alice"), Some(1_000_060_000))
+        );
         assert!(check(&json!({"alg": "RS256"}), &good(), "signed").is_ok(), "there is only one key");
     }
 

@@ -15,21 +15,21 @@ pub struct MappingRules(Vec<Rule>);
 enum Rule {
     /// The principal has the name of the certificate.
     Default,
-    Replace(Replace),
+    ReplaceRule(ReplaceRule),
 }
 
 #[derive(Debug)]
-struct Replace {
+struct ReplaceRule {
     /// The rule applies to a name if this matches the whole name.
     whole: PikeVM,
     /// Every match of this in the name is replaced.
     part: PikeVM,
-    replacement: Vec<Piece>,
+    replacement: Vec<ReplacementPart>,
     case: Case,
 }
 
 #[derive(Debug)]
-enum Piece {
+enum ReplacementPart {
     Text(String),
     Group(usize),
 }
@@ -56,7 +56,7 @@ impl MappingRules {
                         Some(b'U') => (Case::Upper, &after[1..]),
                         _ => (Case::Kept, after),
                     };
-                    (Rule::Replace(Replace::new(pattern, replacement, case)?), after)
+                    (Rule::ReplaceRule(ReplaceRule::new(pattern, replacement, case)?), after)
                 }
                 None => (Rule::Default, rest.strip_prefix("DEFAULT").ok_or_else(|| not_a_rule(rest))?),
             };
@@ -74,7 +74,7 @@ impl MappingRules {
     pub fn map(&self, name: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(name.to_owned()),
-            Rule::Replace(replace) => replace.apply(name),
+            Rule::ReplaceRule(replace) => replace.apply(name),
         })
     }
 }
@@ -100,7 +100,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     Some((&text[..at], &text[at + 1..]))
 }
 
-impl Replace {
+impl ReplaceRule {
     fn new(pattern: &str, replacement: &str, case: Case) -> Result<Self, String> {
         let translated = translated(pattern)?;
         let compile = |pattern: &str| {
@@ -112,7 +112,7 @@ impl Replace {
             format!("the pattern {pattern:?} cannot be used: write one without looking ahead or back, and without \\1")
         })?;
         let groups = part.get_nfa().group_info().group_len(Default::default()) - 1;
-        Ok(Self { whole, part, replacement: pieces(replacement, groups)?, case })
+        Ok(Self { whole, part, replacement: parse_replacement(replacement, groups)?, case })
     }
 
     fn apply(&self, name: &str) -> Option<String> {
@@ -138,8 +138,8 @@ impl Replace {
             replaced.push_str(&name[copied..all.start()]);
             for piece in &self.replacement {
                 match piece {
-                    Piece::Text(text) => replaced.push_str(text),
-                    Piece::Group(group) => {
+                    ReplacementPart::Text(text) => replaced.push_str(text),
+                    ReplacementPart::Group(group) => {
                         replaced.push_str(found.get_group(*group).map_or("", |span| &name[span.start..span.end]));
                     }
                 }
@@ -186,8 +186,8 @@ fn translated(pattern: &str) -> Result<String, String> {
 
 /// Reads a replacement: `$1` is a group, and a backslash makes the next letter plain. As in Kafka, the number of a missing
 /// group is text.
-fn pieces(replacement: &str, groups: usize) -> Result<Vec<Piece>, String> {
-    let mut pieces = Vec::new();
+fn parse_replacement(replacement: &str, groups: usize) -> Result<Vec<ReplacementPart>, String> {
+    let mut parse_replacement = Vec::new();
     let mut text = String::new();
     let mut letters = replacement.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -209,14 +209,14 @@ fn pieces(replacement: &str, groups: usize) -> Result<Vec<Piece>, String> {
                     group = group * 10 + next;
                     letters.next();
                 }
-                pieces.push(Piece::Text(std::mem::take(&mut text)));
-                pieces.push(Piece::Group(group));
+                parse_replacement.push(ReplacementPart::Text(std::mem::take(&mut text)));
+                parse_replacement.push(ReplacementPart::Group(group));
             }
             other => text.push(other),
         }
     }
-    pieces.push(Piece::Text(text));
-    Ok(pieces)
+    parse_replacement.push(ReplacementPart::Text(text));
+    Ok(parse_replacement)
 }
 
 fn digit(letter: char) -> Option<usize> {

@@ -3,11 +3,11 @@
 use env::tls::{ClientAuth, MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 
 /// A wrong value: its key, the rule that it breaks, and the remedy.
-pub type WrongValue = (&'static str, String, String);
+pub type InvalidConfig = (&'static str, String, String);
 
 /// The settings for one side of TLS. `value` finds the value in force for a key, wherever it is set. An empty value
 /// counts as none, except as the password of a keystore.
-pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSettings, WrongValue> {
+pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSettings, InvalidConfig> {
     let has_empty_password = value(KEYSTORE.password).is_some_and(|password| password.is_empty());
     let value = &|key: &str| value(key).filter(|value| !value.is_empty());
     let secret = |key: &str| value(key).map(Secret::new);
@@ -85,7 +85,7 @@ fn store(
     keys: &StoreKeys,
     inline: Option<StoreSource>,
     key_password: Option<Secret>,
-) -> Result<Option<Store>, WrongValue> {
+) -> Result<Option<Store>, InvalidConfig> {
     let (location, password) = (value(keys.location), value(keys.password).map(Secret::new));
     let written = value(keys.kind).unwrap_or_default();
     let kind = match written.to_uppercase().as_str() {

@@ -2,15 +2,18 @@
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
-use security::jwt::{KeySet, TokenRules};
-use security::sasl::{Decoy, Exchange, Judge, Mechanism, Proven, ScramCredential, ScramHash, Step, TokenCredential};
+use security::jwt::{JsonWebKeySet, JwtValidator};
+use security::sasl::{
+    Authenticated, CredentialProvider, DecoyCredential, Mechanism, SaslServer, SaslStep, ScramCredential, ScramHash,
+    TokenCredential,
+};
 use security::{MappingRules, Principal, jaas};
 
 /// Knows every user, and accepts every token that follows its rules, whoever has signed it.
-struct Everybody(TokenRules);
+struct AcceptAll(JwtValidator);
 
-impl Judge for Everybody {
-    fn is_password(&self, _: &str, password: &str) -> bool {
+impl CredentialProvider for AcceptAll {
+    fn check_password(&self, _: &str, password: &str) -> bool {
         password.len() < 5
     }
 
@@ -23,7 +26,7 @@ impl Judge for Everybody {
         Some(TokenCredential { owner: Principal::user(id), credential, expires_ms: 1 })
     }
 
-    fn bearer_token(&self, token: &str) -> Result<Proven, String> {
+    fn bearer_token(&self, token: &str) -> Result<Authenticated, String> {
         self.0.check(token, 0, &|_, _, _, _| true)
     }
 
@@ -35,26 +38,26 @@ impl Judge for Everybody {
         self.0.claimed_user(token)
     }
 
-    fn decoy(&self, _: ScramHash, _: &str, _: bool) -> Decoy {
-        Decoy { salt: vec![0; 32], iterations: 4096 }
+    fn decoy(&self, _: ScramHash, _: &str, _: bool) -> DecoyCredential {
+        DecoyCredential { salt: vec![0; 32], iterations: 4096 }
     }
 }
 
 fn as_it_is(_: &mut [u8]) {}
 
 #[test]
-fn any_bytes_as_a_login() {
-    let rules = TokenRules::new(vec!["a".into()], Some("b".into()), "sub".into(), "scope".into(), 0);
+fn any_bytes_as_a_sasl_message() {
+    let rules = JwtValidator::new(vec!["a".into()], Some("b".into()), "sub".into(), "scope".into(), 0);
     let keys = br#"{"keys":[{"kty":"RSA","kid":"one","n":"AQAB","e":"AQAB"}]}"#;
-    rules.set_keys(KeySet::parse(keys).unwrap());
-    let (judge, mut answered, mut refused) = (Everybody(rules), 0, 0);
+    rules.set_keys(JsonWebKeySet::parse(keys).unwrap());
+    let (provider, mut answered, mut refused) = (AcceptAll(rules), 0, 0);
     mutate::run("login", as_it_is, |bytes| {
         for mechanism in Mechanism::ALL {
-            let mut exchange = Exchange::new(mechanism);
+            let mut exchange = SaslServer::new(mechanism);
             for _ in 0..2 {
-                match exchange.answer(bytes, &judge) {
-                    Step::Challenge(_) | Step::Proven { .. } => answered += 1,
-                    Step::Failed(text) => {
+                match exchange.evaluate(bytes, &provider) {
+                    SaslStep::Challenge(_) | SaslStep::Authenticated { .. } => answered += 1,
+                    SaslStep::Failed(text) => {
                         assert!(!text.is_empty());
                         refused += 1;
                     }
@@ -62,7 +65,7 @@ fn any_bytes_as_a_login() {
             }
         }
         let text = String::from_utf8_lossy(bytes);
-        let _ = (jaas::Login::parse(&text), KeySet::parse(bytes));
+        let _ = (jaas::JaasConfig::parse(&text), JsonWebKeySet::parse(bytes));
         if let Ok(rules) = MappingRules::parse(&text) {
             let _ = rules.map("CN=a,OU=b");
         }

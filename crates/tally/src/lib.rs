@@ -29,9 +29,9 @@ impl Counter {
 
 /// A number that goes up and down, but never below zero if each `leave` follows its `enter`.
 #[derive(Debug, Default)]
-pub struct Level(AtomicU64);
+pub struct Gauge(AtomicU64);
 
-impl Level {
+impl Gauge {
     pub const fn new() -> Self {
         Self(AtomicU64::new(0))
     }

@@ -20,9 +20,9 @@ pub struct Certificate<'a> {
     pub expires_ms: i64,
     pub alternative_names: Vec<GeneralName<'a>>,
     /// It is of version 1 or 2, which have no extensions.
-    pub is_old: bool,
+    pub is_before_v3: bool,
     /// It may sign other certificates, as far as it says itself.
-    pub is_authority: bool,
+    pub is_ca: bool,
     /// What the issuer has signed.
     pub signed: &'a [u8],
     /// By which algorithm: an object identifier with its parameters.
@@ -34,8 +34,8 @@ pub struct Certificate<'a> {
 impl<'a> Certificate<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let (_, x509) = x509_parser::parse_x509_certificate(bytes).map_err(|_| Malformed)?;
-        let is_old = x509.version.0 < X509Version::V3.0;
-        if x509.signature != x509.signature_algorithm || is_old && !x509.extensions().is_empty() {
+        let is_before_v3 = x509.version.0 < X509Version::V3.0;
+        if x509.signature != x509.signature_algorithm || is_before_v3 && !x509.extensions().is_empty() {
             return Err(Malformed);
         }
         let (issuer, subject) = (x509.issuer.as_raw(), x509.subject.as_raw());
@@ -50,9 +50,9 @@ impl<'a> Certificate<'a> {
             begins_ms: x509.validity.not_before.timestamp() * 1000,
             expires_ms: x509.validity.not_after.timestamp() * 1000,
             alternative_names: names.map(|names| names.value.general_names.clone()).unwrap_or_default(),
-            is_old,
+            is_before_v3,
             // Version 1 has no extension that marks a CA. Old root CAs are self-signed; a leaf is not.
-            is_authority: if is_old { subject == issuer } else { x509.is_ca() && may_sign },
+            is_ca: if is_before_v3 { subject == issuer } else { x509.is_ca() && may_sign },
             signed: parts.value(SEQUENCE)?.whole,
             algorithm: parts.content(SEQUENCE)?,
             signature: parts.bits()?,
@@ -87,7 +87,7 @@ mod tests {
                     let mut changed = whole.clone();
                     changed[at] = byte;
                     if let Ok(parsed) = Certificate::parse(&changed) {
-                        drop((distinguished_name::of(parsed.subject), hostname_verification::all(&parsed)));
+                        drop((distinguished_name::format(parsed.subject), hostname_verification::all(&parsed)));
                     }
                 }
             }

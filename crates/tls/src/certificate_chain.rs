@@ -59,14 +59,14 @@ pub struct Chain<'a> {
 
 impl<'a> Chain<'a> {
     /// Returns `None` unless the chain has something that only Java takes.
-    pub fn only_for_java(own: &'a CertificateDer<'_>, others: &'a [CertificateDer<'_>]) -> Option<Self> {
+    pub fn if_java_only(own: &'a CertificateDer<'_>, others: &'a [CertificateDer<'_>]) -> Option<Self> {
         let own = Certificate::parse(own).ok()?;
         let others: Vec<_> = others.iter().take(OTHERS_MAX).filter_map(|it| Certificate::parse(it).ok()).collect();
         let has_critical_policies = |certificate: &Certificate<'_>| {
             certificate.x509.iter_extensions().any(|it| it.critical && it.oid == OID_X509_EXT_CERTIFICATE_POLICIES)
         };
         let has_any_usage = matches!(own.x509.extended_key_usage(), Ok(Some(usage)) if usage.value.any);
-        let is_own_unusual = own.is_old || own.x509.is_ca() || has_any_usage || has_critical_policies(&own);
+        let is_own_unusual = own.is_before_v3 || own.x509.is_ca() || has_any_usage || has_critical_policies(&own);
         (is_own_unusual || others.iter().any(has_critical_policies)).then_some(Self { own, others })
     }
 
@@ -79,7 +79,7 @@ impl<'a> Chain<'a> {
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> Result<(), CertificateError> {
         let Self { own: mut current, mut others } = self;
-        check_alone(&current, purpose, now)?;
+        check_certificate(&current, purpose, now)?;
         // The certificate of a CA that is only for signing certificates is not that of a peer.
         if !current.x509.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature())) {
             return Err(CertificateError::InvalidPurpose);
@@ -98,7 +98,7 @@ impl<'a> Chain<'a> {
             let mut has_signed = |ca: &Certificate<'_>| {
                 let checked = check_signature(&current, ca.public_key, algorithms)
                     .and_then(|()| check_intermediate(ca, intermediates))
-                    .and_then(|()| check_alone(ca, purpose, now));
+                    .and_then(|()| check_certificate(ca, purpose, now));
                 checked.map_err(|wrong| error = wrong).is_ok()
             };
             let Some(next) = others.iter().position(|ca| ca.subject == current.issuer && has_signed(ca)) else {
@@ -111,7 +111,7 @@ impl<'a> Chain<'a> {
 }
 
 /// Checks what does not depend on the other certificates of the chain.
-fn check_alone(certificate: &Certificate<'_>, purpose: Purpose, now: UnixTime) -> Result<(), CertificateError> {
+fn check_certificate(certificate: &Certificate<'_>, purpose: Purpose, now: UnixTime) -> Result<(), CertificateError> {
     certificate.check_validity(now)?;
     if certificate.x509.iter_extensions().any(|it| it.critical && !KNOWN_EXTENSIONS.contains(&it.oid)) {
         return Err(other(webpki::Error::UnsupportedCriticalExtension));
@@ -126,7 +126,7 @@ fn check_alone(certificate: &Certificate<'_>, purpose: Purpose, now: UnixTime) -
 
 /// `below` is the number of intermediate CAs between this one and the peer's certificate.
 fn check_intermediate(ca: &Certificate<'_>, below: u32) -> Result<(), CertificateError> {
-    if ca.is_old || !ca.is_authority {
+    if ca.is_before_v3 || !ca.is_ca {
         // A self-signed certificate at the end of a chain is a root that the truststore lacks.
         let is_root = ca.subject == ca.issuer;
         return Err(if is_root { CertificateError::UnknownIssuer } else { other(webpki::Error::EndEntityUsedAsCa) });

@@ -11,14 +11,14 @@ use crate::distinguished_name;
 const LISTED_MAX: usize = 100;
 
 /// The lifetimes of the own chain, and then those of the trusted certificates.
-pub fn of(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Vec<CertificateLifetime> {
-    [of_store("keystore", chain), of_store("truststore", trusted)].concat()
+pub fn lifetimes(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Vec<CertificateLifetime> {
+    [store_lifetimes("keystore", chain), store_lifetimes("truststore", trusted)].concat()
 }
 
-fn of_store(store: &'static str, certificates: &[CertificateDer<'_>]) -> Vec<CertificateLifetime> {
+fn store_lifetimes(store: &'static str, certificates: &[CertificateDer<'_>]) -> Vec<CertificateLifetime> {
     let lifetime = |certificate: &CertificateDer<'_>| {
         let Certificate { subject, begins_ms, expires_ms, .. } = Certificate::parse(certificate).ok()?;
-        Some(CertificateLifetime { store, subject: distinguished_name::of(subject).ok()?, begins_ms, expires_ms })
+        Some(CertificateLifetime { store, subject: distinguished_name::format(subject).ok()?, begins_ms, expires_ms })
     };
     let mut lifetimes: Vec<_> = certificates.iter().filter_map(lifetime).collect();
     if store == "truststore" {

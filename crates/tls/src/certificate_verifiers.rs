@@ -17,7 +17,7 @@ use crate::{distinguished_name, error_messages, hostname_verification};
 
 /// The trusted certificates of a truststore.
 #[derive(Debug)]
-pub struct Trusted {
+pub struct TrustStore {
     /// The authorities among them.
     roots: Arc<RootCertStore>,
     listed: Vec<CertificateDer<'static>>,
@@ -26,18 +26,18 @@ pub struct Trusted {
     version_1_cas: Vec<(Vec<u8>, i64)>,
 }
 
-impl Trusted {
+impl TrustStore {
     /// `place` is where the certificates come from. Those that cannot be read are left out, as long as one is left.
     pub fn new(listed: Vec<CertificateDer<'static>>, place: &str) -> Result<Self, String> {
         let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
         let (good, _) = all.add_parsable_certificates(listed.iter().cloned());
         // A client whose own certificate is trusted could make one for any name, if it counted as an authority.
-        let is_authority = |listed: &&CertificateDer<'_>| Certificate::parse(listed).is_ok_and(|it| it.is_authority);
-        roots.add_parsable_certificates(listed.iter().filter(is_authority).cloned());
+        let is_ca = |listed: &&CertificateDer<'_>| Certificate::parse(listed).is_ok_and(|it| it.is_ca);
+        roots.add_parsable_certificates(listed.iter().filter(is_ca).cloned());
         let parsed = listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
-        let cas: Vec<_> = parsed.filter(|certificate| certificate.is_authority).collect();
+        let cas: Vec<_> = parsed.filter(|certificate| certificate.is_ca).collect();
         let expiry_of = |subject: &[u8]| cas.iter().filter(|ca| ca.subject == subject).map(|ca| ca.expires_ms).max();
-        let version_1_cas = cas.iter().filter(|ca| ca.is_old);
+        let version_1_cas = cas.iter().filter(|ca| ca.is_before_v3);
         let version_1_cas =
             version_1_cas.filter_map(|ca| Some((ca.subject.to_vec(), expiry_of(ca.subject)?))).collect();
         drop(cas);
@@ -52,7 +52,7 @@ impl Trusted {
     /// Warns of each version 1 certificate that counts as a CA: it may be a client's own, which can then sign for any name.
     pub fn warn_of_version_1_cas(&self) {
         let parsed = self.listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
-        for ca in parsed.filter(|certificate| certificate.is_old && certificate.is_authority) {
+        for ca in parsed.filter(|certificate| certificate.is_before_v3 && certificate.is_ca) {
             tracing::warn!(
                 common_name = ?distinguished_name::common_name(ca.subject),
                 "the truststore has a self-signed version 1 certificate, which counts as a CA: its owner can sign for any \
@@ -108,7 +108,7 @@ impl Trusted {
             }
         }
         by_webpki().or_else(|refusal| {
-            let chain = Chain::only_for_java(own, others).ok_or(refusal)?;
+            let chain = Chain::if_java_only(own, others).ok_or(refusal)?;
             Ok(chain.verify(purpose, &self.roots.roots, now, algorithms.all)?)
         })
     }
@@ -147,16 +147,16 @@ fn check_key(
 
 /// How a server judges its clients.
 #[derive(Debug)]
-pub struct Clients {
-    trusted: Trusted,
+pub struct ClientVerifier {
+    trusted: TrustStore,
     is_required: bool,
     /// `None`: there is no authority.
     by_chain: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Clients {
-    pub fn new(trusted: Trusted, is_required: bool, provider: &Arc<CryptoProvider>) -> Result<Self, String> {
+impl ClientVerifier {
+    pub fn new(trusted: TrustStore, is_required: bool, provider: &Arc<CryptoProvider>) -> Result<Self, String> {
         let by_chain = match trusted.roots.is_empty() {
             true => None,
             false => {
@@ -168,7 +168,7 @@ impl Clients {
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     /// A client of Java shows a certificate only if one of these has signed it; one that is trusted itself has often signed itself.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.trusted.subjects
@@ -217,19 +217,19 @@ impl ClientCertVerifier for Clients {
 
 /// How a client judges its servers.
 #[derive(Debug)]
-pub struct Servers {
-    trusted: Trusted,
+pub struct ServerVerifier {
+    trusted: TrustStore,
     checks_host: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Servers {
-    pub fn new(trusted: Trusted, checks_host: bool, provider: &CryptoProvider) -> Self {
+impl ServerVerifier {
+    pub fn new(trusted: TrustStore, checks_host: bool, provider: &CryptoProvider) -> Self {
         Self { trusted, checks_host, algorithms: provider.signature_verification_algorithms }
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
@@ -273,7 +273,7 @@ fn check_name(own: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Err
         return Ok(());
     }
     let own = Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?;
-    if hostname_verification::is_named(&own, host) {
+    if hostname_verification::matches_host(&own, host) {
         return Ok(());
     }
     Err(CertificateError::NotValidForNameContext {

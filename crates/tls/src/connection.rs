@@ -30,7 +30,7 @@ pub trait Rekey: Send {
     fn receiving(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
 }
 
-impl<Side: Send> Rekey for KernelConnection<Side> {
+impl<Endpoint: Send> Rekey for KernelConnection<Endpoint> {
     fn sending(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error> {
         self.update_tx_secret().map(|(_, secrets)| secrets)
     }
@@ -368,7 +368,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::support::{client, run, server, shake};
+    use crate::support::{client, handshake, run, server};
 
     /// Many times the number of records that one key may seal in tests.
     const RECORDS: usize = 100;
@@ -376,7 +376,7 @@ mod tests {
     #[test]
     fn keys_are_renewed_in_both_directions_while_records_flow() {
         run(async |env| {
-            let (accepted, connected) = shake(&env, &server("server.pem"), &client(None), "localhost").await;
+            let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
             let talk = async |connection: Connection| {
                 let Connection { mut receiver, mut sender, .. } = connection;
                 let write = async {
@@ -398,7 +398,7 @@ mod tests {
     fn a_connection_of_tls_1_2_ends_before_its_keys_are_worn_out() {
         run(async |env| {
             let settings = TlsSettings { protocols: vec!["TLSv1.2".to_owned()], ..server("server.pem") };
-            let (accepted, _connected) = shake(&env, &settings, &client(None), "localhost").await;
+            let (accepted, _connected) = handshake(&env, &settings, &client(None), "localhost").await;
             let mut sender = accepted.unwrap().connection.sender;
             let mut written = 0;
             let error = loop {

@@ -15,7 +15,7 @@ pub const SET: u8 = 0x31;
 /// The bit of a tag that says that the value has other values in it.
 const CONSTRUCTED: u8 = 0x20;
 /// How deep the parts of a string may be nested. Writers use one level.
-const PARTS_DEPTH_MAX: usize = 4;
+const NESTING_MAX: usize = 4;
 
 /// The tag `[number]` of a value that has other values in it.
 pub const fn context(number: u8) -> u8 {
@@ -90,7 +90,7 @@ impl<'a> Reader<'a> {
 
     /// The next value, which must be a string of bytes with this tag. BER may divide it into parts.
     pub fn bytes(&mut self, tag: u8) -> Result<Vec<u8>, Malformed> {
-        self.joined(tag, PARTS_DEPTH_MAX)
+        self.joined(tag, NESTING_MAX)
     }
 
     fn joined(&mut self, tag: u8, depth_max: usize) -> Result<Vec<u8>, Malformed> {
@@ -145,7 +145,7 @@ mod tests {
             Reader::new(&[0x30, 0x80, 0x24, 0x80, 4, 1, 7, 0x24, 3, 4, 1, 8, 0, 0, 2, 1, 5, 0, 0, 2, 1, 6]);
         let mut inner = reader.inside(SEQUENCE).unwrap();
         assert_eq!((inner.bytes(OCTET_STRING), inner.number(), reader.number()), (Ok(vec![7, 8]), Ok(5), Ok(6)));
-        for depth in [PARTS_DEPTH_MAX + 2, 100_000] {
+        for depth in [NESTING_MAX + 2, 100_000] {
             let nested = [[0x24, 0x80].repeat(depth), [0, 0].repeat(depth)].concat();
             assert_eq!(Reader::new(&nested).bytes(OCTET_STRING), Err(Malformed));
         }

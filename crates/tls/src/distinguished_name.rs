@@ -25,7 +25,7 @@ const GENERAL_STRING: u8 = 0x1b;
 const BMP_STRING: u8 = 0x1e;
 
 /// The name that `subject` has, the most specific part first.
-pub fn of(subject: &[u8]) -> Result<String, Malformed> {
+pub fn format(subject: &[u8]) -> Result<String, Malformed> {
     let mut parts = parts(subject)?;
     parts.reverse();
     let written = parts.iter().map(|part| {
@@ -122,7 +122,7 @@ mod tests {
         for (index, expected) in expected.lines().enumerate() {
             let text = std::fs::read_to_string(directory.join(format!("{:02}.pem", index + 1))).unwrap();
             let certificate = pem::blocks(&text).unwrap().remove(0).content.unwrap();
-            assert_eq!(of(Certificate::parse(&certificate).unwrap().subject).as_deref(), Ok(expected));
+            assert_eq!(format(Certificate::parse(&certificate).unwrap().subject).as_deref(), Ok(expected));
         }
     }
 }

@@ -25,7 +25,7 @@ pub fn error(error: &Error, role: Role<'_>) -> String {
         Error::AlertReceived(description) => {
             let why = match role {
                 Role::Client => alert(*description),
-                Role::Server(own) => alert_of_client(*description, own),
+                Role::Server(own) => client_alert(*description, own),
             };
             format!("the peer has refused the connection: {why}")
         }
@@ -148,7 +148,7 @@ fn hosts(names: &[String]) -> String {
 }
 
 /// What a client means by the alert that it ends a handshake with.
-fn alert_of_client(description: AlertDescription, own: &Identity) -> String {
+fn client_alert(description: AlertDescription, own: &Identity) -> String {
     let hosts = hosts(&hostname_verification::all(&own.own()));
     let what = match description {
         // rustls and OpenSSL send this alert for a wrong name, and UnknownCA for an unknown CA.

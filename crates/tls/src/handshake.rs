@@ -52,7 +52,7 @@ impl Session for UnbufferedClientConnection {
     }
 }
 
-fn step<Side>(status: UnbufferedStatus<'_, '_, Side>, sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+fn step<Endpoint>(status: UnbufferedStatus<'_, '_, Endpoint>, sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
     let step = status.state.map(|state| match state {
         ConnectionState::EncodeTlsData(mut message) => {
             if let Err(EncodeError::InsufficientSize(needed)) = message.encode(&mut []) {
@@ -72,7 +72,11 @@ fn step<Side>(status: UnbufferedStatus<'_, '_, Side>, sent: &mut Vec<u8>) -> (us
 }
 
 /// Shakes hands. Returns the bytes received behind the last record of the handshake.
-pub async fn shake(session: &mut impl Session, connection: &mut Connection, role: Role<'_>) -> io::Result<BytesMut> {
+pub async fn handshake(
+    session: &mut impl Session,
+    connection: &mut Connection,
+    role: Role<'_>,
+) -> io::Result<BytesMut> {
     let mut received = BytesMut::new();
     let mut sent = Vec::new();
     // The size of the whole records at the front of `received` that the session has been shown.
@@ -99,7 +103,7 @@ pub async fn shake(session: &mut impl Session, connection: &mut Connection, role
                 has_received = true;
             }
             Err(error) => {
-                say_why(session, sent, connection).await;
+                send_alert(session, sent, connection).await;
                 return Err(invalid(error_messages::error(&error, role)));
             }
         }
@@ -128,7 +132,7 @@ async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Con
 
 /// Sends the alert of a failed session. Then reads what the peer still sends, since unread bytes would reset the connection
 /// before the peer has read the alert.
-async fn say_why(session: &mut impl Session, mut sent: Vec<u8>, connection: &mut Connection) {
+async fn send_alert(session: &mut impl Session, mut sent: Vec<u8>, connection: &mut Connection) {
     for _ in 0..LAST_RECORDS_MAX {
         // A failed session may only be stepped while it has something to write.
         if !session.state().wants_write() {

@@ -13,7 +13,7 @@ use crate::distinguished_name;
 /// The tag of a DNS name among the alternative names.
 const DNS_NAME: Tag = Tag(2);
 
-pub fn is_named(certificate: &Certificate<'_>, host: &ServerName<'_>) -> bool {
+pub fn matches_host(certificate: &Certificate<'_>, host: &ServerName<'_>) -> bool {
     match host {
         ServerName::DnsName(host) => patterns(certificate).iter().any(|pattern| matches(pattern, host.as_ref())),
         ServerName::IpAddress(address) => addresses(certificate).contains(&IpAddr::from(*address)),

@@ -14,7 +14,7 @@ const WHITENER: &[u8] = b"Mighty Aphrodite";
 const KEY: u32 = 1;
 const TRUSTED: u32 = 2;
 
-pub fn is_one(bytes: &[u8]) -> bool {
+pub fn is_jks(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
@@ -39,7 +39,7 @@ pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) ->
                 for _ in 0..reader.number()? {
                     certificates.push(reader.certificate(version)?);
                 }
-                let key = key_password.or(password).map(|password| open_key(closed, password)).transpose()?;
+                let key = key_password.or(password).map(|password| decrypt_key(closed, password)).transpose()?;
                 let key = key.map(|key| PrivatePkcs8KeyDer::from(key).into());
                 Entry::Key { key, certificates }
             }
@@ -55,7 +55,7 @@ fn wide(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-fn open_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
+fn decrypt_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
     let mut reader = der::Reader::new(closed).inside(SEQUENCE).map_err(|_| Error::Malformed)?;
     reader.content(SEQUENCE).map_err(|_| Error::Malformed)?;
     let content = reader.content(der::OCTET_STRING).map_err(|_| Error::Malformed)?;

@@ -9,7 +9,7 @@ use env::tls::PublicKey;
 use crate::keystore::Error;
 use crate::{pem, pkcs12};
 
-pub fn is_good(algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
+pub fn verify(algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
     match key {
         PublicKey::Rsa { modulus, exponent } => {
             let parameters: &RsaParameters = match algorithm {
@@ -73,7 +73,7 @@ fn private_key(text: &str, password: Option<&str>) -> Result<Vec<u8>, String> {
     let content = block.content.ok_or_else(|| format!("is encrypted in the way of old OpenSSL: {rewrite}"))?;
     match (block.label, password) {
         ("ENCRYPTED PRIVATE KEY", Some(password)) => {
-            pkcs12::open_key(&content, password).map_err(|error| match error {
+            pkcs12::decrypt_key(&content, password).map_err(|error| match error {
                 Error::WrongPassword | Error::WrongKeyPassword => "is not opened by its password".to_owned(),
                 Error::Unknown(scheme) => format!("is encrypted in a way that is not supported ({scheme}): {rewrite}"),
                 Error::Malformed => "is encrypted and cannot be read: copy it again".to_owned(),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_public_key_knows_who_has_signed() {
+    fn the_public_key_verifies_a_signature() {
         for (algorithm, name, password) in [
             ("RS256", "key-pkcs1.pem", None),
             ("ES256", "server.pem", None),
@@ -116,13 +116,13 @@ mod tests {
         ] {
             let signature = sign(algorithm, &text(name), password, b"message").unwrap();
             let key = public(&private_key(&text(name), password).unwrap());
-            assert!(is_good(algorithm, &key, b"message", &signature), "{name}");
-            assert!(!is_good(algorithm, &key, b"massage", &signature), "{name}");
+            assert!(verify(algorithm, &key, b"message", &signature), "{name}");
+            assert!(!verify(algorithm, &key, b"massage", &signature), "{name}");
         }
     }
 
     #[test]
-    fn a_key_that_cannot_sign_is_told_with_the_reason() {
+    fn a_key_that_cannot_sign_is_refused_with_the_reason() {
         for (algorithm, name, password, why) in [
             ("RS256", "server.pem", None, "RS256 takes an RSA key"),
             ("ES256", "key-pkcs1.pem", None, "ES256 one of the curve P-256"),

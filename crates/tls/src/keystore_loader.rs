@@ -63,7 +63,7 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
     }
     let unreadable = |_| format!("{place} has a certificate that cannot be read: make it again as X.509");
     let own = Certificate::parse(certificates.first().ok_or("a key has a certificate")?).map_err(unreadable)?;
-    let subject = distinguished_name::of(own.subject).map_err(unreadable)?;
+    let subject = distinguished_name::format(own.subject).map_err(unreadable)?;
     let certified = Arc::new(CertifiedKey::new(certificates, key));
     Ok(Identity { certified, subject, entries: count })
 }
@@ -112,7 +112,7 @@ fn entries(disk: &dyn Disk, store: &Store, key: &str) -> Result<Vec<Entry>, Stri
     }
     let password = store.password.as_ref().map(Secret::reveal);
     // As in Java, either type reads either format.
-    let is_jks = jks::is_one(&bytes);
+    let is_jks = jks::is_jks(&bytes);
     let entries = match is_jks {
         true => jks::read(&bytes, password, key_password),
         false => pkcs12::read(&bytes, password, key_password),
@@ -162,7 +162,7 @@ fn pem_entries(place: &str, text: &str, key_password: Option<&str>) -> Result<Ve
             "ENCRYPTED PRIVATE KEY" => {
                 let password =
                     key_password.ok_or_else(|| format!("{place} has an encrypted key: set ssl.key.password"))?;
-                let opened = pkcs12::open_key(&content, password).map_err(|error| match error {
+                let opened = pkcs12::decrypt_key(&content, password).map_err(|error| match error {
                     Error::Unknown(scheme) => format!(
                         "{place} has a key encrypted in a way that is not supported ({scheme}): write it again by \
                          `openssl pkcs8 -topk8 -in KEY -out NEW`"

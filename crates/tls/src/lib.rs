@@ -44,7 +44,7 @@ use rustls::{ClientConfig, ServerConfig};
 
 use certificate::Certificate;
 use error_messages::Role;
-use settings::Loaded;
+use settings::LoadedConfig;
 
 /// An implementation of TLS that reads keystores from `disk`.
 pub fn provider(disk: Arc<dyn Disk>) -> Arc<dyn Tls> {
@@ -57,11 +57,11 @@ struct Provider {
 
 impl Tls for Provider {
     fn server(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
-        Ok(Arc::new(Side::new(self.disk.clone(), settings::server(&*self.disk, settings)?)))
+        Ok(Arc::new(Endpoint::new(self.disk.clone(), settings::server(&*self.disk, settings)?)))
     }
 
     fn client(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
-        Ok(Arc::new(Side::new(self.disk.clone(), settings::client(&*self.disk, settings)?)))
+        Ok(Arc::new(Endpoint::new(self.disk.clone(), settings::client(&*self.disk, settings)?)))
     }
 
     fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String> {
@@ -70,7 +70,7 @@ impl Tls for Provider {
     }
 
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
-        jwt_signature::is_good(algorithm, key, message, signature)
+        jwt_signature::verify(algorithm, key, message, signature)
     }
 
     fn sign(
@@ -85,36 +85,36 @@ impl Tls for Provider {
 }
 
 /// A server or a client, with the configuration for its new connections.
-struct Side<Config> {
+struct Endpoint<Config> {
     disk: Arc<dyn Disk>,
-    loaded: RwLock<Arc<Loaded<Config>>>,
+    loaded: RwLock<Arc<LoadedConfig<Config>>>,
 }
 
-impl<Config> Side<Config> {
-    fn new(disk: Arc<dyn Disk>, loaded: Loaded<Config>) -> Self {
+impl<Config> Endpoint<Config> {
+    fn new(disk: Arc<dyn Disk>, loaded: LoadedConfig<Config>) -> Self {
         Self { disk, loaded: RwLock::new(Arc::new(loaded)) }
     }
 
-    fn loaded(&self) -> Arc<Loaded<Config>> {
+    fn loaded(&self) -> Arc<LoadedConfig<Config>> {
         self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn reload(&self, new: Loaded<Config>) -> Reload<'_> {
+    fn reload(&self, new: LoadedConfig<Config>) -> Reload<'_> {
         Box::new(move || *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new))
     }
 }
 
-impl TlsServer for Side<ServerConfig> {
+impl TlsServer for Endpoint<ServerConfig> {
     fn accept(&self, mut connection: Connection) -> BoxFuture<io::Result<Accepted>> {
         let loaded = self.loaded();
         Box::pin(async move {
             let mut session = UnbufferedServerConnection::new(loaded.config.clone()).map_err(io::Error::other)?;
             let own = loaded.stores.identity.as_ref().expect("a server has a keystore");
-            let received = handshake::shake(&mut session, &mut connection, Role::Server(own)).await?;
+            let received = handshake::handshake(&mut session, &mut connection, Role::Server(own)).await?;
             let subject = match session.peer_certificates().and_then(<[_]>::first) {
                 Some(certificate) => {
                     let subject = Certificate::parse(certificate)
-                        .and_then(|certificate| distinguished_name::of(certificate.subject));
+                        .and_then(|certificate| distinguished_name::format(certificate.subject));
                     Some(subject.map_err(|_| record::invalid("the name in the client's certificate cannot be read"))?)
                 }
                 None => None,
@@ -127,7 +127,7 @@ impl TlsServer for Side<ServerConfig> {
     }
 }
 
-impl TlsStores for Side<ServerConfig> {
+impl TlsStores for Endpoint<ServerConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::server(&*self.disk, settings)?);
         match trigger {
@@ -147,7 +147,7 @@ impl TlsStores for Side<ServerConfig> {
     }
 }
 
-impl TlsClient for Side<ClientConfig> {
+impl TlsClient for Endpoint<ClientConfig> {
     fn connect(&self, mut connection: Connection, host: &str) -> BoxFuture<io::Result<Connection>> {
         let loaded = self.loaded();
         let (config, checks_host) = (loaded.config.clone(), loaded.checks_host);
@@ -160,7 +160,7 @@ impl TlsClient for Side<ClientConfig> {
         };
         Box::pin(async move {
             let mut session = UnbufferedClientConnection::new(config, name?).map_err(io::Error::other)?;
-            let received = handshake::shake(&mut session, &mut connection, Role::Client).await?;
+            let received = handshake::handshake(&mut session, &mut connection, Role::Client).await?;
             let (secrets, keys) = session.dangerous_into_kernel_connection().map_err(io::Error::other)?;
             let version = keys.protocol_version();
             connection::encrypted(connection, received, version, &secrets, Box::new(keys))
@@ -168,7 +168,7 @@ impl TlsClient for Side<ClientConfig> {
     }
 }
 
-impl TlsStores for Side<ClientConfig> {
+impl TlsStores for Endpoint<ClientConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::client(&*self.disk, settings)?);
         if trigger == ReloadTrigger::FileChange {

@@ -128,7 +128,7 @@ fn rounds(rounds: u32) -> Result<NonZeroU32, Error> {
 }
 
 /// Whether this password has made the seal (`MacData`) of a PKCS#12 file over its content.
-pub fn check_seal(mut seal: Reader<'_>, password: &str, content: &[u8]) -> Result<(), Error> {
+pub fn verify_mac(mut seal: Reader<'_>, password: &str, content: &[u8]) -> Result<(), Error> {
     let mut sealed = seal.inside(SEQUENCE)?;
     let scheme = sealed.value(SEQUENCE)?.whole;
     let expected = sealed.content(der::OCTET_STRING)?;
@@ -155,7 +155,7 @@ pub fn check_seal(mut seal: Reader<'_>, password: &str, content: &[u8]) -> Resul
         };
         let salt = seal.content(der::OCTET_STRING)?;
         let rounds = rounds(if seal.is_empty() { 1 } else { seal.number()? })?;
-        (algorithm, derive(hash, Purpose::Seal, password, salt, rounds, hash.output_len()))
+        (algorithm, derive(hash, Purpose::Mac, password, salt, rounds, hash.output_len()))
     };
     hmac::verify(&hmac::Key::new(algorithm, &key), content, expected).map_err(|_| Error::WrongPassword)
 }
@@ -164,7 +164,7 @@ pub fn check_seal(mut seal: Reader<'_>, password: &str, content: &[u8]) -> Resul
 enum Purpose {
     Key = 1,
     InitialVector = 2,
-    Seal = 3,
+    Mac = 3,
 }
 
 /// RFC 7292, appendix B.2, with its names in the comments.

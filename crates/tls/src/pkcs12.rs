@@ -33,16 +33,16 @@ impl From<password_encryption::Error> for Error {
 }
 
 /// A key, and the id of the certificate that it belongs to.
-type BoundKey = (Option<Vec<u8>>, Option<Vec<u8>>);
+type KeyBag = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 #[derive(Default)]
 struct Bags {
     /// Keys, each with the id of its certificate.
-    keys: Vec<BoundKey>,
-    certificates: Vec<Listed>,
+    keys: Vec<KeyBag>,
+    certificates: Vec<CertificateBag>,
 }
 
-struct Listed {
+struct CertificateBag {
     certificate: CertificateDer<'static>,
     local_key_id: Option<Vec<u8>>,
     is_trusted: bool,
@@ -70,7 +70,7 @@ fn read_once(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -
     }
     let safes = content.inside(der::context(0))?.bytes(OCTET_STRING)?;
     if let (Some(password), false) = (password, file.is_empty()) {
-        password_encryption::check_seal(file.inside(SEQUENCE)?, password, &safes)?;
+        password_encryption::verify_mac(file.inside(SEQUENCE)?, password, &safes)?;
     }
     let mut bags = Bags::default();
     let mut safes = Reader::new(&safes).inside(SEQUENCE)?;
@@ -118,14 +118,18 @@ impl Bags {
                 KEY_BAG => self.keys.push((Some(content.value(SEQUENCE)?.whole.to_vec()), local_key_id)),
                 ENCRYPTED_KEY_BAG => {
                     let closed = content.value(SEQUENCE)?.whole;
-                    let key = key_password.or(password).map(|password| open_key(closed, password)).transpose()?;
+                    let key = key_password.or(password).map(|password| decrypt_key(closed, password)).transpose()?;
                     self.keys.push((key, local_key_id));
                 }
                 CERTIFICATE_BAG => {
                     let mut listed = content.inside(SEQUENCE)?;
                     listed.content(OBJECT_IDENTIFIER)?;
                     let certificate = listed.inside(der::context(0))?.bytes(OCTET_STRING)?;
-                    self.certificates.push(Listed { certificate: certificate.into(), local_key_id, is_trusted });
+                    self.certificates.push(CertificateBag {
+                        certificate: certificate.into(),
+                        local_key_id,
+                        is_trusted,
+                    });
                 }
                 _ => {} // Revocation lists and secrets.
             }
@@ -152,7 +156,7 @@ impl Bags {
 }
 
 /// Opens an encrypted key of the format PKCS#8.
-pub fn open_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
+pub fn decrypt_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
     let mut closed = Reader::new(closed).inside(SEQUENCE)?;
     let scheme = closed.value(SEQUENCE)?.whole;
     let opened = password_encryption::decrypt(scheme, password, &closed.bytes(OCTET_STRING)?);
@@ -166,10 +170,10 @@ pub fn open_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
 }
 
 /// A certificate, then that of its issuer, and so on, as far as the file has them.
-fn chain(own: &Listed, listed: &[Listed]) -> Vec<CertificateDer<'static>> {
+fn chain(own: &CertificateBag, listed: &[CertificateBag]) -> Vec<CertificateDer<'static>> {
     let mut chain = vec![own.certificate.clone()];
     while let Some(Ok(last)) = chain.last().map(|last| Certificate::parse(last)) {
-        let signs = |candidate: &&Listed| {
+        let signs = |candidate: &&CertificateBag| {
             !chain.contains(&candidate.certificate)
                 && Certificate::parse(&candidate.certificate).is_ok_and(|candidate| candidate.subject == last.issuer)
         };

@@ -12,11 +12,11 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 use crate::certificate_expiry;
-use crate::certificate_verifiers::{Clients, Servers, Trusted};
+use crate::certificate_verifiers::{ClientVerifier, ServerVerifier, TrustStore};
 use crate::keystore_loader::{self, Identity};
 
 /// The configuration for new connections of a server or a client.
-pub struct Loaded<Config> {
+pub struct LoadedConfig<Config> {
     pub config: Arc<Config>,
     pub checks_host: bool,
     pub stores: Stores,
@@ -33,18 +33,18 @@ pub struct Stores {
 impl Stores {
     fn new(
         identity: Option<Identity>,
-        trusted: Option<&Trusted>,
+        trusted: Option<&TrustStore>,
         settings: &TlsSettings,
         provider: &CryptoProvider,
     ) -> Self {
         let chain = identity.as_ref().map_or(&[][..], |identity| &identity.certified.cert);
-        let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], Trusted::listed);
+        let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], TrustStore::listed);
         let own_trust = trusted.map_or(Ok(()), |trusted| trusted.accepts(chain, provider));
-        Self { lifetimes: certificate_expiry::of(chain, listed), own_trust, identity }
+        Self { lifetimes: certificate_expiry::lifetimes(chain, listed), own_trust, identity }
     }
 }
 
-pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerConfig>, String> {
+pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<ServerConfig>, String> {
     let keystore = settings.keystore.as_ref().ok_or("a listener with TLS needs a certificate: set ssl.keystore.*")?;
     let identity = keystore_loader::identity(disk, keystore)?;
     let provider = provider(settings)?;
@@ -66,7 +66,7 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerCo
     }
     let mut config = match trusted {
         Some(trusted) if asks => {
-            let clients = Clients::new(trusted, settings.client_auth == ClientAuth::Required, &provider)?;
+            let clients = ClientVerifier::new(trusted, settings.client_auth == ClientAuth::Required, &provider)?;
             builder.with_client_cert_verifier(Arc::new(clients)).with_cert_resolver(shown)
         }
         _ => builder.with_no_client_auth().with_cert_resolver(shown),
@@ -83,19 +83,19 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerCo
     }
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.enable_secret_extraction = true; // `connection` needs the secrets.
-    Ok(Loaded { config: Arc::new(config), checks_host: false, stores })
+    Ok(LoadedConfig { config: Arc::new(config), checks_host: false, stores })
 }
 
-pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientConfig>, String> {
+pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<ClientConfig>, String> {
     let provider = provider(settings)?;
     let trusted = trusted(disk, settings.truststore.as_ref())?;
     let identity = settings.keystore.as_ref().map(|keystore| keystore_loader::identity(disk, keystore)).transpose()?;
     let stores = Stores::new(identity, Some(&trusted), settings, &provider);
-    let servers = Servers::new(trusted, settings.checks_host, &provider);
+    let servers = ServerVerifier::new(trusted, settings.checks_host, &provider);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(settings)?)
         .map_err(|_| no_common_cipher())?
-        .dangerous() // It is not dangerous: `Servers` has the rules of Java.
+        .dangerous() // It is not dangerous: `ServerVerifier` has the rules of Java.
         .with_custom_certificate_verifier(Arc::new(servers));
     let mut config = match &stores.identity {
         Some(identity) => {
@@ -106,20 +106,20 @@ pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientCo
     // Connections between nodes live long, and are few.
     config.resumption = Resumption::disabled();
     config.enable_secret_extraction = true;
-    Ok(Loaded { config: Arc::new(config), checks_host: settings.checks_host, stores })
+    Ok(LoadedConfig { config: Arc::new(config), checks_host: settings.checks_host, stores })
 }
 
-fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<Trusted, String> {
+fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<TrustStore, String> {
     match truststore {
         Some(truststore) => {
-            Trusted::new(keystore_loader::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
-                .inspect(Trusted::warn_of_version_1_cas)
+            TrustStore::new(keystore_loader::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
+                .inspect(TrustStore::warn_of_version_1_cas)
         }
-        None => Trusted::new(of_system()?, "the system"),
+        None => TrustStore::new(system_cas()?, "the system"),
     }
 }
 
-fn of_system() -> Result<Vec<CertificateDer<'static>>, String> {
+fn system_cas() -> Result<Vec<CertificateDer<'static>>, String> {
     let loaded = rustls_native_certs::load_native_certs();
     match loaded.certs.is_empty() {
         true => {

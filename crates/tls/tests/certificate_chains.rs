@@ -7,8 +7,8 @@ use rcgen::{
     KeyUsagePurpose, NameConstraints, SanType, date_time_ymd,
 };
 
-use crate::support::{VERSIONS, client, judged, run, shake, store};
-use crate::test_certificates::Made;
+use crate::support::{VERSIONS, authenticated_subject, client, handshake, run, store};
+use crate::test_certificates::TestCertificate;
 
 fn with(mut parameters: CertificateParams, change: impl FnOnce(&mut CertificateParams)) -> CertificateParams {
     change(&mut parameters);
@@ -27,13 +27,15 @@ fn with_policies(parameters: CertificateParams) -> CertificateParams {
 }
 
 fn for_host(host: &str) -> CertificateParams {
-    with(Made::parameters("peer"), |it| it.subject_alt_names.push(SanType::DnsName(host.try_into().unwrap())))
+    with(TestCertificate::parameters("peer"), |it| {
+        it.subject_alt_names.push(SanType::DnsName(host.try_into().unwrap()))
+    })
 }
 
 fn constrained_ca(name: &str) -> CertificateParams {
     let permitted_subtrees = vec![GeneralSubtree::DnsName("allowed.test".to_owned())];
     let constraints = NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() };
-    with(Made::ca_parameters(name), |it| it.name_constraints = Some(constraints))
+    with(TestCertificate::ca_parameters(name), |it| it.name_constraints = Some(constraints))
 }
 
 /// Connects to a server with this keystore, and checks its name if there is a `host`.
@@ -41,7 +43,7 @@ async fn connect(env: &Env, trusted: &Store, shown: &Store, version: &str, host:
     let protocols = vec![version.to_owned()];
     let server = TlsSettings { keystore: Some(shown.clone()), protocols, ..TlsSettings::default() };
     let client = TlsSettings { truststore: Some(trusted.clone()), checks_host: host.is_some(), ..client(None) };
-    shake(env, &server, &client, host.unwrap_or("localhost")).await.1.map(drop).map_err(|error| error.to_string())
+    handshake(env, &server, &client, host.unwrap_or("localhost")).await.1.map(drop).map_err(|error| error.to_string())
 }
 
 /// Shows each keystore as a client and as a server. The text is a part of the refusal, or empty if there must be none.
@@ -49,7 +51,7 @@ fn expect(trusted: &Store, cases: &[(Store, &str)]) {
     run(async |env| {
         for (index, (shown, why)) in cases.iter().enumerate() {
             for version in VERSIONS {
-                let as_client = judged(&env, trusted, shown.clone(), version).await.map(drop);
+                let as_client = authenticated_subject(&env, trusted, shown.clone(), version).await.map(drop);
                 for outcome in [as_client, connect(&env, trusted, shown, version, None).await] {
                     let is_expected =
                         outcome.as_ref().map_or_else(|it| !why.is_empty() && it.contains(why), |()| why.is_empty());
@@ -62,17 +64,18 @@ fn expect(trusted: &Store, cases: &[(Store, &str)]) {
 
 #[test]
 fn chains_that_java_takes_are_taken() {
-    let root = Made::alone(Made::ca_parameters("root"));
-    let last = with(Made::ca_parameters("last"), |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)));
-    let upper = root.signs(with_policies(Made::ca_parameters("upper")));
+    let root = TestCertificate::self_signed(TestCertificate::ca_parameters("root"));
+    let last = with(TestCertificate::ca_parameters("last"), |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)));
+    let upper = root.signs(with_policies(TestCertificate::ca_parameters("upper")));
     let last = upper.signs(last);
-    let any_usage = with(Made::parameters("peer"), |it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::Any));
+    let any_usage =
+        with(TestCertificate::parameters("peer"), |it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::Any));
     let cases = [
-        root.signs(Made::ca_parameters("peer")).keystore(),
-        root.signs(with_policies(Made::parameters("peer"))).with_chain(&[&root]),
+        root.signs(TestCertificate::ca_parameters("peer")).keystore(),
+        root.signs(with_policies(TestCertificate::parameters("peer"))).with_chain(&[&root]),
         root.signs(any_usage).keystore(),
-        upper.signs(Made::parameters("peer")).with_chain(&[&upper]),
-        last.signs(Made::ca_parameters("peer")).with_chain(&[&root, &upper, &last]),
+        upper.signs(TestCertificate::parameters("peer")).with_chain(&[&upper]),
+        last.signs(TestCertificate::ca_parameters("peer")).with_chain(&[&root, &upper, &last]),
     ];
     expect(&root.truststore(), &cases.map(|shown| (shown, "")));
 }
@@ -92,9 +95,9 @@ fn version_1_is_taken_below_an_intermediate_but_signs_nothing_and_sha_1_is_refus
 /// Every certificate named `admin` has `CA:TRUE`, so webpki refuses it and the rules of Java decide.
 #[test]
 fn the_rules_of_java_admit_no_forged_chain() {
-    let root = Made::alone(Made::ca_parameters("root"));
-    let admin = || Made::ca_parameters("admin");
-    let ca = || Made::ca_parameters("ca");
+    let root = TestCertificate::self_signed(TestCertificate::ca_parameters("root"));
+    let admin = || TestCertificate::ca_parameters("admin");
+    let ca = || TestCertificate::ca_parameters("ca");
     let below = |parameters| {
         let ca = root.signs(parameters);
         ca.signs(admin()).with_chain(&[&ca])
@@ -104,18 +107,19 @@ fn the_rules_of_java_admit_no_forged_chain() {
         |parameters| with(parameters, |it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::EmailProtection));
     let only_for = |parameters, usage| with(parameters, |it| it.key_usages.push(usage));
     let unknown = |parameters| with_critical(parameters, &[1, 2, 3], &[5, 0]);
-    let twin = Made::alone(Made::ca_parameters("root"));
-    let stranger = Made::alone(ca());
-    let last =
-        root.signs(with(Made::ca_parameters("last"), |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))));
+    let twin = TestCertificate::self_signed(TestCertificate::ca_parameters("root"));
+    let stranger = TestCertificate::self_signed(ca());
+    let last = root.signs(with(TestCertificate::ca_parameters("last"), |it| {
+        it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
+    }));
     let one_more = last.signs(ca());
     let cases = [
         (below(ca()), ""),
-        (Made::alone(admin()).keystore(), "signed by nobody who is trusted"),
+        (TestCertificate::self_signed(admin()).keystore(), "signed by nobody who is trusted"),
         (stranger.signs(admin()).with_chain(&[&stranger; 20]), "signed by nobody who is trusted"),
         (twin.signs(admin()).with_chain(&[&twin]), "cannot be verified"),
         (stranger.signs(admin()).with_chain(&[&root.signs(ca())]), "cannot be verified"),
-        (below(Made::parameters("clerk")), "that is no CA"),
+        (below(TestCertificate::parameters("clerk")), "that is no CA"),
         (below(only_for(ca(), KeyUsagePurpose::DigitalSignature)), "that is no CA"),
         (one_more.signs(admin()).with_chain(&[&one_more, &last]), "pathlen"),
         (below(expired(ca())), "has expired"),
@@ -125,19 +129,19 @@ fn the_rules_of_java_admit_no_forged_chain() {
         (root.signs(only_for(admin(), KeyUsagePurpose::KeyCertSign)).keystore(), "digitalSignature"),
         (below(unknown(ca())), "critical extension"),
         (root.signs(unknown(admin())).keystore(), "critical extension"),
-        (root.signs(unknown(Made::parameters("plain"))).keystore(), "critical extension"),
+        (root.signs(unknown(TestCertificate::parameters("plain"))).keystore(), "critical extension"),
         (below(constrained_ca("ca")), "name constraints"),
     ];
     expect(&root.truststore(), &cases);
     // A client whose own certificate is trusted is no CA for these rules either.
-    let clerk = Made::alone(Made::parameters("clerk"));
+    let clerk = TestCertificate::self_signed(TestCertificate::parameters("clerk"));
     expect(&clerk.truststore(), &[(clerk.signs(admin()).with_chain(&[&clerk]), "signed by nobody who is trusted")]);
 }
 
 #[test]
 fn name_constraints_cannot_be_avoided() {
-    let root = Made::alone(constrained_ca("root"));
-    let unrelated = Made::alone(with_policies(Made::ca_parameters("unrelated")));
+    let root = TestCertificate::self_signed(constrained_ca("root"));
+    let unrelated = TestCertificate::self_signed(with_policies(TestCertificate::ca_parameters("unrelated")));
     let cases = [
         (root.signs(for_host("kafka.allowed.test")).with_chain(&[&unrelated]), ""),
         (root.signs(for_host("kafka.other.test")).keystore(), "name constraints"),
@@ -149,13 +153,14 @@ fn name_constraints_cannot_be_avoided() {
 
 #[test]
 fn hosts_are_matched_as_java_matches_them() {
-    let root = Made::alone(Made::ca_parameters("root"));
+    let root = TestCertificate::self_signed(TestCertificate::ca_parameters("root"));
     let address = SanType::IpAddress("10.0.0.1".parse().unwrap());
-    let with_address = with_policies(with(Made::parameters("10.0.0.2"), |it| it.subject_alt_names.push(address)));
+    let with_address =
+        with_policies(with(TestCertificate::parameters("10.0.0.2"), |it| it.subject_alt_names.push(address)));
     let cases = [
         (for_host("*.kafka-headless"), "kafka-0.kafka-headless", "kafka-0.other"),
         (for_host("kafka-*.example.org"), "kafka-0.example.org", "other-0.example.org"),
-        (Made::parameters("kafka-*.example.org"), "kafka-0.example.org", "kafka-0.a.example.org"),
+        (TestCertificate::parameters("kafka-*.example.org"), "kafka-0.example.org", "kafka-0.a.example.org"),
         (with_policies(for_host("kafka")), "kafka", "peer"),
         (with_address, "10.0.0.1", "10.0.0.2"),
     ];

@@ -5,26 +5,32 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use env::tls::{Secret, Store, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 
-use crate::support::{self, VERSIONS, client, judged, run, server, shake, store};
-use crate::test_certificates::{Made, text};
+use crate::support::{self, VERSIONS, authenticated_subject, client, handshake, run, server, store};
+use crate::test_certificates::{TestCertificate, text};
 
-const NOBODY: &str = "signed by nobody who is trusted";
+const UNKNOWN_CA: &str = "signed by nobody who is trusted";
 
 #[test]
-fn a_client_whose_certificate_has_expired_stays_out() {
-    let mut authority = Made::parameters("authority");
+fn a_client_with_an_expired_certificate_is_refused() {
+    let mut authority = TestCertificate::parameters("authority");
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = Made::alone(authority);
-    let mut old = Made::parameters("old");
+    let authority = TestCertificate::self_signed(authority);
+    let mut old = TestCertificate::parameters("old");
     old.not_after = date_time_ymd(2020, 1, 1);
-    let mut early = Made::parameters("early");
+    let mut early = TestCertificate::parameters("early");
     early.not_before = date_time_ymd(3000, 1, 1);
     run(async |env| {
         for version in VERSIONS {
             let outcome = async |parameters: &CertificateParams| {
-                judged(&env, &authority.truststore(), authority.signs(parameters.clone()).keystore(), version).await
+                authenticated_subject(
+                    &env,
+                    &authority.truststore(),
+                    authority.signs(parameters.clone()).keystore(),
+                    version,
+                )
+                .await
             };
-            assert_eq!(outcome(&Made::parameters("good")).await.as_deref(), Ok("CN=good"));
+            assert_eq!(outcome(&TestCertificate::parameters("good")).await.as_deref(), Ok("CN=good"));
             assert!(outcome(&old).await.unwrap_err().contains("has expired"));
             assert!(outcome(&early).await.unwrap_err().contains("is not valid yet"));
         }
@@ -33,16 +39,19 @@ fn a_client_whose_certificate_has_expired_stays_out() {
 
 /// As in Java since 2020: who may come in may not make certificates for others.
 #[test]
-fn a_client_whose_own_certificate_is_trusted_is_no_authority() {
-    let clerk = Made::alone(Made::parameters("clerk"));
-    let forged = clerk.signs(Made::parameters("admin"));
+fn a_client_whose_own_certificate_is_trusted_is_no_ca() {
+    let clerk = TestCertificate::self_signed(TestCertificate::parameters("clerk"));
+    let forged = clerk.signs(TestCertificate::parameters("admin"));
     let both = text(None, std::fs::read_to_string(support::path("authority.pem")).unwrap() + &clerk.certificate);
     run(async |env| {
         for version in VERSIONS {
             for truststore in [&clerk.truststore(), &both] {
-                assert_eq!(judged(&env, truststore, clerk.keystore(), version).await.as_deref(), Ok("CN=clerk"));
-                let error = judged(&env, truststore, forged.keystore(), version).await.unwrap_err();
-                assert!(error.contains(NOBODY), "{error}");
+                assert_eq!(
+                    authenticated_subject(&env, truststore, clerk.keystore(), version).await.as_deref(),
+                    Ok("CN=clerk")
+                );
+                let error = authenticated_subject(&env, truststore, forged.keystore(), version).await.unwrap_err();
+                assert!(error.contains(UNKNOWN_CA), "{error}");
             }
         }
     });
@@ -56,14 +65,15 @@ fn a_trusted_version_1_certificate_that_a_ca_has_signed_is_no_ca() {
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.distinguished_name.push(DnType::OrganizationName, "Ottla");
     parameters.distinguished_name.push(DnType::CommonName, "localhost");
-    let leaf = Made { key: KeyPair::from_pem(key).unwrap(), parameters, certificate: certificate.to_owned() };
-    let forged = leaf.signs(Made::parameters("admin"));
+    let leaf =
+        TestCertificate { key: KeyPair::from_pem(key).unwrap(), parameters, certificate: certificate.to_owned() };
+    let forged = leaf.signs(TestCertificate::parameters("admin"));
     run(async |env| {
         for version in VERSIONS {
-            let own = judged(&env, &leaf.truststore(), leaf.keystore(), version).await;
+            let own = authenticated_subject(&env, &leaf.truststore(), leaf.keystore(), version).await;
             assert_eq!(own.as_deref(), Ok("CN=localhost,O=Ottla"));
-            let error = judged(&env, &leaf.truststore(), forged.keystore(), version).await.unwrap_err();
-            assert!(error.contains(NOBODY), "{error}");
+            let error = authenticated_subject(&env, &leaf.truststore(), forged.keystore(), version).await.unwrap_err();
+            assert!(error.contains(UNKNOWN_CA), "{error}");
         }
     });
 }
@@ -75,11 +85,12 @@ fn the_owner_of_an_expired_version_1_certificate_cannot_sign_a_new_one() {
     let mut parameters = CertificateParams::new(Vec::new()).unwrap();
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, "gone");
-    let gone = Made { key: KeyPair::from_pem(key).unwrap(), parameters, certificate: certificate.to_owned() };
-    let renewed = gone.signs(Made::parameters("admin"));
+    let gone =
+        TestCertificate { key: KeyPair::from_pem(key).unwrap(), parameters, certificate: certificate.to_owned() };
+    let renewed = gone.signs(TestCertificate::parameters("admin"));
     run(async |env| {
         for version in VERSIONS {
-            let error = judged(&env, &gone.truststore(), renewed.keystore(), version).await.unwrap_err();
+            let error = authenticated_subject(&env, &gone.truststore(), renewed.keystore(), version).await.unwrap_err();
             assert!(error.contains("has expired"), "{error}");
         }
     });
@@ -103,15 +114,18 @@ fn certificates_of_version_1_are_taken_from_those_who_are_trusted() {
     run(async |env| {
         for version in VERSIONS {
             let shown = store("version-1.pem");
-            assert_eq!(judged(&env, &trusted, shown.clone(), version).await.as_deref(), Ok("CN=localhost,O=Ottla"));
-            let refused = [(&store("authority.pem"), shown, NOBODY), (&trusted, forged(), "cannot be verified")];
+            assert_eq!(
+                authenticated_subject(&env, &trusted, shown.clone(), version).await.as_deref(),
+                Ok("CN=localhost,O=Ottla")
+            );
+            let refused = [(&store("authority.pem"), shown, UNKNOWN_CA), (&trusted, forged(), "cannot be verified")];
             for (truststore, shown, why) in refused {
-                let error = judged(&env, truststore, shown, version).await.unwrap_err();
+                let error = authenticated_subject(&env, truststore, shown, version).await.unwrap_err();
                 assert!(error.contains(why), "{error}");
             }
             let settings =
                 TlsSettings { truststore: Some(trusted.clone()), protocols: vec![version.to_owned()], ..client(None) };
-            let connected = async |host| shake(&env, &server("version-1.pem"), &settings, host).await.1;
+            let connected = async |host| handshake(&env, &server("version-1.pem"), &settings, host).await.1;
             connected("localhost").await.unwrap();
             let error = connected("example.org").await.err().unwrap().to_string();
             assert!(error.contains("for localhost, not for example.org"), "{error}");

@@ -8,7 +8,7 @@ use env::tls::{ClientAuth, MayDiffer, TlsSettings};
 use env::{Connection, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{self, asking, client, plain, provider, renew, run, server, shake, store};
+use crate::support::{self, client, handshake, plain, provider, renew, run, server, store, with_client_auth};
 
 /// Sends a word and waits for that of the other side. Fails if the connection does.
 async fn talk(connection: &mut Connection) -> std::io::Result<()> {
@@ -31,8 +31,8 @@ fn clients_have_the_name_that_their_certificate_gives_them() {
     run(async |env| {
         for version in ["TLSv1.2", "TLSv1.3"] {
             for (client_auth, shown, subject) in cases {
-                let settings = TlsSettings { protocols: vec![version.to_owned()], ..asking(client_auth) };
-                let (accepted, connected) = shake(&env, &settings, &client(shown), "localhost").await;
+                let settings = TlsSettings { protocols: vec![version.to_owned()], ..with_client_auth(client_auth) };
+                let (accepted, connected) = handshake(&env, &settings, &client(shown), "localhost").await;
                 let mut accepted = accepted.unwrap();
                 assert_eq!(accepted.subject.as_deref(), subject);
                 let (one, other) = tokio::join!(talk(&mut accepted.connection), async {
@@ -46,14 +46,15 @@ fn clients_have_the_name_that_their_certificate_gives_them() {
 }
 
 #[test]
-fn who_is_not_trusted_stays_out_and_learns_why() {
+fn an_untrusted_client_is_refused_and_learns_why() {
     run(async |env| {
         for version in ["TLSv1.2", "TLSv1.3"] {
             for (shown, server_says, client_hears) in [
                 (None, "ssl.client.auth=required", "it wants a certificate"),
                 (Some("foreign.pem"), "import the CA's certificate", "does not trust the certificate"),
             ] {
-                let settings = TlsSettings { protocols: vec![version.to_owned()], ..asking(ClientAuth::Required) };
+                let settings =
+                    TlsSettings { protocols: vec![version.to_owned()], ..with_client_auth(ClientAuth::Required) };
                 let (accepted, connected) = plain(&env).await;
                 let server = provider().server(&settings).unwrap();
                 let client = provider().client(&client(shown)).unwrap();
@@ -77,7 +78,7 @@ fn a_server_must_be_the_one_that_was_meant() {
     run(async |env| {
         let outcome = async |keystore: &str, host: &str, checks_host: bool, truststore: &str| {
             let settings = TlsSettings { checks_host, truststore: Some(store(truststore)), ..client(None) };
-            let (accepted, connected) = shake(&env, &server(keystore), &settings, host).await;
+            let (accepted, connected) = handshake(&env, &server(keystore), &settings, host).await;
             assert_eq!(accepted.is_ok(), connected.is_ok(), "both sides learn of it");
             connected.map(|_| ()).map_err(|error| error.to_string())
         };
@@ -120,7 +121,7 @@ fn every_cipher_carries_every_byte_in_both_directions_at_once() {
                 cipher_suites: vec![suite.to_owned()],
                 ..server("server.pem")
             };
-            let (accepted, connected) = shake(&env, &settings, &client(None), "localhost").await;
+            let (accepted, connected) = handshake(&env, &settings, &client(None), "localhost").await;
             let (accepted, connected) = (accepted.unwrap().connection, connected.unwrap());
             let write = async |mut sender: Box<dyn env::net::Send>| {
                 let mut rest = &letters[..];
@@ -149,12 +150,12 @@ fn every_cipher_carries_every_byte_in_both_directions_at_once() {
 }
 
 #[test]
-fn a_range_of_a_file_is_sent_and_its_end_is_told() {
+fn a_range_of_a_file_is_sent_and_its_end_is_reported() {
     run(async |env| {
         let path = support::path("keytool.p12");
         let bytes = std::fs::read(&path).unwrap();
         let file = env.disk.open(&path, OpenOptions::READ).unwrap();
-        let (accepted, connected) = shake(&env, &server("server.pem"), &client(None), "localhost").await;
+        let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
         let (mut accepted, mut connected) = (accepted.unwrap().connection, connected.unwrap());
         assert_eq!(accepted.sender.send_file(&*file, 100, 500).await.unwrap(), 500);
         assert_eq!(accepted.sender.send_file(&*file, 600, 1 << 20).await.unwrap(), bytes.len() - 600);
@@ -314,9 +315,9 @@ fn a_thousand_renewals_disturb_nobody() {
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 
 #[test]
-fn what_nobody_reads_is_not_taken_without_end() {
+fn writes_block_when_the_peer_does_not_read() {
     run(async |env| {
-        let (accepted, connected) = shake(&env, &server("server.pem"), &client(None), "localhost").await;
+        let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
         let (mut accepted, _connected) = (accepted.unwrap().connection, connected.unwrap());
         let mut taken = 0;
         let write = async {

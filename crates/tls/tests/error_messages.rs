@@ -4,13 +4,13 @@ use env::tls::{ClientAuth, TlsSettings};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 use tokio::io::AsyncReadExt;
 
-use crate::support::{VERSIONS, client, plain, provider, run, server, shake, store};
-use crate::test_certificates::Made;
+use crate::support::{VERSIONS, client, handshake, plain, provider, run, server, store};
+use crate::test_certificates::TestCertificate;
 
 #[test]
 fn a_certificate_for_another_host_is_not_blamed_on_the_truststore() {
     run(async |env| {
-        let (accepted, connected) = shake(&env, &server("other-host.pem"), &client(None), "localhost").await;
+        let (accepted, connected) = handshake(&env, &server("other-host.pem"), &client(None), "localhost").await;
         let (of_server, of_client) = (accepted.err().unwrap().to_string(), connected.err().unwrap().to_string());
         assert!(of_client.contains("is for other.example, not for localhost"), "{of_client}");
         assert!(of_server.contains("certificate lacks, which is for other.example"), "{of_server}");
@@ -20,15 +20,20 @@ fn a_certificate_for_another_host_is_not_blamed_on_the_truststore() {
 
 #[test]
 fn the_side_that_refuses_a_certificate_and_its_owner_name_the_same_cause() {
-    let root = Made::alone(Made::ca_parameters("root"));
+    let root = TestCertificate::self_signed(TestCertificate::ca_parameters("root"));
     let changed = |change: fn(&mut CertificateParams)| {
-        let mut parameters = Made::parameters("localhost");
+        let mut parameters = TestCertificate::parameters("localhost");
         change(&mut parameters);
         root.signs(parameters).keystore()
     };
     let cases = [
         (store("foreign.pem"), "import the CA's certificate"),
-        (Made::alone(Made::ca_parameters("root")).signs(Made::parameters("localhost")).keystore(), "the same name"),
+        (
+            TestCertificate::self_signed(TestCertificate::ca_parameters("root"))
+                .signs(TestCertificate::parameters("localhost"))
+                .keystore(),
+            "the same name",
+        ),
         (changed(|it| it.not_after = date_time_ymd(2001, 1, 1)), "has expired"),
         (changed(|it| it.not_before = date_time_ymd(3000, 1, 1)), "is not valid yet"),
         (changed(|it| it.extended_key_usages.push(ExtendedKeyUsagePurpose::CodeSigning)), "serverAuth and clientAuth"),
@@ -76,7 +81,7 @@ fn both_sides_name_the_key_in_which_they_differ() {
     ];
     run(async |env| {
         for (server, client, key) in cases {
-            let (accepted, connected) = shake(&env, &server, &client, "localhost").await;
+            let (accepted, connected) = handshake(&env, &server, &client, "localhost").await;
             for error in [accepted.err().unwrap().to_string(), connected.err().unwrap().to_string()] {
                 assert!(error.contains(key), "{error} should name {key}");
             }

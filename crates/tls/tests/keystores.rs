@@ -3,7 +3,7 @@
 use env::tls::{MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{self, client, provider, renew, run, server, shake, store};
+use crate::support::{self, client, handshake, provider, renew, run, server, store};
 
 fn with_key_password(name: &str, password: &str) -> Store {
     Store { key_password: Some(Secret::new(password)), ..store(name) }
@@ -39,7 +39,7 @@ fn every_kind_of_keystore_serves() {
         for keystore in keystores {
             let name = format!("{:?}", keystore.source);
             let settings = TlsSettings { keystore: Some(keystore), ..server("server.pem") };
-            let (accepted, connected) = shake(&env, &settings, &client(None), "localhost").await;
+            let (accepted, connected) = handshake(&env, &settings, &client(None), "localhost").await;
             let mut connected = connected.unwrap_or_else(|error| panic!("{name}: {error}"));
             accepted.unwrap().connection.sender.write_all(b"letter").await.unwrap();
             let mut read = String::new();
@@ -66,7 +66,7 @@ fn every_kind_of_truststore_trusts() {
         for truststore in truststores {
             let name = format!("{:?}", truststore.source);
             let settings = TlsSettings { truststore: Some(truststore), ..client(None) };
-            let (_, connected) = shake(&env, &server("server.pem"), &settings, "localhost").await;
+            let (_, connected) = handshake(&env, &server("server.pem"), &settings, "localhost").await;
             connected.unwrap_or_else(|error| panic!("{name}: {error}"));
         }
     });

@@ -4,13 +4,13 @@ use env::tls::{Secret, Store, StoreKind, StoreSource};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 /// Somebody with a key and a certificate.
-pub struct Made {
+pub struct TestCertificate {
     pub key: KeyPair,
     pub parameters: CertificateParams,
     pub certificate: String,
 }
 
-impl Made {
+impl TestCertificate {
     pub fn parameters(name: &str) -> CertificateParams {
         let mut parameters = CertificateParams::new(Vec::new()).unwrap();
         parameters.distinguished_name = rcgen::DistinguishedName::new();
@@ -19,22 +19,22 @@ impl Made {
     }
 
     pub fn ca_parameters(name: &str) -> CertificateParams {
-        let mut parameters = Made::parameters(name);
+        let mut parameters = TestCertificate::parameters(name);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters
     }
 
     /// Signed by itself.
-    pub fn alone(parameters: CertificateParams) -> Made {
+    pub fn self_signed(parameters: CertificateParams) -> TestCertificate {
         let key = KeyPair::generate().unwrap();
         let certificate = parameters.self_signed(&key).unwrap().pem();
-        Made { key, parameters, certificate }
+        TestCertificate { key, parameters, certificate }
     }
 
-    pub fn signs(&self, parameters: CertificateParams) -> Made {
+    pub fn signs(&self, parameters: CertificateParams) -> TestCertificate {
         let key = KeyPair::generate().unwrap();
         let certificate = parameters.signed_by(&key, &Issuer::from_params(&self.parameters, &self.key)).unwrap().pem();
-        Made { key, parameters, certificate }
+        TestCertificate { key, parameters, certificate }
     }
 
     pub fn keystore(&self) -> Store {
@@ -42,7 +42,7 @@ impl Made {
     }
 
     /// A keystore with these certificates behind the own one.
-    pub fn with_chain(&self, others: &[&Made]) -> Store {
+    pub fn with_chain(&self, others: &[&TestCertificate]) -> Store {
         let chain = [&self].into_iter().chain(others).map(|made| made.certificate.as_str()).collect();
         text(Some(Secret::new(self.key.serialize_pem())), chain)
     }

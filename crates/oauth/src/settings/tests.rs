@@ -6,9 +6,9 @@ use super::*;
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const URL: (&str, &str) = (ENDPOINT_URL, "https://issuer.example/token");
 
-fn read(values: &[(&str, &str)], options: &str) -> Result<TokenSettings, WrongValue> {
+fn read(values: &[(&str, &str)], options: &str) -> Result<TokenSettings, InvalidConfig> {
     let values: BTreeMap<&str, &str> = values.iter().copied().collect();
-    let login = Login::parse(&format!("{MODULE} {options};")).unwrap();
+    let login = JaasConfig::parse(&format!("{MODULE} {options};")).unwrap();
     TokenSettings::read(&|key| values.get(key).map(|value| (*value).to_owned()), &login)
 }
 

@@ -28,9 +28,9 @@ pub struct Expected {
 }
 
 #[derive(Default)]
-pub struct Seen(HashSet<FieldShape>);
+pub struct ShapeCoverage(HashSet<FieldShape>);
 
-impl Seen {
+impl ShapeCoverage {
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -63,21 +63,21 @@ impl Seen {
     }
 }
 
-fn walk_through<M: Message + Walk>(version: i16, bytes: &[u8], seen: &mut Seen) {
+fn walk_through<M: Message + Walk>(version: i16, bytes: &[u8], seen: &mut ShapeCoverage) {
     M::decode(version, bytes).unwrap_or_else(|error| panic!("{} v{version}: {error}", M::NAME)).walk(seen);
 }
 
 /// Structs look at their fields; all else has none.
 trait Walk {
-    fn walk(&self, _seen: &mut Seen) {}
+    fn walk(&self, _seen: &mut ShapeCoverage) {}
 }
 
 trait HasShape {
-    fn shape(&self, field: &'static str, seen: &mut Seen);
+    fn shape(&self, field: &'static str, seen: &mut ShapeCoverage);
 }
 
 impl<T: Walk> HasShape for T {
-    fn shape(&self, _field: &'static str, seen: &mut Seen) {
+    fn shape(&self, _field: &'static str, seen: &mut ShapeCoverage) {
         self.walk(seen);
     }
 }
@@ -89,7 +89,7 @@ macro_rules! without_fields {
 without_fields! { bool i8 i16 u16 i32 u32 i64 f64 Uuid }
 
 impl<T: HasShape> HasShape for Option<T> {
-    fn shape(&self, field: &'static str, seen: &mut Seen) {
+    fn shape(&self, field: &'static str, seen: &mut ShapeCoverage) {
         match self {
             Some(value) => value.shape(field, seen),
             None => seen.see(field, Shape::Null),
@@ -98,7 +98,7 @@ impl<T: HasShape> HasShape for Option<T> {
 }
 
 impl<T: HasShape> HasShape for Vec<T> {
-    fn shape(&self, field: &'static str, seen: &mut Seen) {
+    fn shape(&self, field: &'static str, seen: &mut ShapeCoverage) {
         seen.length(field, self.len());
         self.iter().for_each(|element| element.shape("", seen));
     }
@@ -107,7 +107,7 @@ impl<T: HasShape> HasShape for Vec<T> {
 macro_rules! with_length {
     ($($type:ty)*) => { $(
         impl HasShape for $type {
-            fn shape(&self, field: &'static str, seen: &mut Seen) {
+            fn shape(&self, field: &'static str, seen: &mut ShapeCoverage) {
                 seen.length(field, self.len());
             }
         }

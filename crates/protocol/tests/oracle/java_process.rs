@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use protocol::MessageKind;
 use serde_json::Value;
 
-pub struct Question {
+pub struct TranscodeRequest {
     pub kind: MessageKind,
     pub version: i16,
     /// The version to write it at again.
@@ -27,19 +27,19 @@ pub enum Outcome {
 }
 
 /// `None` if there is no Java or no Kafka here. The reason is then printed.
-pub fn ask_transcode(questions: &[Question]) -> Option<Vec<Outcome>> {
+pub fn transcode(questions: &[TranscodeRequest]) -> Option<Vec<Outcome>> {
     let mut asked = Vec::new();
-    for Question { kind, version, to, bytes } in questions {
+    for TranscodeRequest { kind, version, to, bytes } in questions {
         head(&mut asked, b'T', *kind, *version);
         asked.extend(to.to_be_bytes());
         asked.extend((bytes.len() as u32).to_be_bytes());
         asked.extend(bytes);
     }
-    ask(asked, |answers| questions.iter().map(|question| outcome(answers, question.kind)).collect())
+    run_oracle(asked, |answers| questions.iter().map(|question| outcome(answers, question.kind)).collect())
 }
 
 /// Whether Kafka's class takes the bytes, and how many of them it reads: for messages too large to be printed.
-pub fn ask_check(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Result<usize, String>>> {
+pub fn check_messages(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Result<usize, String>>> {
     let mut asked = Vec::new();
     for (kind, version, bytes) in messages {
         head(&mut asked, b'C', *kind, *version);
@@ -51,11 +51,11 @@ pub fn ask_check(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Result<
         4 => Ok(number(answers)),
         other => panic!("answer {other}"),
     };
-    ask(asked, |answers| messages.iter().map(|_| checked(answers)).collect())
+    run_oracle(asked, |answers| messages.iter().map(|_| checked(answers)).collect())
 }
 
 /// The error codes that Kafka counts in each response, and how often. `None` for a response that no broker would give.
-pub fn ask_error_counts(responses: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Option<BTreeMap<i16, usize>>>> {
+pub fn error_counts(responses: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Option<BTreeMap<i16, usize>>>> {
     let mut asked = Vec::new();
     for (kind, version, bytes) in responses {
         head(&mut asked, b'X', *kind, *version);
@@ -66,21 +66,21 @@ pub fn ask_error_counts(responses: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec
         -1 => None,
         pairs => Some((0..pairs).map(|_| (number(answers) as u32 as i16, number(answers))).collect()),
     };
-    ask(asked, |answers| responses.iter().map(|_| counts(answers)).collect())
+    run_oracle(asked, |answers| responses.iter().map(|_| counts(answers)).collect())
 }
 
 /// For each message, version and seed: bytes that Kafka's generic serialisation wrote, and what its class made of them.
-pub fn ask_random(messages: &[(MessageKind, i16, i64)]) -> Option<Vec<(Vec<u8>, Outcome)>> {
+pub fn random_messages(messages: &[(MessageKind, i16, i64)]) -> Option<Vec<(Vec<u8>, Outcome)>> {
     let mut asked = Vec::new();
     for (kind, version, seed) in messages {
         head(&mut asked, b'R', *kind, *version);
         asked.extend(seed.to_be_bytes());
     }
-    ask(asked, |answers| messages.iter().map(|(kind, ..)| (bytes(answers), outcome(answers, *kind))).collect())
+    run_oracle(asked, |answers| messages.iter().map(|(kind, ..)| (bytes(answers), outcome(answers, *kind))).collect())
 }
 
-pub fn ask_text(question: u8) -> Option<String> {
-    ask(vec![question], |answers| text(answers))
+pub fn query_text(question: u8) -> Option<String> {
+    run_oracle(vec![question], |answers| text(answers))
 }
 
 fn head(asked: &mut Vec<u8>, question: u8, kind: MessageKind, version: i16) {
@@ -126,7 +126,7 @@ fn text(answers: &mut dyn Read) -> String {
     String::from_utf8(bytes(answers)).expect("UTF-8 from Java")
 }
 
-fn ask<T>(asked: Vec<u8>, read: impl FnOnce(&mut dyn Read) -> T) -> Option<T> {
+fn run_oracle<T>(asked: Vec<u8>, read: impl FnOnce(&mut dyn Read) -> T) -> Option<T> {
     let jars = match find_jars() {
         Ok(jars) => jars,
         Err(reason) => {

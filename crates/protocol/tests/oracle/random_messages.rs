@@ -10,12 +10,12 @@ pub struct Rng {
     depth: u32,
     flexible: bool,
     pub with_unknown_tags: bool,
-    /// Messages of as little as the version allows, but for the array with this number: it has `THIN_ELEMENTS`.
-    pub thin: Option<usize>,
+    /// Messages of as little as the version allows, but for the array with this number: it has `LONG_ARRAY_ELEMENTS`.
+    pub minimal: Option<usize>,
     arrays: usize,
 }
 
-const THIN_ELEMENTS: usize = 4000;
+const LONG_ARRAY_ELEMENTS: usize = 4000;
 
 pub trait Random: Sized {
     fn random(rng: &mut Rng, version: i16) -> Self;
@@ -23,7 +23,7 @@ pub trait Random: Sized {
 
 impl Rng {
     pub fn new(seed: u64) -> Self {
-        Self { state: seed, depth: 0, flexible: false, with_unknown_tags: true, thin: None, arrays: 0 }
+        Self { state: seed, depth: 0, flexible: false, with_unknown_tags: true, minimal: None, arrays: 0 }
     }
 
     pub fn next(&mut self) -> u64 {
@@ -59,7 +59,7 @@ impl Rng {
 
     fn length(&mut self) -> usize {
         match self.below(24) {
-            _ if self.thin.is_some() => 0,
+            _ if self.minimal.is_some() => 0,
             0..6 => 0,
             6..23 => 1 + self.below(20),
             _ => 120 + self.below(200), // Around and above what one byte of varint counts.
@@ -128,7 +128,7 @@ impl Random for Bytes {
 
 impl Random for Records {
     fn random(rng: &mut Rng, version: i16) -> Self {
-        Self::Here(Bytes::random(rng, version))
+        Self::InMemory(Bytes::random(rng, version))
     }
 }
 
@@ -138,8 +138,8 @@ impl<T: Random> Random for Vec<T> {
         // Large arrays only where few other arrays are around, so that a message stays small.
         let large = rng.depth == 1 && rng.one_in(12);
         rng.arrays += 1;
-        let length = match rng.thin {
-            Some(array) if array + 1 == rng.arrays => THIN_ELEMENTS,
+        let length = match rng.minimal {
+            Some(array) if array + 1 == rng.arrays => LONG_ARRAY_ELEMENTS,
             Some(_) => 0,
             None if large => 100 + rng.below(200),
             None => rng.below(4),

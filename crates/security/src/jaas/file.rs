@@ -1,4 +1,4 @@
-//! Reads the JAAS file that `-Djava.security.auth.login.config` names: `Section { Module required option="value"; ... };`.
+//! Reads the JAAS file that `-Djava.security.auth.login.config` names: `Section { LoginModule required option="value"; ... };`.
 //! The caller opens the file.
 use std::collections::BTreeMap;
 use std::io;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use env::tls::Secret;
 
-use super::{Login, Module, Words, module_named};
+use super::{JaasConfig, LoginModule, Tokenizer, module_named};
 
 const PROPERTY: &str = "java.security.auth.login.config";
 pub const CLIENT_SECTION: &str = "KafkaClient";
@@ -57,17 +57,17 @@ impl JaasFile {
     }
 
     /// The options of a login module in a section. If the module is there twice, the first value of each option counts.
-    pub fn login(&self, section: &str, module: Module) -> Option<Login> {
+    pub fn login(&self, section: &str, module: LoginModule) -> Option<JaasConfig> {
         let mut entries = self.entries(section).iter().filter(|entry| module_named(&entry.class) == Some(module));
         let mut options = entries.next()?.options.clone();
         for (name, value) in entries.flat_map(|entry| &entry.options) {
             options.entry(name.clone()).or_insert_with(|| value.clone());
         }
-        Some(Login { module, options })
+        Some(JaasConfig { module, options })
     }
 
     /// The classes of those login modules in a section that are not Kafka's.
-    pub fn foreign_modules(&self, section: &str) -> impl Iterator<Item = &str> {
+    pub fn unknown_modules(&self, section: &str) -> impl Iterator<Item = &str> {
         self.entries(section).iter().map(|entry| entry.class.as_str()).filter(|class| module_named(class).is_none())
     }
 
@@ -77,14 +77,14 @@ impl JaasFile {
 }
 
 fn parse(text: &str, properties: &Properties<'_>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
-    let mut words = Words { letters: text.trim_start_matches('\u{feff}').chars().peekable() };
+    let mut words = Tokenizer { letters: text.trim_start_matches('\u{feff}').chars().peekable() };
     sections(&mut words, properties).map_err(|why| {
         let line = 1 + text.matches('\n').count() - words.letters.filter(|letter| *letter == '\n').count();
         format!("has a mistake near line {line}: {why}")
     })
 }
 
-fn sections(words: &mut Words<'_>, properties: &Properties<'_>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
+fn sections(words: &mut Tokenizer<'_>, properties: &Properties<'_>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
     let mut sections = BTreeMap::new();
     while let Some(name) = words.next()? {
         words.next()?.filter(|word| word.is("{")).ok_or("a section must begin with its name and {")?;
@@ -94,7 +94,7 @@ fn sections(words: &mut Words<'_>, properties: &Properties<'_>) -> Result<BTreeM
         while let Some(class) = Some(words.next()?.ok_or("a section must end with };")?).filter(|word| !word.is("}")) {
             let mut options =
                 words.flag_and_options().map_err(|why| format!("a login module is invalid, since {why}"))?;
-            if is_kafkas && module_named(&class.text).is_some_and(|module| module != Module::Kerberos) {
+            if is_kafkas && module_named(&class.text).is_some_and(|module| module != LoginModule::Kerberos) {
                 for (option, value) in &mut options {
                     *value = expanded(value.reveal(), properties).map(Secret::new).ok_or_else(|| {
                         format!("the option {option} has a ${{...}} that is not set by a -D option in KAFKA_OPTS")
@@ -152,13 +152,13 @@ mod tests {
              Client {{ org.apache.zookeeper.Digest required keyTab=\"${{user.home}}\"; }};"
         ));
         assert_eq!(file.error, None);
-        let login = file.login(&file.server_section("OTHER"), Module::Plain).unwrap();
+        let login = file.login(&file.server_section("OTHER"), LoginModule::Plain).unwrap();
         let users: Vec<_> = login.users().map(|(name, password)| (name, password.reveal())).collect();
         assert_eq!(users, [("a", "w!"), ("b", "b")]);
-        assert_eq!(file.foreign_modules(SERVER_SECTION).count(), 0);
+        assert_eq!(file.unknown_modules(SERVER_SECTION).count(), 0);
         let own = file.server_section("SSL-IN");
-        assert_eq!(file.login(&own, Module::Plain), None);
-        assert_eq!(file.foreign_modules(&own).collect::<Vec<_>>(), ["com.example.Ldap"]);
+        assert_eq!(file.login(&own, LoginModule::Plain), None);
+        assert_eq!(file.unknown_modules(&own).collect::<Vec<_>>(), ["com.example.Ldap"]);
     }
 
     #[test]

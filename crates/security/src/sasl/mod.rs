@@ -1,5 +1,5 @@
 //! Logins by SASL, with the mechanisms of Kafka. Each login is a state machine that answers one message after the other. A
-//! [`Judge`] knows the users, their passwords and tokens.
+//! [`CredentialProvider`] knows the users, their passwords and tokens.
 mod client;
 mod oauthbearer;
 mod plain;
@@ -8,7 +8,7 @@ pub mod scram;
 use std::fmt;
 use std::str::FromStr;
 
-pub use client::ClientExchange;
+pub use client::SaslClient;
 pub use scram::{ScramCredential, ScramHash};
 
 use crate::Principal;
@@ -54,32 +54,32 @@ impl FromStr for Mechanism {
 }
 
 /// Decides who is let in, and provides random bytes.
-pub trait Judge {
+pub trait CredentialProvider {
     /// Whether PLAIN lets this user in.
-    fn is_password(&self, user: &str, password: &str) -> bool;
+    fn check_password(&self, user: &str, password: &str) -> bool;
     fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential>;
     /// The owner and the credential of a delegation token, by its id.
     fn delegation_token(&self, hash: ScramHash, id: &str) -> Option<TokenCredential>;
     /// Checks a JSON web token. The error is for the log of this side only.
-    fn bearer_token(&self, token: &str) -> Result<Proven, String>;
+    fn bearer_token(&self, token: &str) -> Result<Authenticated, String>;
     /// Fills `bytes` with ones that nobody can guess.
     fn random(&self, bytes: &mut [u8]);
     /// The user that a JSON web token names, whether the token is valid or not.
     fn claimed_user(&self, token: &str) -> Option<String>;
     /// The challenge for a SCRAM user, or the id of a delegation token, if there is no such credential.
-    fn decoy(&self, hash: ScramHash, user: &str, is_by_token: bool) -> Decoy;
+    fn decoy(&self, hash: ScramHash, user: &str, is_token_authenticated: bool) -> DecoyCredential;
 }
 
 /// The public part of a made-up SCRAM credential, with which an unknown user looks like a known one.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Decoy {
+pub struct DecoyCredential {
     pub salt: Vec<u8>,
     pub iterations: u32,
 }
 
 /// What logs may say about an authentication that does not succeed. The client is told nothing of it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Attempt {
+pub struct AuthenticationAttempt {
     /// The user that the client has named, or the id of its delegation token. It is the client's text, and unverified.
     pub user: Option<String>,
     /// Why the client's JSON web token was refused.
@@ -96,98 +96,100 @@ pub struct TokenCredential {
 
 /// Who has logged in.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Proven {
+pub struct Authenticated {
     pub principal: Principal,
-    pub is_by_token: bool,
+    pub is_token_authenticated: bool,
     /// When the credential expires, in milliseconds since 1970.
     pub expires_ms: Option<i64>,
 }
 
 /// The answer to a message of the client.
 #[derive(Debug)]
-pub enum Step {
+pub enum SaslStep {
     /// The client must send another message.
     Challenge(Vec<u8>),
-    Proven {
-        answer: Vec<u8>,
-        proven: Proven,
+    Authenticated {
+        response: Vec<u8>,
+        authenticated: Authenticated,
     },
     /// The login has failed, with this text for the client.
     Failed(String),
 }
 
 /// One login, on the side of the server.
-pub struct Exchange {
+pub struct SaslServer {
     mechanism: Mechanism,
-    state: State,
-    attempt: Attempt,
+    state: ServerState,
+    attempt: AuthenticationAttempt,
 }
 
-enum State {
+enum ServerState {
     First,
-    Scram(Box<scram::Challenged>),
+    Scram(Box<scram::ScramSession>),
     /// A token was refused, and the client has not confirmed that yet.
     Refused,
     Over,
 }
 
-impl Exchange {
+impl SaslServer {
     pub fn new(mechanism: Mechanism) -> Self {
-        Self { mechanism, state: State::First, attempt: Attempt::default() }
+        Self { mechanism, state: ServerState::First, attempt: AuthenticationAttempt::default() }
     }
 
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism
     }
 
-    pub fn attempt(&self) -> &Attempt {
+    pub fn attempt(&self) -> &AuthenticationAttempt {
         &self.attempt
     }
 
-    pub fn answer(&mut self, message: &[u8], judge: &dyn Judge) -> Step {
-        let state = std::mem::replace(&mut self.state, State::Over);
+    pub fn evaluate(&mut self, message: &[u8], provider: &dyn CredentialProvider) -> SaslStep {
+        let state = std::mem::replace(&mut self.state, ServerState::Over);
         match (&state, self.mechanism) {
-            (State::First, Mechanism::Plain) => self.attempt.user = plain::user(message),
-            (State::First, Mechanism::Scram(_)) => self.attempt.user = scram::user(message),
+            (ServerState::First, Mechanism::Plain) => self.attempt.user = plain::user(message),
+            (ServerState::First, Mechanism::Scram(_)) => self.attempt.user = scram::user(message),
             _ => {}
         }
         match (state, self.mechanism) {
-            (State::First, Mechanism::Plain) => match plain::check(message, judge) {
-                Ok(proven) => Step::Proven { answer: Vec::new(), proven },
-                Err(Some(text)) => Step::Failed(text.to_owned()),
+            (ServerState::First, Mechanism::Plain) => match plain::check(message, provider) {
+                Ok(authenticated) => SaslStep::Authenticated { response: Vec::new(), authenticated },
+                Err(Some(text)) => SaslStep::Failed(text.to_owned()),
                 Err(None) => self.invalid(),
             },
-            (State::First, Mechanism::Scram(hash)) => match scram::challenge(hash, message, judge) {
-                Some((answer, challenged)) => {
-                    self.state = State::Scram(Box::new(challenged));
-                    Step::Challenge(answer)
+            (ServerState::First, Mechanism::Scram(hash)) => match scram::challenge(hash, message, provider) {
+                Some((response, challenged)) => {
+                    self.state = ServerState::Scram(Box::new(challenged));
+                    SaslStep::Challenge(response)
                 }
                 None => self.invalid(),
             },
-            (State::Scram(challenged), _) => match challenged.finish(message) {
-                Some((answer, proven)) => Step::Proven { answer, proven },
+            (ServerState::Scram(challenged), _) => match challenged.finish(message) {
+                Some((response, authenticated)) => SaslStep::Authenticated { response, authenticated },
                 None => self.invalid(),
             },
             // Instead of the confirmation, a client may also send another token.
-            (State::Refused, _) if message == oauthbearer::NOTED => Step::Failed(oauthbearer::INVALID_TOKEN.to_owned()),
-            (State::First | State::Refused, Mechanism::OAuthBearer) => {
-                match oauthbearer::check(message, judge, &mut self.attempt) {
-                    Ok(proven) => Step::Proven { answer: Vec::new(), proven },
-                    Err(oauthbearer::Refused::Token) => {
-                        self.state = State::Refused;
-                        Step::Challenge(oauthbearer::INVALID_TOKEN.into())
+            (ServerState::Refused, _) if message == oauthbearer::ERROR_ACKNOWLEDGEMENT => {
+                SaslStep::Failed(oauthbearer::INVALID_TOKEN.to_owned())
+            }
+            (ServerState::First | ServerState::Refused, Mechanism::OAuthBearer) => {
+                match oauthbearer::check(message, provider, &mut self.attempt) {
+                    Ok(authenticated) => SaslStep::Authenticated { response: Vec::new(), authenticated },
+                    Err(oauthbearer::OAuthBearerError::Token) => {
+                        self.state = ServerState::Refused;
+                        SaslStep::Challenge(oauthbearer::INVALID_TOKEN.into())
                     }
-                    Err(oauthbearer::Refused::Message) => self.invalid(),
+                    Err(oauthbearer::OAuthBearerError::Message) => self.invalid(),
                 }
             }
-            (State::Over | State::Refused, _) => self.invalid(),
+            (ServerState::Over | ServerState::Refused, _) => self.invalid(),
         }
     }
 
     /// Kafka has the same text for all other errors in a login.
-    fn invalid(&self) -> Step {
+    fn invalid(&self) -> SaslStep {
         let mechanism = self.mechanism;
-        Step::Failed(format!(
+        SaslStep::Failed(format!(
             "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
         ))
     }

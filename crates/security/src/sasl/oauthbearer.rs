@@ -1,32 +1,37 @@
 //! OAUTHBEARER (RFC 7628), by the rules of Kafka's `OAuthBearerSaslServer`: a token in one message, and a second message to end a
 //! login that has failed.
-use super::{Attempt, Judge, Proven};
+use super::{Authenticated, AuthenticationAttempt, CredentialProvider};
 
 /// With this message the client confirms that its token was refused.
-pub(super) const NOTED: &[u8] = &[1];
+pub(super) const ERROR_ACKNOWLEDGEMENT: &[u8] = &[1];
 pub(super) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 const SEPARATOR: char = '\u{1}';
 /// The name of the pair with the token. No extension may have it.
 const AUTH: &str = "auth";
 
 #[derive(Debug)]
-pub(super) enum Refused {
+pub(super) enum OAuthBearerError {
     Token,
     Message,
 }
 
-pub(super) fn check(message: &[u8], judge: &dyn Judge, attempt: &mut Attempt) -> Result<Proven, Refused> {
-    let text = std::str::from_utf8(message).map_err(|_| Refused::Message)?;
-    let (authorized, token) = parse(text).ok_or(Refused::Message)?;
-    let checked = judge.bearer_token(token);
-    let user =
-        checked.as_ref().map_or_else(|_| judge.claimed_user(token), |proven| Some(proven.principal.name.clone()));
-    *attempt = Attempt { user, token_error: checked.as_ref().err().cloned() };
-    let proven = checked.map_err(|_| Refused::Token)?;
-    if !authorized.is_empty() && authorized != proven.principal.name {
-        return Err(Refused::Message);
+pub(super) fn check(
+    message: &[u8],
+    provider: &dyn CredentialProvider,
+    attempt: &mut AuthenticationAttempt,
+) -> Result<Authenticated, OAuthBearerError> {
+    let text = std::str::from_utf8(message).map_err(|_| OAuthBearerError::Message)?;
+    let (authorized, token) = parse(text).ok_or(OAuthBearerError::Message)?;
+    let checked = provider.bearer_token(token);
+    let user = checked
+        .as_ref()
+        .map_or_else(|_| provider.claimed_user(token), |authenticated| Some(authenticated.principal.name.clone()));
+    *attempt = AuthenticationAttempt { user, token_error: checked.as_ref().err().cloned() };
+    let authenticated = checked.map_err(|_| OAuthBearerError::Token)?;
+    if !authorized.is_empty() && authorized != authenticated.principal.name {
+        return Err(OAuthBearerError::Message);
     }
-    Ok(proven)
+    Ok(authenticated)
 }
 
 /// Reads `n,a=NAME,` or `n,,`, then pairs between separators, with two separators at the end. Returns the name and the token.

@@ -1,9 +1,9 @@
 //! PLAIN (RFC 4616), by the rules of Kafka's `PlainSaslServer`: a name and a password in one message.
-use super::{Judge, Proven};
+use super::{Authenticated, CredentialProvider};
 use crate::Principal;
 
 /// An error has a text for the client, or none if the message cannot be read.
-pub(super) fn check(message: &[u8], judge: &dyn Judge) -> Result<Proven, Option<&'static str>> {
+pub(super) fn check(message: &[u8], provider: &dyn CredentialProvider) -> Result<Authenticated, Option<&'static str>> {
     let [authorized, user, password] = parse(message).ok_or(None)?;
     if user.is_empty() {
         return Err(Some("Authentication failed: username not specified"));
@@ -11,7 +11,7 @@ pub(super) fn check(message: &[u8], judge: &dyn Judge) -> Result<Proven, Option<
     if password.is_empty() {
         return Err(Some("Authentication failed: password not specified"));
     }
-    if !judge.is_password(user, password) {
+    if !provider.check_password(user, password) {
         return Err(Some("Authentication failed: Invalid username or password"));
     }
     if !authorized.is_empty() && authorized != user {
@@ -19,7 +19,7 @@ pub(super) fn check(message: &[u8], judge: &dyn Judge) -> Result<Proven, Option<
             "Authentication failed: Client requested an authorization id that is different from username",
         ));
     }
-    Ok(Proven { principal: Principal::user(user), is_by_token: false, expires_ms: None })
+    Ok(Authenticated { principal: Principal::user(user), is_token_authenticated: false, expires_ms: None })
 }
 
 /// A malformed message names nobody: any of its parts could be the password.

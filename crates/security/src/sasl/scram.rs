@@ -7,7 +7,7 @@ use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq;
 
-use super::{Decoy, Judge, Proven};
+use super::{Authenticated, CredentialProvider, DecoyCredential};
 use crate::Principal;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -97,10 +97,10 @@ impl ScramCredential {
 }
 
 /// A login that has got its challenge, with all that is needed to check its last message.
-pub(super) struct Challenged {
+pub(super) struct ScramSession {
     hash: ScramHash,
     /// `None` if there is no such user. The client learns that no earlier than it would learn of a wrong password.
-    proven: Option<Proven>,
+    authenticated: Option<Authenticated>,
     credential: ScramCredential,
     nonce: String,
     /// The header of the first message, which the last message must repeat.
@@ -110,16 +110,16 @@ pub(super) struct Challenged {
 }
 
 /// The client's first message. Its attributes must have the order of the RFC.
-struct First<'m> {
+struct ClientFirstMessage<'m> {
     /// The part before the name.
     header: &'m str,
     bare: &'m str,
     user: String,
     nonce: &'m str,
-    is_by_token: bool,
+    is_token_authenticated: bool,
 }
 
-impl<'m> First<'m> {
+impl<'m> ClientFirstMessage<'m> {
     fn parse(message: &'m [u8]) -> Option<Self> {
         let text = std::str::from_utf8(message).ok()?;
         let authorized = text.strip_prefix(NO_BINDING)?;
@@ -131,26 +131,33 @@ impl<'m> First<'m> {
         if user.is_empty() || is_other(attribute(bare, "n=")?) {
             return None;
         }
-        let is_by_token = attributes.any(|extension| extension.eq_ignore_ascii_case(TOKEN_EXTENSION));
-        Some(Self { header: &text[..text.len() - bare.len()], bare, user, nonce, is_by_token })
+        let is_token_authenticated = attributes.any(|extension| extension.eq_ignore_ascii_case(TOKEN_EXTENSION));
+        Some(Self { header: &text[..text.len() - bare.len()], bare, user, nonce, is_token_authenticated })
     }
 }
 
-pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> Option<(Vec<u8>, Challenged)> {
-    let First { header, bare, user, nonce, is_by_token } = First::parse(message)?;
+pub(super) fn challenge(
+    hash: ScramHash,
+    message: &[u8],
+    provider: &dyn CredentialProvider,
+) -> Option<(Vec<u8>, ScramSession)> {
+    let ClientFirstMessage { header, bare, user, nonce, is_token_authenticated } = ClientFirstMessage::parse(message)?;
     // Made for known users too, so that the time of the answer does not tell them from others.
-    let Decoy { salt, iterations } = judge.decoy(hash, &user, is_by_token);
-    let found = match is_by_token {
-        true => judge.delegation_token(hash, &user).map(|token| {
+    let DecoyCredential { salt, iterations } = provider.decoy(hash, &user, is_token_authenticated);
+    let found = match is_token_authenticated {
+        true => provider.delegation_token(hash, &user).map(|token| {
             let expires_ms = Some(token.expires_ms);
-            (Proven { principal: token.owner, is_by_token, expires_ms }, token.credential)
+            (Authenticated { principal: token.owner, is_token_authenticated, expires_ms }, token.credential)
         }),
-        false => judge.scram(hash, &user).map(|credential| {
-            (Proven { principal: Principal::user(user.as_str()), is_by_token, expires_ms: None }, credential)
+        false => provider.scram(hash, &user).map(|credential| {
+            (
+                Authenticated { principal: Principal::user(user.as_str()), is_token_authenticated, expires_ms: None },
+                credential,
+            )
         }),
     };
-    let (proven, credential) = match found.filter(|(_, credential)| credential.iterations >= ITERATIONS_MIN) {
-        Some((proven, credential)) => (Some(proven), credential),
+    let (authenticated, credential) = match found.filter(|(_, credential)| credential.iterations >= ITERATIONS_MIN) {
+        Some((authenticated, credential)) => (Some(authenticated), credential),
         None => {
             let key = vec![0; hash.bytes()];
             let (stored_key, server_key) = (key.clone(), key);
@@ -158,21 +165,21 @@ pub(super) fn challenge(hash: ScramHash, message: &[u8], judge: &dyn Judge) -> O
         }
     };
     let mut own = [0; NONCE_BYTES];
-    judge.random(&mut own);
+    provider.random(&mut own);
     let nonce = format!("{nonce}{}", BASE64.encode(own));
-    let answer = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
-    let (binding, exchanged) = (BASE64.encode(header), format!("{bare},{answer}"));
-    Some((answer.into_bytes(), Challenged { hash, proven, credential, nonce, binding, exchanged }))
+    let response = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
+    let (binding, exchanged) = (BASE64.encode(header), format!("{bare},{response}"));
+    Some((response.into_bytes(), ScramSession { hash, authenticated, credential, nonce, binding, exchanged }))
 }
 
 /// The user that a client's first message names.
 pub(super) fn user(message: &[u8]) -> Option<String> {
-    First::parse(message).map(|first| first.user)
+    ClientFirstMessage::parse(message).map(|first| first.user)
 }
 
-impl Challenged {
-    pub(super) fn finish(self, message: &[u8]) -> Option<(Vec<u8>, Proven)> {
-        let Self { hash, proven, credential, nonce, binding, exchanged } = self;
+impl ScramSession {
+    pub(super) fn finish(self, message: &[u8]) -> Option<(Vec<u8>, Authenticated)> {
+        let Self { hash, authenticated, credential, nonce, binding, exchanged } = self;
         let text = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = text.rsplit_once(",p=")?;
         let proof = BASE64.decode(proof).ok()?;
@@ -187,9 +194,9 @@ impl Challenged {
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
         let is_right: bool = hash.hash(&client_key).ct_eq(&credential.stored_key).into();
-        let proven = proven.filter(|_| is_right)?;
+        let authenticated = authenticated.filter(|_| is_right)?;
         let signature = hash.hmac(&credential.server_key, exchanged.as_bytes());
-        Some((format!("v={}", BASE64.encode(signature)).into_bytes(), proven))
+        Some((format!("v={}", BASE64.encode(signature)).into_bytes(), authenticated))
     }
 }
 

@@ -5,8 +5,8 @@ struct Users;
 
 const ITERATIONS: u32 = 4096;
 
-impl Judge for Users {
-    fn is_password(&self, user: &str, password: &str) -> bool {
+impl CredentialProvider for Users {
+    fn check_password(&self, user: &str, password: &str) -> bool {
         (user, password) == ("alice", "a-secret")
     }
 
@@ -25,9 +25,10 @@ impl Judge for Users {
         (id == "id").then(|| TokenCredential { owner: Principal::user("owner"), credential, expires_ms: 7 })
     }
 
-    fn bearer_token(&self, token: &str) -> Result<Proven, String> {
-        let proven = Proven { principal: Principal::user("sub"), is_by_token: false, expires_ms: Some(9) };
-        if token == "good" { Ok(proven) } else { Err("it is not good".to_owned()) }
+    fn bearer_token(&self, token: &str) -> Result<Authenticated, String> {
+        let authenticated =
+            Authenticated { principal: Principal::user("sub"), is_token_authenticated: false, expires_ms: Some(9) };
+        if token == "good" { Ok(authenticated) } else { Err("it is not good".to_owned()) }
     }
 
     fn random(&self, bytes: &mut [u8]) {
@@ -38,39 +39,42 @@ impl Judge for Users {
         Some("claimed".to_owned())
     }
 
-    fn decoy(&self, _hash: ScramHash, _user: &str, _is_by_token: bool) -> Decoy {
-        Decoy { salt: b"decoy!".to_vec(), iterations: 8192 }
+    fn decoy(&self, _hash: ScramHash, _user: &str, _is_by_token: bool) -> DecoyCredential {
+        DecoyCredential { salt: b"decoy!".to_vec(), iterations: 8192 }
     }
 }
 
 const SCRAM: Mechanism = Mechanism::Scram(ScramHash::Sha256);
 
-fn log_in(mechanism: Mechanism, user: &str, password: &str) -> Result<Proven, String> {
-    let (mut client, mut server) = (ClientExchange::new(mechanism, user, password), Exchange::new(mechanism));
+fn authenticate(mechanism: Mechanism, user: &str, password: &str) -> Result<Authenticated, String> {
+    let (mut client, mut server) = (SaslClient::new(mechanism, user, password), SaslServer::new(mechanism));
     let mut message = client.begin([9; 24]);
     loop {
-        match server.answer(&message, &Users) {
-            Step::Challenge(answer) => message = client.next(&answer)?.expect("the server waits for a message"),
-            Step::Proven { answer, proven } => {
-                assert_eq!(client.next(&answer), Ok(None), "{mechanism}");
-                return Ok(proven);
+        match server.evaluate(&message, &Users) {
+            SaslStep::Challenge(response) => message = client.next(&response)?.expect("the server waits for a message"),
+            SaslStep::Authenticated { response, authenticated } => {
+                assert_eq!(client.next(&response), Ok(None), "{mechanism}");
+                return Ok(authenticated);
             }
-            Step::Failed(text) => return Err(text),
+            SaslStep::Failed(text) => return Err(text),
         }
     }
 }
 
 #[test]
-fn who_knows_the_password_is_let_in_by_every_mechanism() {
+fn the_right_password_authenticates_by_every_mechanism() {
     for mechanism in [Mechanism::Plain, SCRAM, Mechanism::Scram(ScramHash::Sha512)] {
-        let proven = log_in(mechanism, "alice", "a-secret").unwrap();
-        assert_eq!(proven, Proven { principal: Principal::user("alice"), is_by_token: false, expires_ms: None });
+        let authenticated = authenticate(mechanism, "alice", "a-secret").unwrap();
+        assert_eq!(
+            authenticated,
+            Authenticated { principal: Principal::user("alice"), is_token_authenticated: false, expires_ms: None }
+        );
         for (user, password) in [("alice", "b-secret"), ("eve", "a-secret"), ("weak", "a-secret"), ("alice", "")] {
-            assert!(log_in(mechanism, user, password).is_err(), "{mechanism} {user} {password}");
+            assert!(authenticate(mechanism, user, password).is_err(), "{mechanism} {user} {password}");
         }
     }
-    assert_eq!(log_in(SCRAM, "b,o=b", "b-secret").unwrap().principal, Principal::user("b,o=b"));
-    assert_eq!(log_in(Mechanism::OAuthBearer, "", "good").unwrap().expires_ms, Some(9));
+    assert_eq!(authenticate(SCRAM, "b,o=b", "b-secret").unwrap().principal, Principal::user("b,o=b"));
+    assert_eq!(authenticate(Mechanism::OAuthBearer, "", "good").unwrap().expires_ms, Some(9));
 }
 
 /// RFC 7677, section 3.
@@ -89,13 +93,13 @@ fn proofs_are_those_of_the_rfc() {
 }
 
 fn texts(mechanism: Mechanism, messages: &[&str]) -> Vec<String> {
-    let mut server = Exchange::new(mechanism);
-    let answer = |message: &&str| match server.answer(message.as_bytes(), &Users) {
-        Step::Challenge(answer) => String::from_utf8(answer).unwrap(),
-        Step::Proven { proven, .. } => proven.principal.to_string(),
-        Step::Failed(text) => text,
+    let mut server = SaslServer::new(mechanism);
+    let response = |message: &&str| match server.evaluate(message.as_bytes(), &Users) {
+        SaslStep::Challenge(response) => String::from_utf8(response).unwrap(),
+        SaslStep::Authenticated { authenticated, .. } => authenticated.principal.to_string(),
+        SaslStep::Failed(text) => text,
     };
-    messages.iter().map(answer).collect()
+    messages.iter().map(response).collect()
 }
 
 #[test]
@@ -124,7 +128,7 @@ const INVALID: &str =
     "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-256";
 
 #[test]
-fn a_scram_login_that_is_none_fails_at_once() {
+fn a_malformed_scram_message_fails_at_once() {
     for message in [
         "",
         "n,,",
@@ -144,21 +148,23 @@ fn a_scram_login_that_is_none_fails_at_once() {
 #[test]
 fn the_last_message_belongs_to_its_challenge() {
     let first = "n,,n=alice,r=abc";
-    let mut client = ClientExchange::new(SCRAM, "alice", "a-secret");
+    let mut client = SaslClient::new(SCRAM, "alice", "a-secret");
     client.begin([9; 24]);
     for last in ["c=biws,r=abc,p=AAAA", "c=biws,r=abcBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH", "p=", "c=biws", ""] {
         let [challenge, failed] = &texts(SCRAM, &[first, last])[..] else { panic!("two messages have two answers") };
         assert!(challenge.starts_with("r=abcBwcH") && failed == INVALID, "{last}: {challenge}, {failed}");
     }
     // A proof does not count with the nonce of another login, or a second time.
-    let (mut client, mut server) = (ClientExchange::new(SCRAM, "alice", "a-secret"), Exchange::new(SCRAM));
-    let Step::Challenge(answer) = server.answer(&client.begin([9; 24]), &Users) else { panic!("a challenge is due") };
-    let last = client.next(&answer).unwrap().unwrap();
-    let mut other = Exchange::new(SCRAM);
-    other.answer(&ClientExchange::new(SCRAM, "alice", "a-secret").begin([8; 24]), &Users);
-    assert!(matches!(other.answer(&last, &Users), Step::Failed(_)), "it was made for another nonce");
-    assert!(matches!(server.answer(&last, &Users), Step::Proven { .. }));
-    assert!(matches!(server.answer(&last, &Users), Step::Failed(_)), "one login ends once");
+    let (mut client, mut server) = (SaslClient::new(SCRAM, "alice", "a-secret"), SaslServer::new(SCRAM));
+    let SaslStep::Challenge(response) = server.evaluate(&client.begin([9; 24]), &Users) else {
+        panic!("a challenge is due")
+    };
+    let last = client.next(&response).unwrap().unwrap();
+    let mut other = SaslServer::new(SCRAM);
+    other.evaluate(&SaslClient::new(SCRAM, "alice", "a-secret").begin([8; 24]), &Users);
+    assert!(matches!(other.evaluate(&last, &Users), SaslStep::Failed(_)), "it was made for another nonce");
+    assert!(matches!(server.evaluate(&last, &Users), SaslStep::Authenticated { .. }));
+    assert!(matches!(server.evaluate(&last, &Users), SaslStep::Failed(_)), "one login ends once");
 }
 
 #[test]
@@ -166,8 +172,8 @@ fn the_nonce_of_an_old_librdkafka_is_accepted() {
     use base64::Engine;
     let Mechanism::Scram(hash) = SCRAM else { unreachable!() };
     for (front, is_accepted) in [("", true), ("abc", true), ("xyz", false)] {
-        let mut server = Exchange::new(SCRAM);
-        let Step::Challenge(challenge) = server.answer(b"n,,n=alice,r=abc", &Users) else {
+        let mut server = SaslServer::new(SCRAM);
+        let SaslStep::Challenge(challenge) = server.evaluate(b"n,,n=alice,r=abc", &Users) else {
             panic!("a challenge is due")
         };
         let challenge = String::from_utf8(challenge).unwrap();
@@ -175,7 +181,11 @@ fn the_nonce_of_an_old_librdkafka_is_accepted() {
         let salted = hash.salted(b"a-secret", &[1; 16], ITERATIONS);
         let (proof, _) = hash.proof(&salted, format!("n=alice,r=abc,{challenge},{last}").as_bytes());
         let last = format!("{last},p={}", base64::engine::general_purpose::STANDARD.encode(proof));
-        assert_eq!(matches!(server.answer(last.as_bytes(), &Users), Step::Proven { .. }), is_accepted, "{front}");
+        assert_eq!(
+            matches!(server.evaluate(last.as_bytes(), &Users), SaslStep::Authenticated { .. }),
+            is_accepted,
+            "{front}"
+        );
     }
 }
 
@@ -193,30 +203,37 @@ fn an_attempt_names_its_user_and_never_a_password() {
         (SCRAM, "n,,n=e=2Cve,r=abc", Some("e,ve"), None),
         (Mechanism::OAuthBearer, "n,,\u{1}auth=Bearer bad\u{1}\u{1}", Some("claimed"), Some("it is not good")),
     ] {
-        let mut server = Exchange::new(mechanism);
-        server.answer(message.as_bytes(), &Users);
-        server.answer(b"\x01", &Users);
+        let mut server = SaslServer::new(mechanism);
+        server.evaluate(message.as_bytes(), &Users);
+        server.evaluate(b"\x01", &Users);
         let attempt = server.attempt();
         assert_eq!((attempt.user.as_deref(), attempt.token_error.as_deref()), (user, token_error), "{message:?}");
     }
 }
 
 #[test]
-fn a_delegation_token_logs_in_as_its_owner() {
-    let mut server = Exchange::new(SCRAM);
-    let Step::Challenge(answer) = server.answer(b"n,,n=id,r=abc,tokenauth=true", &Users) else { panic!("a challenge") };
-    let answer = String::from_utf8(answer).unwrap();
-    let nonce = scram::attribute(&answer, "r=").unwrap();
+fn a_delegation_token_authenticates_as_its_owner() {
+    let mut server = SaslServer::new(SCRAM);
+    let SaslStep::Challenge(response) = server.evaluate(b"n,,n=id,r=abc,tokenauth=true", &Users) else {
+        panic!("a challenge")
+    };
+    let response = String::from_utf8(response).unwrap();
+    let nonce = scram::attribute(&response, "r=").unwrap();
     let without_proof = format!("c=biws,r={nonce}");
-    let exchanged = format!("n=id,r=abc,tokenauth=true,{answer},{without_proof}");
+    let exchanged = format!("n=id,r=abc,tokenauth=true,{response},{without_proof}");
     let salted = ScramHash::Sha256.salted(b"hmac", &[2; 16], ITERATIONS);
     let (proof, _) = ScramHash::Sha256.proof(&salted, exchanged.as_bytes());
     use base64::Engine;
     let proof = base64::engine::general_purpose::STANDARD.encode(proof);
-    let Step::Proven { proven, .. } = server.answer(format!("{without_proof},p={proof}").as_bytes(), &Users) else {
+    let SaslStep::Authenticated { authenticated, .. } =
+        server.evaluate(format!("{without_proof},p={proof}").as_bytes(), &Users)
+    else {
         panic!("the token is right");
     };
-    assert_eq!(proven, Proven { principal: Principal::user("owner"), is_by_token: true, expires_ms: Some(7) });
+    assert_eq!(
+        authenticated,
+        Authenticated { principal: Principal::user("owner"), is_token_authenticated: true, expires_ms: Some(7) }
+    );
     assert_eq!(
         texts(SCRAM, &["n,,n=id,r=abc", "c=biws,r=abc,p=AAAA"])[1],
         INVALID,
@@ -225,32 +242,35 @@ fn a_delegation_token_logs_in_as_its_owner() {
 }
 
 #[test]
-fn the_client_side_logs_in_by_both_kinds_of_tokens() {
-    let mut client = ClientExchange::with_delegation_token(SCRAM, "id", "hmac");
-    let mut server = Exchange::new(SCRAM);
-    let Step::Challenge(answer) = server.answer(&client.begin([9; 24]), &Users) else { panic!("a challenge") };
-    let proof = client.next(&answer).unwrap().unwrap();
-    let Step::Proven { answer, proven } = server.answer(&proof, &Users) else { panic!("the token is right") };
-    assert!(proven.is_by_token && client.next(&answer) == Ok(None));
+fn the_client_authenticates_with_both_kinds_of_tokens() {
+    let mut client = SaslClient::with_delegation_token(SCRAM, "id", "hmac");
+    let mut server = SaslServer::new(SCRAM);
+    let SaslStep::Challenge(response) = server.evaluate(&client.begin([9; 24]), &Users) else { panic!("a challenge") };
+    let proof = client.next(&response).unwrap().unwrap();
+    let SaslStep::Authenticated { response, authenticated } = server.evaluate(&proof, &Users) else {
+        panic!("the token is right")
+    };
+    assert!(authenticated.is_token_authenticated && client.next(&response) == Ok(None));
 
     let extensions = [("trace".to_owned(), env::tls::Secret::new("7"))];
-    let mut client = ClientExchange::with_token("good", &extensions);
-    let Step::Proven { answer, .. } = Exchange::new(Mechanism::OAuthBearer).answer(&client.begin([9; 24]), &Users)
+    let mut client = SaslClient::with_token("good", &extensions);
+    let SaslStep::Authenticated { response, .. } =
+        SaslServer::new(Mechanism::OAuthBearer).evaluate(&client.begin([9; 24]), &Users)
     else {
         panic!("the token is good");
     };
-    assert_eq!(client.next(&answer), Ok(None));
-    let (mut client, mut server) = (ClientExchange::with_token("bad", &[]), Exchange::new(Mechanism::OAuthBearer));
-    let Step::Challenge(answer) = server.answer(&client.begin([9; 24]), &Users) else {
+    assert_eq!(client.next(&response), Ok(None));
+    let (mut client, mut server) = (SaslClient::with_token("bad", &[]), SaslServer::new(Mechanism::OAuthBearer));
+    let SaslStep::Challenge(response) = server.evaluate(&client.begin([9; 24]), &Users) else {
         panic!("the client must note it")
     };
-    let noted = client.next(&answer).unwrap().unwrap();
-    assert!(matches!(server.answer(&noted, &Users), Step::Failed(_)));
+    let noted = client.next(&response).unwrap().unwrap();
+    assert!(matches!(server.evaluate(&noted, &Users), SaslStep::Failed(_)));
     assert!(client.next(b"").is_err(), "a server cannot let in whom it has refused");
 }
 
 #[test]
-fn a_refused_token_is_noted_by_the_client_before_the_login_fails() {
+fn the_client_acknowledges_a_refused_token_before_authentication_fails() {
     let refused = "n,,\u{1}auth=Bearer bad\u{1}\u{1}";
     let json = r#"{"status":"invalid_token"}"#;
     assert_eq!(texts(Mechanism::OAuthBearer, &[refused, "\u{1}"]), [json, json]);

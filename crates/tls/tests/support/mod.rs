@@ -32,7 +32,7 @@ pub fn server(keystore: &str) -> TlsSettings {
     TlsSettings { keystore: Some(store(keystore)), truststore: Some(store("authority.pem")), ..TlsSettings::default() }
 }
 
-pub fn asking(client_auth: ClientAuth) -> TlsSettings {
+pub fn with_client_auth(client_auth: ClientAuth) -> TlsSettings {
     TlsSettings { client_auth, ..server("server.pem") }
 }
 
@@ -65,7 +65,7 @@ pub async fn plain(env: &Env) -> (Connection, Connection) {
     (accepted.unwrap(), connected.unwrap())
 }
 
-pub async fn shake(
+pub async fn handshake(
     env: &Env,
     server: &TlsSettings,
     client: &TlsSettings,
@@ -78,9 +78,15 @@ pub async fn shake(
 }
 
 /// The name under which a client with this certificate comes in, or why it stays out.
-pub async fn judged(env: &Env, truststore: &Store, shown: Store, version: &str) -> Result<String, String> {
+pub async fn authenticated_subject(
+    env: &Env,
+    truststore: &Store,
+    shown: Store,
+    version: &str,
+) -> Result<String, String> {
     let protocols = vec![version.to_owned()];
-    let settings = TlsSettings { truststore: Some(truststore.clone()), protocols, ..asking(ClientAuth::Required) };
+    let settings =
+        TlsSettings { truststore: Some(truststore.clone()), protocols, ..with_client_auth(ClientAuth::Required) };
     let server = provider().server(&settings).unwrap();
     let client = provider().client(&TlsSettings { keystore: Some(shown), ..client(None) }).unwrap();
     let (accepted, connected) = plain(env).await;
