@@ -74,7 +74,7 @@ impl Drop for FailingInput<'_> {
     fn drop(&mut self) {
         let path = std::env::temp_dir().join(format!("ottla-fuzz-{}-{:x}", self.target, fnv_hash(self.bytes)));
         let _ = std::fs::write(&path, self.bytes);
-        eprintln!("the input is in {}; put right, it belongs into fuzz/seeds/{}", path.display(), self.target);
+        eprintln!("the input is in {}; once the bug is fixed, add it to fuzz/seeds/{}", path.display(), self.target);
     }
 }
 

@@ -67,10 +67,11 @@ fn table(text: &'static str) -> Vec<ConfigKey> {
 
 /// Reads a line `NAME TYPE FACT... | DOCUMENTATION`. The facts `min` and `max` are the ends of a range, which begins with 0 for a double.
 fn key(line: &'static str) -> ConfigKey {
-    let (facts, documentation) = line.split_once(" | ").unwrap_or_else(|| panic!("{line}: what is it?"));
+    let (facts, documentation) =
+        line.split_once(" | ").unwrap_or_else(|| panic!("{line}: the documentation is missing"));
     let mut facts = facts.split(' ');
     let name = facts.next().unwrap_or_default();
-    let kind = facts.next().and_then(kind).unwrap_or_else(|| panic!("{line}: of which type?"));
+    let kind = facts.next().and_then(kind).unwrap_or_else(|| panic!("{line}: the type is missing or unknown"));
     let mut key = ConfigKey {
         name,
         kind,
@@ -86,7 +87,7 @@ fn key(line: &'static str) -> ConfigKey {
     };
     for fact in facts {
         let (fact, value) = fact.split_once('=').unwrap_or((fact, ""));
-        let number = |text: &str| text.parse::<i64>().unwrap_or_else(|_| panic!("{line}: {text} is no number"));
+        let number = |text: &str| text.parse::<i64>().unwrap_or_else(|_| panic!("{line}: {text} is not a number"));
         let names = || value.split(',').collect::<Vec<_>>();
         match fact {
             "also-empty" => key.rule = Rule::AlsoEmpty,
@@ -95,11 +96,12 @@ fn key(line: &'static str) -> ConfigKey {
             "default" => key.default = Some(value),
             "internal" => key.internal = true,
             "level" => {
-                let (least, most) = value.split_once("..").unwrap_or_else(|| panic!("{line}: {value} is no range"));
+                let (least, most) = value.split_once("..").unwrap_or_else(|| panic!("{line}: {value} is not a range"));
                 key.rule = Rule::LevelOrDefault(number(least), number(most));
             }
             "max" if kind == ConfigType::Double => {
-                key.rule = Rule::FractionUpTo(value.parse().unwrap_or_else(|_| panic!("{line}: {value} is no number")));
+                key.rule =
+                    Rule::FractionUpTo(value.parse().unwrap_or_else(|_| panic!("{line}: {value} is not a number")));
             }
             "max" => match key.rule {
                 Rule::Between(least, _) => key.rule = Rule::Between(least, number(value)),
@@ -117,7 +119,7 @@ fn key(line: &'static str) -> ConfigKey {
             "synonyms" => key.synonyms = names(),
             "throttled-replicas" => key.rule = Rule::ThrottledReplicas,
             "without" => key.effect = Effect::WithoutEffect(reason(value)),
-            _ => panic!("{line}: what is {fact}?"),
+            _ => panic!("{line}: unknown attribute {fact}"),
         }
     }
     key

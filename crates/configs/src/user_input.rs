@@ -84,12 +84,12 @@ impl ConfigKey {
                 (format!("must be {rule}, and {other} is none of them"), suggestion(other, names))
             }
             (ConfigType::List, _) => {
-                ("must be a list without empty elements".to_owned(), "take the superfluous comma out".to_owned())
+                ("must be a list without empty elements".to_owned(), "remove the extra comma".to_owned())
             }
             (_, Rule::OneOf(names) | Rule::OneOfInAnyCase(names)) => {
                 (format!("must be {rule}"), suggestion(text, names))
             }
-            _ => ("must not be empty".to_owned(), "write a value, or take the line out".to_owned()),
+            _ => ("must not be empty".to_owned(), "write a value, or remove the line".to_owned()),
         };
         InvalidValue { rule, remedy }
     }

@@ -224,8 +224,8 @@ fn keys_of_tokens_come_from_the_address_that_is_configured_and_from_no_other() {
         for (answer, reason) in [
             (redirection.as_str(), "status 302"),
             ("HTTP/1.0 200 OK\r\n\r\n{\"keys\":[]}", "no RSA, EC or Ed25519 key"),
-            ("{\"keys\":[]}", "none of HTTP"),
-            ("", "has not come in time"),
+            ("{\"keys\":[]}", "is not HTTP"),
+            ("", "the request timed out"),
         ] {
             let answering = async {
                 let mut connection = asked.accept().await.expect("the broker asks");

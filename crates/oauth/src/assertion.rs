@@ -22,7 +22,7 @@ pub fn assertion(env: &Env, source: &AssertionSource) -> Result<Secret, String> 
 pub fn read_text(env: &Env, path: &std::path::Path) -> Result<String, String> {
     let wrong = |why: String| format!("{} cannot be read: {why}", path.display());
     let bytes = read_file(&*env.disk, path, BYTES_MAX as u64).map_err(|error| wrong(error.to_string()))?;
-    String::from_utf8(bytes).map_err(|_| wrong("it is no text".to_owned()))
+    String::from_utf8(bytes).map_err(|_| wrong("it is not UTF-8".to_owned()))
 }
 
 fn sign(env: &Env, settings: &AssertionSettings) -> Result<Secret, String> {
@@ -42,13 +42,13 @@ fn parts(env: &Env, settings: &AssertionSettings) -> Result<(JsonObject, JsonObj
     let mut claims: JsonObject =
         settings.claims.iter().map(|(name, value)| ((*name).to_owned(), json!(value))).collect();
     if let Some(path) = &settings.template {
-        let wrong = |why: String| format!("{} is no template of an assertion: {why}", path.display());
+        let wrong = |why: String| format!("{} is not an assertion template: {why}", path.display());
         let template: Value = serde_json::from_str(&read_text(env, path)?).map_err(|error| wrong(error.to_string()))?;
         for (name, part) in [("header", &mut header), ("payload", &mut claims)] {
             match &template[name] {
                 Value::Null => {}
                 Value::Object(more) => part.extend(more.clone()),
-                _ => return Err(wrong(format!("its {name} is no object"))),
+                _ => return Err(wrong(format!("its {name} is not an object"))),
             }
         }
     }
@@ -102,7 +102,7 @@ mod tests {
             assert_eq!(claims.remove("jti").and_then(|id| Some(id.as_str()?.len())), Some(22));
             let times = json!({"iss": "broker", "aud": "other", "iat": now_s, "exp": now_s + 300, "nbf": now_s - 60});
             assert_eq!(Value::Object(claims), times);
-            for (path, why) in [("/bad", "its payload is no object"), ("/none", "/none cannot be read")] {
+            for (path, why) in [("/bad", "its payload is not an object"), ("/none", "/none cannot be read")] {
                 let error = parts(&env, &settings(Some(path))).unwrap_err();
                 assert!(error.contains(why), "{error}");
             }

@@ -104,7 +104,7 @@ async fn send_with_timeout(
     tokio::select! {
         biased;
         response = Box::pin(exchange(env, request, url, proxy)) => response,
-        () = env.clock.sleep_until(deadline) => Err("the answer has not come in time".to_owned()),
+        () = env.clock.sleep_until(deadline) => Err("the request timed out".to_owned()),
     }
 }
 
@@ -148,7 +148,7 @@ async fn exchange(
         let status = response.status().as_u16();
         let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
-        let body = body.map_err(|error| format!("its answer cannot be read: {error}"))?.to_bytes().to_vec();
+        let body = body.map_err(|error| format!("its response cannot be read: {error}"))?.to_bytes().to_vec();
         Ok(HttpResponse { status, body, location })
     };
     // The driver reads and writes until the answer is complete. What ends it early is told to `receive`.
@@ -166,7 +166,7 @@ pub fn redacted(url: &str) -> String {
 
 fn describe(error: &hyper::Error) -> String {
     match error.is_parse() {
-        true => "the answer is none of HTTP".to_owned(),
+        true => "the response is not HTTP".to_owned(),
         false => error.to_string(),
     }
 }

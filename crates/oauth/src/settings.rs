@@ -119,7 +119,7 @@ impl TokenSettings {
             return Err(java_class(handler, &class, &format!("{PACKAGE}{LOGIN_HANDLER}")));
         }
         let url = values
-            .required(ENDPOINT_URL, "the address that gives tokens, or file:// and the path of a file with one")?;
+            .required(ENDPOINT_URL, "the URL of the token endpoint, or file:// and the path of a file with one")?;
         let retriever = "sasl.oauthbearer.jwt.retriever.class";
         let class = values.text(retriever).unwrap_or_default();
         let source = match (class.strip_prefix(PACKAGE).unwrap_or_default(), file_of_url(&url)) {
@@ -138,8 +138,8 @@ impl TokenSettings {
                 TokenSource::Provider(values.endpoint(url, Grant::JwtBearer(values.assertion()?))?)
             }
             ("ClientCredentialsJwtRetriever" | "JwtBearerJwtRetriever", Some(_)) => {
-                let rule = format!("must not be a file, as {retriever} asks a provider");
-                return Err((ENDPOINT_URL, rule, "write the address that gives tokens".to_owned()));
+                let rule = format!("must not be a file, as {retriever} uses a token endpoint");
+                return Err((ENDPOINT_URL, rule, "write the URL of the token endpoint".to_owned()));
             }
             _ => return Err(java_class(retriever, &class, &format!("{PACKAGE}DefaultJwtRetriever"))),
         };
@@ -192,14 +192,14 @@ impl ConfigLookup<'_> {
     }
 
     fn required(&self, key: &'static str, what: &str) -> Result<String, InvalidConfig> {
-        let missing = || (key, "must be set: a login by OAUTHBEARER needs it".to_owned(), format!("write {what}"));
+        let missing = || (key, "must be set: OAUTHBEARER authentication needs it".to_owned(), format!("write {what}"));
         self.text(key).ok_or_else(missing)
     }
 
     fn parsed<T: FromStr<Err: Display>>(&self, key: &'static str) -> Result<T, InvalidConfig> {
         let text = self.text(key).unwrap_or_default();
         text.parse()
-            .map_err(|error| (key, format!("must be a number, and {text} is none: {error}"), "correct it".to_owned()))
+            .map_err(|error| (key, format!("must be a number, and {text} is not: {error}"), "correct it".to_owned()))
     }
 
     fn ms(&self, key: &'static str) -> Result<Duration, InvalidConfig> {
@@ -239,7 +239,7 @@ impl ConfigLookup<'_> {
         let missing = |key, what: &str| {
             (
                 key,
-                "must be set: the provider asks for it".to_owned(),
+                "must be set: the OAuth provider requires it".to_owned(),
                 format!("write {what} that the provider has given"),
             )
         };

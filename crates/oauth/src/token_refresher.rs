@@ -51,7 +51,7 @@ impl TokenRefresher {
         let extensions = settings.extensions.clone();
         let shared = Arc::new(RefresherState { latest: Mutex::default(), changed: Notify::new(), extensions });
         let own = Self { env: env.clone(), shared };
-        env.spawn.task("own token", Box::pin(own.clone().refresh_loop(settings)));
+        env.spawn.task("token refresh", Box::pin(own.clone().refresh_loop(settings)));
         own
     }
 
@@ -146,12 +146,12 @@ impl Token {
         let claims =
             text.reveal().split('.').nth(1).and_then(|claims| BASE64.decode(claims.trim_end_matches('=')).ok());
         let claims: Option<Value> = claims.and_then(|claims| serde_json::from_slice(&claims).ok());
-        let claims = claims.ok_or("is no JSON web token")?;
+        let claims = claims.ok_or("is not a JSON web token")?;
         let time_ms = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
         let expires_ms = time_ms("exp").ok_or("has no time of expiry (exp)")?;
         match expires_ms > now_ms {
             true => Ok(Self { text, issued_ms: time_ms("iat"), expires_ms }),
-            false => Err("has expired; if it is new, the clock of this machine is wrong".to_owned()),
+            false => Err("has expired; if it is new, the clock of this host is wrong".to_owned()),
         }
     }
 }
@@ -188,10 +188,10 @@ mod tests {
         assert_eq!(
             due_ms(Some(-100 * MINUTE_MS), 100 * MINUTE_MS, 0.0),
             60 * MINUTE_MS,
-            "its life began before it came here"
+            "it was issued before it was fetched"
         );
         assert_eq!(due_ms(None, 10 * MINUTE_MS, 1.0), 5 * MINUTE_MS, "five minutes are left");
         assert_eq!(due_ms(Some(-100 * MINUTE_MS), 7 * MINUTE_MS, 0.0), MINUTE_MS, "a minute has passed");
-        assert_eq!(due_ms(Some(-100 * MINUTE_MS), 5 * MINUTE_MS, 0.0), 4 * MINUTE_MS, "there is no room for both");
+        assert_eq!(due_ms(Some(-100 * MINUTE_MS), 5 * MINUTE_MS, 0.0), 4 * MINUTE_MS, "there is no time for both");
     }
 }

@@ -52,12 +52,12 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
         http::send(env, request).await.map_err(|why| RetrievalError { reason: wrong(&why), is_retriable: true })?;
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if !matches!(answer.status, 200 | 201) {
-        let reason = wrong(&format!("it answers with the status {}{}", answer.status, error_description(&body)));
+        let reason = wrong(&format!("it responds with the status {}{}", answer.status, error_description(&body)));
         return Err(RetrievalError { reason, is_retriable: !NON_RETRIABLE_STATUSES.contains(&answer.status) });
     }
     let token = ["access_token", "id_token"].iter().filter_map(|name| body[name].as_str()).map(str::trim);
     let token = token.into_iter().find(|token| !token.is_empty());
-    Ok(Secret::new(token.ok_or_else(|| wrong("its answer has neither access_token nor id_token"))?))
+    Ok(Secret::new(token.ok_or_else(|| wrong("its response has neither access_token nor id_token"))?))
 }
 
 /// What a provider says about its refusal (RFC 6749, 5.2). Such texts have no secrets.

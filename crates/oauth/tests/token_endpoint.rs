@@ -168,7 +168,7 @@ fn a_provider_that_is_down_is_retried_and_one_that_refuses_is_not() {
         assert_eq!(requests.lock().unwrap().len(), 5);
         for (answer, why) in [
             (refused as fn(usize, i64) -> String, "status 401: invalid_client no such client"),
-            (useless, "no JSON web token"),
+            (useless, "not a JSON web token"),
             (expired, "has expired"),
         ] {
             let other = world.machine(&format!("provider that says {why}"));
@@ -178,7 +178,7 @@ fn a_provider_that_is_down_is_retried_and_one_that_refuses_is_not() {
             assert!(error.contains(why) && !error.contains("s3cret"), "{error}");
             assert_eq!(requests.lock().unwrap().len(), 1);
             world.sleep(11 * SECOND).await;
-            assert_eq!(requests.lock().unwrap().len(), 2, "it is asked again after ten seconds");
+            assert_eq!(requests.lock().unwrap().len(), 2, "it is retried after ten seconds");
         }
         let silent = world.machine("nobody");
         let error = TokenRefresher::start(&node.env(), settings(&silent, by_secret()))

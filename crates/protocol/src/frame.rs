@@ -158,7 +158,7 @@ mod tests {
         let bytes = [0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 0xde, 0xad];
         let frame = RequestFrame::parse(&bytes).expect("its header is flexible like that of the newest version");
         assert_eq!((frame.api_version, frame.correlation_id, frame.body), (99, 7, &[0xde, 0xad][..]));
-        let version = frame.response_version(&(0..=5)).expect("ApiVersions is always answered");
+        let version = frame.response_version(&(0..=5)).expect("ApiVersions always gets a response");
         let response = ApiVersionsResponse { error_code: 35, ..Default::default() };
         let response = encode_response(&response, frame.api_key, version, frame.correlation_id).expect("it fits");
         assert_eq!(response, [0, 0, 0, 10, 0, 0, 0, 7, 0, 35, 0, 0, 0, 0]);

@@ -84,7 +84,7 @@ impl fmt::Display for MetadataRecordError {
             Self::Body { type_code, version, error } => {
                 write!(f, "a metadata record of type {type_code} version {version} cannot be read: {error}")
             }
-            Self::Frame => f.write_str("a metadata record has no whole frame"),
+            Self::Frame => f.write_str("a metadata record has an incomplete frame"),
             Self::FrameVersion(version) => write!(f, "a metadata record has the unknown frame version {version}"),
             Self::TrailingBytes { type_code, count } => {
                 write!(f, "a metadata record of type {type_code} is followed by {count} bytes that do not belong to it")

@@ -303,7 +303,7 @@ impl fmt::Display for DecodeError {
             DecodeErrorKind::TagNotInVersion => "a tagged field that this version does not have",
             DecodeErrorKind::TagSize => "a tagged field of another size than stated",
             DecodeErrorKind::TooManyTags => "more tagged fields than allowed or present",
-            DecodeErrorKind::Truncated => "the message is cut short",
+            DecodeErrorKind::Truncated => "the message is truncated",
             DecodeErrorKind::UnexpectedNull => "null where the version does not allow it",
             DecodeErrorKind::UnsupportedVersion => "unsupported version",
             DecodeErrorKind::Utf8 => "a string that is not UTF-8",

@@ -316,9 +316,9 @@ impl fmt::Display for EncodeError {
         match self {
             Self::FieldNotInVersion(field) => write!(f, "{field} is set, and this version has no such field"),
             Self::Null(field) => write!(f, "{field} is null, which this version does not allow"),
-            Self::ExternalRecords => f.write_str("records are elsewhere, and one buffer was asked for"),
+            Self::ExternalRecords => f.write_str("external records cannot be encoded into a single buffer"),
             Self::TagOrder(tag) => write!(f, "unknown tagged field {tag} is out of order"),
-            Self::TooLong => f.write_str("a string, array or byte field is longer than its length can say"),
+            Self::TooLong => f.write_str("a string, array or byte field is too long for its length prefix"),
             Self::UnknownTags => f.write_str("unknown tagged fields are set, and this version is not flexible"),
             Self::UnsupportedVersion => f.write_str("unsupported version"),
         }

@@ -49,7 +49,7 @@ impl JaasConfig {
         let options = words.flag_and_options()?;
         match words.next()? {
             None => Ok(JaasConfig { module, options }),
-            Some(_) => Err("it must have one login module, and nothing may stand behind its semicolon".to_owned()),
+            Some(_) => Err("it must have one login module, and nothing may follow its semicolon".to_owned()),
         }
     }
 
@@ -100,7 +100,7 @@ impl Tokenizer<'_> {
     /// Reads what follows the class of a login module, up to its semicolon.
     fn flag_and_options(&mut self) -> Result<BTreeMap<String, Secret>, String> {
         let flag = self.next()?.filter(|word| FLAGS.contains(&word.text.to_ascii_lowercase().as_str()));
-        flag.ok_or_else(|| format!("behind the login module must stand one of {}", FLAGS.join(", ")))?;
+        flag.ok_or_else(|| format!("the login module must be followed by one of {}", FLAGS.join(", ")))?;
         let (mut options, mut previous) = (BTreeMap::new(), None);
         while let Some(word) = self.next()?.filter(|word| !word.is("}")) {
             if word.is(";") {
@@ -198,7 +198,7 @@ mod tests {
         for (text, why) in [
             (String::new(), "must begin with the name"),
             ("a.B required;".to_owned(), "must be one of com.sun"),
-            (format!("{PLAIN} username=\"u\";"), "must stand one of required"),
+            (format!("{PLAIN} username=\"u\";"), "followed by one of required"),
             (format!("{PLAIN} required username=\"s3cret\""), "end with a semicolon"),
             (format!("{PLAIN} required password=1234;"), "begins with a digit"),
             (format!("{PLAIN} required password=;"), "option password has no value"),

@@ -69,8 +69,8 @@ impl JwtValidator {
 
     /// An error says what is wrong, but nothing secret from the token.
     pub fn check(&self, token: &str, now_ms: i64, is_signed: &IsSigned<'_>) -> Result<Authenticated, String> {
-        let (signed, signature) = token.rsplit_once('.').ok_or("it is no JSON web token")?;
-        let (header, claims) = signed.split_once('.').ok_or("it is no JSON web token")?;
+        let (signed, signature) = token.rsplit_once('.').ok_or("it is not a JSON web token")?;
+        let (header, claims) = signed.split_once('.').ok_or("it is not a JSON web token")?;
         let header = object(header).ok_or("its header cannot be read")?;
         let algorithm = header["alg"].as_str().filter(|algorithm| ALGORITHMS.contains(algorithm));
         let algorithm = algorithm.ok_or_else(|| format!("it is not signed by any of {}", ALGORITHMS.join(", ")))?;
@@ -115,10 +115,10 @@ impl JwtValidator {
         }
         // Kafka ignores a scope of any other type.
         if claims[&self.scope_claim].as_array().is_some_and(|scopes| !scopes.iter().all(Value::is_string)) {
-            return Err(format!("its claim {} is neither a text nor a list of texts", self.scope_claim));
+            return Err(format!("its claim {} is neither a string nor a list of strings", self.scope_claim));
         }
         let subject = claims[&self.subject_claim].as_str().map(str::trim).filter(|subject| !subject.is_empty());
-        let subject = subject.ok_or_else(|| format!("it names nobody in its claim {}", self.subject_claim))?;
+        let subject = subject.ok_or_else(|| format!("it has no user name in its claim {}", self.subject_claim))?;
         Ok(Authenticated {
             principal: Principal::user(subject),
             is_token_authenticated: false,
@@ -134,7 +134,7 @@ fn object(part: &str) -> Option<Value> {
 impl JsonWebKeySet {
     /// Keys of kinds that are not known here are left out.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(text).map_err(|error| format!("it is no JSON: {error}"))?;
+        let set: Value = serde_json::from_slice(text).map_err(|error| format!("it is not JSON: {error}"))?;
         let keys = set["keys"].as_array().ok_or("it has no list `keys`")?;
         let keys: Vec<JsonWebKey> = keys.iter().filter_map(JsonWebKey::parse).collect();
         if keys.is_empty() { Err("it has no RSA, EC or Ed25519 key".to_owned()) } else { Ok(Self(keys)) }
@@ -253,9 +253,9 @@ mod tests {
             ("iss", Value::Null, "issuer is not"),
             ("aud", json!("other"), "is not for kafka"),
             ("aud", Value::Null, "is not for kafka"),
-            ("sub", json!("  "), "names nobody"),
-            ("sub", json!(7), "names nobody"),
-            ("scope", json!([7]), "neither a text"),
+            ("sub", json!("  "), "has no user name"),
+            ("sub", json!(7), "has no user name"),
+            ("scope", json!([7]), "neither a string"),
         ] {
             let mut claims = good();
             claims[name] = value;

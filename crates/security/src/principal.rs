@@ -40,7 +40,7 @@ impl FromStr for Principal {
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once(':') {
             Some((kind, name)) if !kind.is_empty() => Ok(Self { kind: kind.to_owned(), name: name.to_owned() }),
-            _ => Err(format!("{text} is no principal: it must have the form User:name")),
+            _ => Err(format!("{text} is not a principal: it must have the form User:name")),
         }
     }
 }

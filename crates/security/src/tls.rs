@@ -47,7 +47,7 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         |protocol: &String| OBSOLETE_PROTOCOLS.contains(&protocol.as_str()) && protocols.iter().any(is_served);
     if let Some(other) = protocols.iter().find(|protocol| !is_served(protocol) && !is_skipped(protocol)) {
         let rule = format!("must be any of TLSv1.2, TLSv1.3, and {other} is none of them");
-        return Err(("ssl.enabled.protocols", rule, "take it out".to_owned()));
+        return Err(("ssl.enabled.protocols", rule, "remove it".to_owned()));
     }
     let is_true = |key: &str| value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     Ok(TlsSettings {
@@ -99,7 +99,7 @@ fn store(
     };
     let wrong = |key, rule: &str, remedy: &str| Err((key, rule.to_owned(), remedy.to_owned()));
     let source = match (location, inline) {
-        (Some(_), Some(_)) => return wrong(keys.location, "must not be set beside PEM text", "take one of them out"),
+        (Some(_), Some(_)) => return wrong(keys.location, "must not be set beside PEM text", "remove one of them"),
         (Some(path), None) => StoreSource::File(path.into()),
         (None, Some(_)) if kind != StoreKind::Pem => {
             return wrong(keys.kind, "must be PEM, as the store is written as PEM text", "write PEM");

@@ -42,9 +42,7 @@ impl TrustStore {
             version_1_cas.filter_map(|ca| Some((ca.subject.to_vec(), expiry_of(ca.subject)?))).collect();
         drop(cas);
         match good {
-            0 => Err(format!(
-                "{place} has no certificate that can be read: import the one of the authority that signs the others"
-            )),
+            0 => Err(format!("{place} has no certificate that can be read: import the certificate of the CA")),
             _ => Ok(Self { roots: Arc::new(roots), listed, subjects: all.subjects(), version_1_cas }),
         }
     }
@@ -56,7 +54,7 @@ impl TrustStore {
             tracing::warn!(
                 common_name = ?distinguished_name::common_name(ca.subject),
                 "the truststore has a self-signed version 1 certificate, which counts as a CA: its owner can sign for any \
-                 name. If it is no CA, replace it with a version 3 certificate"
+                 name. If it is not a CA, replace it with a version 3 certificate"
             );
         }
     }

@@ -54,7 +54,7 @@ impl Shared {
         next: impl FnOnce(&mut dyn Rekey) -> Result<ConnectionTrafficSecrets, rustls::Error>,
     ) -> io::Result<Keys> {
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
-        let source = keys.as_deref_mut().ok_or_else(|| invalid("TLS 1.2 has no new keys for an old connection"))?;
+        let source = keys.as_deref_mut().ok_or_else(|| invalid("TLS 1.2 does not support key updates"))?;
         Keys::new(self.version, 0, &next(source).map_err(io::Error::other)?)
     }
 }
@@ -121,11 +121,11 @@ impl Receiver {
                         format!("the peer has ended the connection: {}", crate::error_messages::alert(alert.into()));
                     return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
                 }
-                _ => return Err(invalid("an alert is broken")),
+                _ => return Err(invalid("received a malformed TLS alert")),
             },
             RecordKind::Handshake => self.take_messages(content)?,
             RecordKind::ChangeCipherSpec => {
-                return Err(invalid("the peer changes ciphers in the middle of a connection"));
+                return Err(invalid("received ChangeCipherSpec after the handshake"));
             }
         }
         Ok(true)
@@ -149,12 +149,12 @@ impl Receiver {
                 }
                 // These are offers to shake hands faster the next time, or once more. They may be ignored.
                 NEW_SESSION_TICKET | HELLO_REQUEST => {}
-                _ => return Err(invalid("the peer begins a second handshake, which no connection has")),
+                _ => return Err(invalid("received an unexpected handshake message; renegotiation is not supported")),
             }
             self.skipped_bytes = len.saturating_sub(after.len());
             rest = &after[len.min(after.len())..];
         }
-        if rest.is_empty() { Ok(()) } else { Err(invalid("a message is cut short")) }
+        if rest.is_empty() { Ok(()) } else { Err(invalid("received a truncated handshake message")) }
     }
 
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
@@ -240,7 +240,7 @@ impl Sender {
             // rustls ends such a connection too. The client connects again.
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "a connection of TLS 1.2 has sent all that its keys are good for",
+                "the TLS 1.2 connection has reached the usage limit of its keys",
             ));
         }
         self.shared.owes_keys.store(false, Ordering::Release);
@@ -406,7 +406,7 @@ mod tests {
                     Ok(()) => written += 1,
                     Err(error) => break error,
                 }
-                assert!(written < RECORDS, "it goes on with the same keys");
+                assert!(written < RECORDS, "the keys are used beyond their limit");
             };
             assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
         });

@@ -30,8 +30,8 @@ pub fn error(error: &Error, role: Role<'_>) -> String {
             format!("the peer has refused the connection: {why}")
         }
         Error::InvalidCertificate(error) => format!("the certificate of the peer {}", certificate(error)),
-        Error::NoCertificatesPresented => "the client has shown no certificate, which ssl.client.auth=required asks \
-             for: give it a keystore. A Java client also shows none if no CA of this truststore has signed its own"
+        Error::NoCertificatesPresented => "the client presented no certificate, which ssl.client.auth=required asks \
+             for: give it a keystore. A Java client also presents none if no CA of this truststore has signed its own"
             .to_owned(),
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
             "both sides have no cipher suite in common: compare ssl.cipher.suites".to_owned()
@@ -59,25 +59,25 @@ pub fn closed(role: Role<'_>, has_received: bool) -> String {
         (Role::Server(_), false) => "without a request, as the probe of a load balancer does",
         (Role::Server(_), true) => "without an alert: it may have refused this listener's certificate; see its log",
     };
-    format!("the peer has gone during the handshake, {why}")
+    format!("the peer disconnected during the handshake, {why}")
 }
 
 /// Says what is wrong with a certificate. The text completes a sentence that begins with the certificate.
 pub fn certificate(error: &CertificateError) -> String {
     let what = match error {
         CertificateError::UnknownIssuer => {
-            "is signed by nobody who is trusted here: import the CA's certificate into the truststore \
+            "is not signed by a trusted CA: import the CA's certificate into the truststore \
              (ssl.truststore.*), or add the intermediate CAs to the keystore that has the certificate"
         }
         CertificateError::BadSignature => {
-            "has a signature that cannot be verified: if its CA was made again under the same name, import the new one \
+            "has a signature that cannot be verified: if its CA was regenerated under the same name, import the new one \
              into the truststore; RSA keys need 2048 bits or more"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "has expired, or that of its intermediate CA has: renew it"
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "is not valid yet: compare the clocks of both machines"
+            "is not valid yet: compare the clocks of both hosts"
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let (expected, presented) = (expected.to_str(), hosts(presented));
@@ -106,7 +106,7 @@ pub fn certificate(error: &CertificateError) -> String {
             "is signed by a key that is not supported, or that is not the trusted CA's: compare the CA with the \
              truststore; it needs RSA, EC (P-256, P-384, P-521) or Ed25519"
         }
-        CertificateError::BadEncoding => "is no valid X.509: make it again",
+        CertificateError::BadEncoding => "is not valid X.509: reissue it",
         CertificateError::Other(error) if let Some(what) = other(error) => what,
         other => return format!("is refused: {other}"),
     };
@@ -122,7 +122,7 @@ fn other(OtherError(error): &OtherError) -> Option<&'static str> {
     }
     Some(match error.downcast_ref()? {
         webpki::Error::EndEntityUsedAsCa | webpki::Error::UnsupportedCertVersion => {
-            "is signed by a certificate that is no CA: have it signed by one with CA:TRUE and the key usage keyCertSign"
+            "is signed by a certificate that is not a CA: have it signed by one with CA:TRUE and the key usage keyCertSign"
         }
         webpki::Error::PathLenConstraintViolated => {
             "has more CAs in its chain than one of them allows (pathlen): have it signed by a CA further up"
@@ -132,7 +132,7 @@ fn other(OtherError(error): &OtherError) -> Option<&'static str> {
         }
         webpki::Error::UnsupportedCriticalExtension => {
             "or that of its intermediate CA has a critical extension that Ottla does not support, such as \
-             policyConstraints: make it again without the mark `critical`"
+             policyConstraints: reissue it without the `critical` flag"
         }
         _ => return None,
     })
@@ -173,28 +173,28 @@ fn client_alert(description: AlertDescription, own: &Identity) -> String {
 pub fn alert(alert: AlertDescription) -> String {
     let what = match alert {
         AlertDescription::UnknownCA => {
-            "it does not trust the certificate that it was shown: import the CA's certificate into its truststore, or \
+            "it does not trust the presented certificate: import the CA's certificate into its truststore, or \
              add the intermediate CAs to the keystore of this side"
         }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown | AlertDescription::AccessDenied => {
-            "it does not accept the certificate that it was shown, or has got none, and its own log says why: check \
+            "it does not accept the presented certificate, or received none, and its own log says why: check \
              ssl.keystore.* here, and the CAs in its truststore"
         }
         AlertDescription::DecryptError => {
-            "it cannot verify a signature of the certificate that it was shown: its truststore may have another CA of \
+            "it cannot verify a signature of the presented certificate: its truststore may have another CA of \
              the same name, or the certificate is signed by SHA-1 or a short key"
         }
         AlertDescription::UnsupportedCertificate => {
-            "the certificate that it was shown is not for this side of a connection: make one with the extended key \
+            "the presented certificate is not for this side of a connection: make one with the extended key \
              usages serverAuth and clientAuth"
         }
         AlertDescription::CertificateExpired => {
-            "the certificate that it was shown has expired, or is not valid yet: renew it, or compare the clocks"
+            "the presented certificate has expired, or is not valid yet: renew it, or compare the clocks"
         }
-        AlertDescription::CertificateRequired => "it wants a certificate, and has got none; set ssl.keystore.*",
+        AlertDescription::CertificateRequired => "it wants a certificate, and received none; set ssl.keystore.*",
         AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity => {
             "it has no cipher suite or key in common with this side (compare ssl.cipher.suites), or it wants a \
-             certificate and has got none (set ssl.keystore.*)"
+             certificate and received none (set ssl.keystore.*)"
         }
         AlertDescription::ProtocolVersion => {
             "it has no version of TLS in common with this side: compare ssl.enabled.protocols"

@@ -58,7 +58,7 @@ fn step<Endpoint>(status: UnbufferedStatus<'_, '_, Endpoint>, sent: &mut Vec<u8>
             if let Err(EncodeError::InsufficientSize(needed)) = message.encode(&mut []) {
                 let at = sent.len();
                 sent.resize(at + needed.required_size, 0);
-                message.encode(&mut sent[at..]).expect("there is as much room as it has asked for");
+                message.encode(&mut sent[at..]).expect("the buffer has the size that rustls requires");
             }
             Step::Again
         }

@@ -61,7 +61,7 @@ pub fn sign(algorithm: &str, key: &str, key_password: Option<&str>, message: &[u
             let signature = pair.sign(&SystemRandom::new(), message);
             signature.map(|signature| signature.as_ref().to_vec()).map_err(|_| "has a key that cannot sign".to_owned())
         }
-        _ => Err(format!("cannot sign by {algorithm}: take RS256 or ES256")),
+        _ => Err(format!("cannot sign by {algorithm}: use RS256 or ES256")),
     }
 }
 
@@ -69,12 +69,12 @@ pub fn sign(algorithm: &str, key: &str, key_password: Option<&str>, message: &[u
 fn private_key(text: &str, password: Option<&str>) -> Result<Vec<u8>, String> {
     let blocks = pem::blocks(text).map_err(|error| format!("is broken: {error}"))?;
     let block = blocks.into_iter().find(|block| block.label.ends_with("PRIVATE KEY")).ok_or("has no private key")?;
-    let rewrite = "write it again by `openssl pkcs8 -topk8 -in KEY -out NEW`";
-    let content = block.content.ok_or_else(|| format!("is encrypted in the way of old OpenSSL: {rewrite}"))?;
+    let rewrite = "convert it with `openssl pkcs8 -topk8 -in KEY -out NEW`";
+    let content = block.content.ok_or_else(|| format!("is encrypted in the format of old OpenSSL: {rewrite}"))?;
     match (block.label, password) {
         ("ENCRYPTED PRIVATE KEY", Some(password)) => {
             pkcs12::decrypt_key(&content, password).map_err(|error| match error {
-                Error::WrongPassword | Error::WrongKeyPassword => "is not opened by its password".to_owned(),
+                Error::WrongPassword | Error::WrongKeyPassword => "cannot be decrypted with its password".to_owned(),
                 Error::Unknown(scheme) => format!("is encrypted in a way that is not supported ({scheme}): {rewrite}"),
                 Error::Malformed => "is encrypted and cannot be read: copy it again".to_owned(),
             })
@@ -128,9 +128,9 @@ mod tests {
             ("ES256", "key-pkcs1.pem", None, "ES256 one of the curve P-256"),
             ("ES256", "authority.pem", None, "has no private key"),
             ("ES256", "key-pbes2.pem", None, "no password is set"),
-            ("ES256", "key-pbes2.pem", Some("storepass"), "is not opened by its password"),
+            ("ES256", "key-pbes2.pem", Some("storepass"), "cannot be decrypted with its password"),
             ("ES256", "key-old-openssl.pem", Some("keypass"), "old OpenSSL"),
-            ("HS256", "server.pem", None, "take RS256 or ES256"),
+            ("HS256", "server.pem", None, "use RS256 or ES256"),
         ] {
             let error = sign(algorithm, &text(name), password, b"message").unwrap_err();
             assert!(error.contains(why), "{algorithm} {name}: {error}");

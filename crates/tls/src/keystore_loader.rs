@@ -47,7 +47,7 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
         .ok_or_else(|| format!("{place} has no private key: put the key and its certificates into it"))?;
     let key = key.ok_or_else(|| format!("{place} is encrypted: set ssl.keystore.password"))?;
     let key = any_supported_type(&key).map_err(|_| {
-        format!("{place} has a private key of a kind that is not supported: take RSA (2048 bits or more), EC (P-256, P-384, P-521) or Ed25519")
+        format!("{place} has a private key of a kind that is not supported: use RSA (2048 bits or more), EC (P-256, P-384, P-521) or Ed25519")
     })?;
     if let Some(public_key) = key.public_key() {
         let is_own = |certificate: &CertificateDer<'_>| {
@@ -61,7 +61,7 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
         })?;
         certificates[..=own].rotate_right(1);
     }
-    let unreadable = |_| format!("{place} has a certificate that cannot be read: make it again as X.509");
+    let unreadable = |_| format!("{place} has a certificate that cannot be read: reissue it as X.509");
     let own = Certificate::parse(certificates.first().ok_or("a key has a certificate")?).map_err(unreadable)?;
     let subject = distinguished_name::format(own.subject).map_err(unreadable)?;
     let certified = Arc::new(CertifiedKey::new(certificates, key));
@@ -80,7 +80,7 @@ pub fn trusted(disk: &dyn Disk, store: &Store) -> Result<Vec<CertificateDer<'sta
         })
         .collect();
     match trusted.is_empty() {
-        true => Err(format!("{place} has no certificate: import the one of the authority that signs the others")),
+        true => Err(format!("{place} has no certificate: import the certificate of the CA")),
         false => Ok(trusted),
     }
 }
@@ -100,7 +100,7 @@ fn entries(disk: &dyn Disk, store: &Store, key: &str) -> Result<Vec<Entry>, Stri
     let key_password = store.key_password.as_ref().map(Secret::reveal);
     let bytes = match &store.source {
         StoreSource::File(path) => env::disk::read_file(disk, path, FILE_BYTES_MAX).map_err(|error| {
-            format!("{place} cannot be read: {error}; correct {key}.location or the rights of the file")
+            format!("{place} cannot be read: {error}; correct {key}.location or the file's permissions")
         })?,
         StoreSource::Text { key, certificates } => {
             let key = key.as_ref().map(Secret::reveal).unwrap_or_default();
@@ -122,18 +122,18 @@ fn entries(disk: &dyn Disk, store: &Store, key: &str) -> Result<Vec<Entry>, Stri
             format!("{place} is a PEM file: set {key}.type=PEM")
         }
         Error::Malformed => format!(
-            "{place} is no keystore that can be read: make it again by `keytool -importkeystore -deststoretype PKCS12`"
+            "{place} is not a readable keystore: convert it with `keytool -importkeystore -deststoretype PKCS12`"
         ),
         Error::Unknown(scheme) => format!(
-            "{place} is encrypted in a way that is not supported ({scheme}): make it again by `keytool -importkeystore \
+            "{place} is encrypted in a way that is not supported ({scheme}): convert it with `keytool -importkeystore \
              -deststoretype PKCS12`"
         ),
         Error::WrongPassword if password.is_none_or(str::is_empty) => {
             format!("{place} is encrypted: set {key}.password")
         }
-        Error::WrongPassword => format!("{place} is not opened by its password: correct {key}.password"),
+        Error::WrongPassword => format!("{place} cannot be decrypted with its password: correct {key}.password"),
         Error::WrongKeyPassword => {
-            format!("{place} has a key that its password does not open: correct ssl.key.password")
+            format!("{place} has a key that cannot be decrypted with its password: correct ssl.key.password")
         }
     })
 }
@@ -152,7 +152,7 @@ fn pem_entries(place: &str, text: &str, key_password: Option<&str>) -> Result<Ve
         }
         let old = || {
             format!(
-                "{place} has a key encrypted in the way of old OpenSSL: write it again by `openssl pkcs8 -topk8 -in KEY -out NEW`"
+                "{place} has a key encrypted in the format of old OpenSSL: convert it with `openssl pkcs8 -topk8 -in KEY -out NEW`"
             )
         };
         let content = block.content.ok_or_else(old)?;
@@ -164,14 +164,16 @@ fn pem_entries(place: &str, text: &str, key_password: Option<&str>) -> Result<Ve
                     key_password.ok_or_else(|| format!("{place} has an encrypted key: set ssl.key.password"))?;
                 let opened = pkcs12::decrypt_key(&content, password).map_err(|error| match error {
                     Error::Unknown(scheme) => format!(
-                        "{place} has a key encrypted in a way that is not supported ({scheme}): write it again by \
+                        "{place} has a key encrypted in a way that is not supported ({scheme}): convert it with \
                          `openssl pkcs8 -topk8 -in KEY -out NEW`"
                     ),
                     Error::Malformed => {
                         format!("{place} has an encrypted key that cannot be read: copy the file again")
                     }
                     Error::WrongPassword | Error::WrongKeyPassword => {
-                        format!("{place} has a key that is not opened by its password: correct ssl.key.password")
+                        format!(
+                            "{place} has a key that cannot be decrypted with its password: correct ssl.key.password"
+                        )
                     }
                 })?;
                 PrivatePkcs8KeyDer::from(opened).into()

@@ -66,7 +66,7 @@ impl Tls for Provider {
 
     fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String> {
         certificate_generation::issue(authority, wanted)
-            .map_err(|error| format!("the certificates could not be made: {error}"))
+            .map_err(|error| format!("the certificates could not be generated: {error}"))
     }
 
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {

@@ -18,7 +18,7 @@ pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
     while let Some((_, begun)) = rest.split_once(BEGIN) {
-        let (label, begun) = begun.split_once(DASHES).ok_or("a BEGIN line is cut short")?;
+        let (label, begun) = begun.split_once(DASHES).ok_or("a BEGIN line is truncated")?;
         let end = format!("-----END {label}-----");
         let (body, after) = begun.split_once(&end).ok_or_else(|| format!("the block {label} has no END line"))?;
         rest = after;
@@ -51,7 +51,7 @@ mod tests {
     fn a_broken_block_is_named() {
         assert!(blocks("-----BEGIN A-----\nAQID\n").is_err_and(|error| error.contains("the block A has no END")));
         assert!(blocks("-----BEGIN A-----\nA?ID\n-----END A-----").is_err_and(|error| error.contains("base64")));
-        assert!(blocks("-----BEGIN A").is_err_and(|error| error.contains("cut short")));
+        assert!(blocks("-----BEGIN A").is_err_and(|error| error.contains("truncated")));
         assert!(blocks("nothing").unwrap().is_empty());
     }
 }

@@ -48,14 +48,14 @@ impl Keys {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv, true),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv, true),
             ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => (&CHACHA20_POLY1305, key, iv, false),
-            _ => return Err(io::Error::other("a cipher was agreed on that nobody has offered")),
+            _ => return Err(io::Error::other("the negotiated cipher is not supported")),
         };
         let key =
             UnboundKey::new(algorithm, key.as_ref()).map_err(|_| io::Error::other("a key has the wrong length"))?;
         let is_tls13 = version == ProtocolVersion::TLSv1_3;
         Ok(Self {
             key: LessSafeKey::new(key),
-            iv: iv.as_ref().try_into().expect("every cipher of TLS takes 12 bytes"),
+            iv: iv.as_ref().try_into().expect("every TLS cipher has a 12-byte IV"),
             count,
             count_max: if is_aes { RECORDS_MAX } else { u64::MAX },
             is_tls13,
@@ -83,8 +83,8 @@ impl Keys {
     pub fn seal(&mut self, kind: RecordKind, out: &mut Vec<u8>, at: usize) -> io::Result<()> {
         let content_at = at + self.content_at();
         let content_bytes = out.len() - content_at;
-        assert!(content_bytes <= CONTENT_BYTES_MAX, "the caller cuts content into records");
-        assert!(self.count < self.count_max.saturating_mul(2), "the caller takes new keys in time");
+        assert!(content_bytes <= CONTENT_BYTES_MAX, "the caller splits the plaintext into records");
+        assert!(self.count < self.count_max.saturating_mul(2), "the caller updates the keys in time");
         let number = self.number();
         if self.sends_number {
             out[at + HEADER_BYTES..content_at].copy_from_slice(&number[NONCE_LEN - SENT_NUMBER_BYTES..]);
@@ -99,7 +99,7 @@ impl Keys {
         let (bound, bound_bytes) = self.bound(shown as u8, [high, low], content_bytes);
         let nonce = Nonce::assume_unique_for_key(number);
         let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(&bound[..bound_bytes]), &mut out[content_at..]);
-        out.extend_from_slice(tag.map_err(|_| io::Error::other("a record could not be sealed"))?.as_ref());
+        out.extend_from_slice(tag.map_err(|_| io::Error::other("a record could not be encrypted"))?.as_ref());
         self.count += 1;
         Ok(())
     }
@@ -116,8 +116,9 @@ impl Keys {
         let nonce = Nonce::assume_unique_for_key(number);
         let shown = record[0];
         let opened = self.key.open_in_place(nonce, Aad::from(&bound[..bound_bytes]), &mut record[content_at..]);
-        let opened =
-            opened.map_err(|_| invalid("a record was changed on its way, or belongs to another connection"))?;
+        let opened = opened.map_err(|_| {
+            invalid("a TLS record failed its integrity check: it was modified, or belongs to another connection")
+        })?;
         self.count += 1;
         let (kind, content_bytes) = match self.is_tls13 {
             true => {
@@ -174,7 +175,7 @@ pub fn len(bytes: &[u8]) -> io::Result<Option<usize>> {
 }
 
 fn malformed() -> io::Error {
-    invalid("what was received is no record of TLS")
+    invalid("received a malformed TLS record")
 }
 
 pub fn invalid(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

@@ -123,7 +123,7 @@ fn system_cas() -> Result<Vec<CertificateDer<'static>>, String> {
     let loaded = rustls_native_certs::load_native_certs();
     match loaded.certs.is_empty() {
         true => {
-            Err("this system trusts no authority: set ssl.truststore.*, or install the package ca-certificates"
+            Err("this system has no trusted CAs: set ssl.truststore.*, or install the package ca-certificates"
                 .to_owned())
         }
         false => Ok(loaded.certs),
@@ -167,7 +167,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, String> {
         if unknown.len() == settings.cipher_suites.len() {
             let (unknown, names) = (unknown.join(", "), names.join(", "));
             return Err(format!(
-                "ssl.cipher.suites has only {unknown}, which Ottla does not support: take some of {names}"
+                "ssl.cipher.suites has only {unknown}, which Ottla does not support: choose from {names}"
             ));
         }
         if !unknown.is_empty() {

@@ -85,7 +85,7 @@ fn version_1_is_taken_below_an_intermediate_but_signs_nothing_and_sha_1_is_refus
     // The root has signed itself by SHA-1, which does not matter.
     let cases = [
         (store("version-1-below-intermediate.pem"), ""),
-        (store("signed-by-version-1.pem"), "signed by a certificate that is no CA"),
+        (store("signed-by-version-1.pem"), "signed by a certificate that is not a CA"),
         (store("sha-1.pem"), "SHA-1 or MD5, which can be forged: sign it again by SHA-256"),
         (store("version-1-sha-1.pem"), "SHA-1 or MD5, which can be forged: sign it again by SHA-256"),
     ];
@@ -115,12 +115,12 @@ fn the_rules_of_java_admit_no_forged_chain() {
     let one_more = last.signs(ca());
     let cases = [
         (below(ca()), ""),
-        (TestCertificate::self_signed(admin()).keystore(), "signed by nobody who is trusted"),
-        (stranger.signs(admin()).with_chain(&[&stranger; 20]), "signed by nobody who is trusted"),
+        (TestCertificate::self_signed(admin()).keystore(), "not signed by a trusted CA"),
+        (stranger.signs(admin()).with_chain(&[&stranger; 20]), "not signed by a trusted CA"),
         (twin.signs(admin()).with_chain(&[&twin]), "cannot be verified"),
         (stranger.signs(admin()).with_chain(&[&root.signs(ca())]), "cannot be verified"),
-        (below(TestCertificate::parameters("clerk")), "that is no CA"),
-        (below(only_for(ca(), KeyUsagePurpose::DigitalSignature)), "that is no CA"),
+        (below(TestCertificate::parameters("clerk")), "that is not a CA"),
+        (below(only_for(ca(), KeyUsagePurpose::DigitalSignature)), "that is not a CA"),
         (one_more.signs(admin()).with_chain(&[&one_more, &last]), "pathlen"),
         (below(expired(ca())), "has expired"),
         (root.signs(expired(admin())).keystore(), "has expired"),
@@ -135,7 +135,7 @@ fn the_rules_of_java_admit_no_forged_chain() {
     expect(&root.truststore(), &cases);
     // A client whose own certificate is trusted is no CA for these rules either.
     let clerk = TestCertificate::self_signed(TestCertificate::parameters("clerk"));
-    expect(&clerk.truststore(), &[(clerk.signs(admin()).with_chain(&[&clerk]), "signed by nobody who is trusted")]);
+    expect(&clerk.truststore(), &[(clerk.signs(admin()).with_chain(&[&clerk]), "not signed by a trusted CA")]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_tim
 use crate::support::{self, VERSIONS, authenticated_subject, client, handshake, run, server, store};
 use crate::test_certificates::{TestCertificate, text};
 
-const UNKNOWN_CA: &str = "signed by nobody who is trusted";
+const UNKNOWN_CA: &str = "not signed by a trusted CA";
 
 #[test]
 fn a_client_with_an_expired_certificate_is_refused() {

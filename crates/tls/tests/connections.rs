@@ -63,7 +63,7 @@ fn an_untrusted_client_is_refused_and_learns_why() {
                     let mut connected = client.connect(connected, "localhost").await?;
                     talk(&mut connected).await
                 });
-                let error = accepted.err().expect("this client is not let in").to_string();
+                let error = accepted.err().expect("this client is refused").to_string();
                 assert!(error.contains(server_says), "{version}: {error}");
                 let error = connected.unwrap_err().to_string();
                 let old_alert = version == "TLSv1.2" && shown.is_none();
@@ -98,7 +98,7 @@ fn a_server_must_be_the_one_that_was_meant() {
         let error = outcome("server.pem", "example.org", true, trusted).await.unwrap_err();
         assert!(error.contains("not for example.org"), "{error}");
         let error = outcome("foreign.pem", "localhost", true, trusted).await.unwrap_err();
-        assert!(error.contains("signed by nobody who is trusted"), "{error}");
+        assert!(error.contains("not signed by a trusted CA"), "{error}");
     });
 }
 
@@ -199,10 +199,10 @@ fn half_a_handshake_and_a_broken_one_end_in_an_error() {
     run(async |env| {
         let server = provider().server(&server("server.pem")).unwrap();
         for (sent, reason) in [
-            (&[][..], "has gone during the handshake"),
-            (&[22, 3, 1, 0, 200, 1, 0, 0][..], "has gone during the handshake"),
+            (&[][..], "disconnected during the handshake"),
+            (&[22, 3, 1, 0, 200, 1, 0, 0][..], "disconnected during the handshake"),
             (&[22, 3, 1, 0, 4, 9, 9, 9, 9], "the handshake has failed"),
-            (&[22, 3, 1, 255, 255, 1, 0, 0], "no record of TLS"),
+            (&[22, 3, 1, 255, 255, 1, 0, 0], "malformed TLS record"),
         ] {
             let (accepted, mut connected) = plain(&env).await;
             connected.sender.write_all(sent).await.unwrap();
@@ -253,7 +253,7 @@ fn a_changed_byte_ends_the_connection() {
             pass
         );
         drop(connected);
-        assert!(accepted.unwrap_err().to_string().contains("changed on its way"));
+        assert!(accepted.unwrap_err().to_string().contains("failed its integrity check"));
     });
 }
 

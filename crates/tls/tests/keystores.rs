@@ -91,7 +91,7 @@ fn a_bad_keystore_is_refused_with_its_name_and_the_remedy() {
     let closed = |name| Store { password: None, ..store(name) };
     let refusals = [
         (store("missing.pem"), "ssl.keystore.location"),
-        (store("make.sh"), "is no keystore that can be read"),
+        (store("make.sh"), "is not a readable keystore"),
         (Store { kind: StoreKind::Pem, ..store("make.sh") }, "no private key"),
         (Store { kind: StoreKind::Jks, ..store("server.pem") }, "set ssl.keystore.type=PEM"),
         (store("authority.pem"), "no private key"),
@@ -177,7 +177,7 @@ fn wrong_words_in_the_settings_are_named() {
     let suites = |suites| TlsSettings { cipher_suites: words(suites), ..server("server.pem") };
     assert!(refusal(protocols(&["TLSv1.4"])).contains("TLSv1.4"));
     assert!(refusal(protocols(&["TLSv1.1"])).contains("add TLSv1.2 or TLSv1.3"));
-    assert!(refusal(suites(&["TLS_RSA_WITH_AES_128_CBC_SHA"])).contains("take some of TLS_AES_256_GCM_SHA384"));
+    assert!(refusal(suites(&["TLS_RSA_WITH_AES_128_CBC_SHA"])).contains("choose from TLS_AES_256_GCM_SHA384"));
     assert!(refusal(TlsSettings::default()).contains("ssl.keystore"));
     let none_left = TlsSettings { protocols: words(&["TLSv1.2"]), ..suites(&["TLS_AES_128_GCM_SHA256"]) };
     assert!(refusal(none_left).contains("ssl.cipher.suites"));

@@ -76,7 +76,7 @@ fn each_mistake_names_its_key_and_the_remedy() {
         (vec![URL, (retriever, "com.example.Own")], retriever, "com.example.Own, and Ottla has no JVM"),
         (vec![(ENDPOINT_URL, "file:///token"), bearer], ENDPOINT_URL, "must not be a file"),
         (vec![URL, bearer], "sasl.oauthbearer.assertion.private.key.file", "must be set"),
-        (vec![URL, ("sasl.login.retry.backoff.ms", "soon")], "sasl.login.retry.backoff.ms", "soon is none"),
+        (vec![URL, ("sasl.login.retry.backoff.ms", "soon")], "sasl.login.retry.backoff.ms", "soon is not"),
     ] {
         let options = if why.contains("soon") { "clientId=a clientSecret=b" } else { "" };
         let (wrong, rule, remedy) = read(&values, options).unwrap_err();

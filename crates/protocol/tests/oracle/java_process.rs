@@ -49,7 +49,7 @@ pub fn check_messages(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Re
     let checked = |answers: &mut dyn Read| match byte(answers) {
         1 => Err(text(answers)),
         4 => Ok(number(answers)),
-        other => panic!("answer {other}"),
+        other => panic!("unknown response {other}"),
     };
     run_oracle(asked, |answers| messages.iter().map(|_| checked(answers)).collect())
 }
@@ -100,25 +100,25 @@ fn outcome(answers: &mut dyn Read, kind: MessageKind) -> Outcome {
             encoded: bytes(answers),
             json: serde_json::from_str(&text(answers)).expect("JSON from Kafka"),
         },
-        other => panic!("answer {other}"),
+        other => panic!("unknown response {other}"),
     }
 }
 
 fn byte(answers: &mut dyn Read) -> u8 {
     let mut byte = [0];
-    answers.read_exact(&mut byte).expect("an answer from Java (its stderr is above)");
+    answers.read_exact(&mut byte).expect("a response from Java (its stderr is above)");
     byte[0]
 }
 
 fn number(answers: &mut dyn Read) -> usize {
     let mut number = [0; 4];
-    answers.read_exact(&mut number).expect("an answer from Java (its stderr is above)");
+    answers.read_exact(&mut number).expect("a response from Java (its stderr is above)");
     u32::from_be_bytes(number) as usize
 }
 
 fn bytes(answers: &mut dyn Read) -> Vec<u8> {
     let mut bytes = vec![0; number(answers)];
-    answers.read_exact(&mut bytes).expect("an answer from Java (its stderr is above)");
+    answers.read_exact(&mut bytes).expect("a response from Java (its stderr is above)");
     bytes
 }
 
@@ -148,7 +148,7 @@ fn run_oracle<T>(asked: Vec<u8>, read: impl FnOnce(&mut dyn Read) -> T) -> Optio
     let asking = std::thread::spawn(move || stdin.write_all(&asked).and_then(|()| stdin.flush()));
     let mut answers = BufReader::new(java.stdout.take().expect("piped"));
     let answer = read(&mut answers);
-    asking.join().expect("the asking thread").expect("Java reads its questions");
+    asking.join().expect("the writing thread").expect("Java reads its requests");
     assert!(java.wait().expect("java ends").success());
     Some(answer)
 }

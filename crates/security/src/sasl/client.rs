@@ -84,7 +84,7 @@ impl SaslClient {
         match (std::mem::replace(&mut self.state, ClientState::Over), self.mechanism) {
             (ClientState::ClientFirstSent { bare, nonce }, Mechanism::Scram(hash)) => {
                 let (message, signature) =
-                    self.prove(hash, &bare, &nonce, response).ok_or("the server asks for no proof of a password")?;
+                    self.prove(hash, &bare, &nonce, response).ok_or("the server's SCRAM challenge is invalid")?;
                 self.state = ClientState::ProofSent { signature };
                 Ok(Some(message))
             }
@@ -97,7 +97,7 @@ impl SaslClient {
                 }
             }
             (ClientState::ErrorAcknowledged, _) => {
-                Err("the server refused the token, and then did not end the login".to_owned())
+                Err("the server refused the token, and then did not fail the authentication".to_owned())
             }
             _ if response.is_empty() => Ok(None),
             // The server says why in its next answer.

@@ -151,7 +151,7 @@ fn the_last_message_belongs_to_its_challenge() {
     let mut client = SaslClient::new(SCRAM, "alice", "a-secret");
     client.begin([9; 24]);
     for last in ["c=biws,r=abc,p=AAAA", "c=biws,r=abcBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH", "p=", "c=biws", ""] {
-        let [challenge, failed] = &texts(SCRAM, &[first, last])[..] else { panic!("two messages have two answers") };
+        let [challenge, failed] = &texts(SCRAM, &[first, last])[..] else { panic!("two messages have two responses") };
         assert!(challenge.starts_with("r=abcBwcH") && failed == INVALID, "{last}: {challenge}, {failed}");
     }
     // A proof does not count with the nonce of another login, or a second time.
@@ -164,7 +164,7 @@ fn the_last_message_belongs_to_its_challenge() {
     other.evaluate(&SaslClient::new(SCRAM, "alice", "a-secret").begin([8; 24]), &Users);
     assert!(matches!(other.evaluate(&last, &Users), SaslStep::Failed(_)), "it was made for another nonce");
     assert!(matches!(server.evaluate(&last, &Users), SaslStep::Authenticated { .. }));
-    assert!(matches!(server.evaluate(&last, &Users), SaslStep::Failed(_)), "one login ends once");
+    assert!(matches!(server.evaluate(&last, &Users), SaslStep::Failed(_)), "an authentication completes only once");
 }
 
 #[test]
@@ -262,11 +262,11 @@ fn the_client_authenticates_with_both_kinds_of_tokens() {
     assert_eq!(client.next(&response), Ok(None));
     let (mut client, mut server) = (SaslClient::with_token("bad", &[]), SaslServer::new(Mechanism::OAuthBearer));
     let SaslStep::Challenge(response) = server.evaluate(&client.begin([9; 24]), &Users) else {
-        panic!("the client must note it")
+        panic!("the client must acknowledge the error")
     };
     let noted = client.next(&response).unwrap().unwrap();
     assert!(matches!(server.evaluate(&noted, &Users), SaslStep::Failed(_)));
-    assert!(client.next(b"").is_err(), "a server cannot let in whom it has refused");
+    assert!(client.next(b"").is_err(), "a server cannot accept a token that it has refused");
 }
 
 #[test]
