@@ -1,10 +1,10 @@
-//! What must hold for any bytes that claim to be a message. The fuzzer calls it, and so does `cargo test`
-//! (`crates/protocol/tests/malformed_input.rs`), so that it cannot rot. It panics where something does not hold.
+//! The invariants that the protocol codec must keep for arbitrary input; a violation panics. Both the libFuzzer target
+//! and `crates/protocol/tests/malformed_input.rs` call this module.
 
 use protocol::{ApiKey, EncodeError, MessageKind, RequestFrame, decode_response_header};
 
-/// The first byte chooses the message, the second its version, the third a version to write it at; the rest is the
-/// message. The same bytes are also taken for a frame.
+/// Checks one fuzz input. Byte 0 selects the message type, byte 1 its version, byte 2 the version to re-encode at, and
+/// the rest is the message. The whole input is also parsed as a frame.
 pub fn check(data: &[u8]) {
     frame(data);
     let [kind, version, other, bytes @ ..] = data else { return };
@@ -12,7 +12,7 @@ pub fn check(data: &[u8]) {
     message(kind, version_of(kind, *version), version_of(kind, *other), bytes);
 }
 
-/// A header that was read leaves the end of the frame as the body, and names an API that knows its header.
+/// Checks that a successfully parsed header has the input's API key, and that the body is the remainder of the input.
 fn frame(data: &[u8]) {
     if let Ok(frame) = RequestFrame::parse(data) {
         assert!(data.ends_with(frame.body) && data.len() - frame.body.len() >= 8);
@@ -25,8 +25,8 @@ fn frame(data: &[u8]) {
     }
 }
 
-/// What was taken for a message is one: it can be read as a whole, written again, and is then the same for good. False
-/// if it was refused.
+/// Checks that a message which decodes can be re-encoded, and that re-encoding it again gives the same bytes. Returns
+/// false if it does not decode.
 pub fn message(kind: MessageKind, version: i16, other: i16, bytes: &[u8]) -> bool {
     let context = || format!("{} v{version}: {bytes:02x?}", kind.name());
     let Ok(rest) = kind.check(version, bytes) else { return false };
@@ -36,7 +36,7 @@ pub fn message(kind: MessageKind, version: i16, other: i16, bytes: &[u8]) -> boo
             assert_eq!(kind.check(version, &written), Ok(&[][..]), "{}", context());
             assert_eq!(kind.reencode(version, version, &written), Ok(Ok(written.clone())), "{}", context());
         }
-        // Tagged fields that come twice or out of order are read, as in Kafka, and not written.
+        // As in Kafka, duplicate or unordered tagged fields can be decoded but not encoded.
         Err(EncodeError::TagOrder(_)) => {}
         Err(error) => panic!("{error}: {}", context()),
     }

@@ -1,19 +1,20 @@
-//! A small fuzzer for `cargo test`: takes what is in the corpus, changes it, and hands it to a function that panics where
-//! something does not hold. Every input can be had again: it is written to a file when that happens.
+//! A small mutation fuzzer for `cargo test`. It mutates the inputs of a corpus and passes them to a function that
+//! panics if an invariant is broken. The failing input is saved to a file.
 //!
-//! `OTTLA_FUZZ_SECONDS` says how long each target gets (CI: 5); `OTTLA_FUZZ_SEED` begins elsewhere.
+//! `OTTLA_FUZZ_SECONDS` sets the time per target, and `OTTLA_FUZZ_SEED` the random seed.
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Without a word from anybody.
+/// The number of inputs per target if `OTTLA_FUZZ_SECONDS` is not set.
 const INPUTS: u64 = 2000;
 const TIME: Duration = Duration::from_secs(1);
 const BYTES_MAX: usize = 32 << 10;
 
-/// What may be put right behind a mutation, so that a checksum does not hide what is behind it.
+/// A function that repairs checksums after a mutation, so that the input reaches the code behind the checksum
+/// validation.
 pub type Repair = fn(&mut [u8]);
 
-/// Replays the corpus of `target`, and then its mutants. Returns how many inputs that were.
+/// Runs `check` on the corpus of `target` and then on mutated inputs. Returns the number of mutated inputs.
 pub fn run(target: &str, repair: Repair, mut check: impl FnMut(&[u8])) -> u64 {
     let corpus = corpus(target);
     for (_, bytes) in &corpus {
@@ -64,7 +65,7 @@ fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     corpus
 }
 
-/// Keeps the input where `hold` panics.
+/// A guard that saves the current input to a file if it is dropped during a panic.
 struct FailingInput<'a> {
     target: &'a str,
     bytes: &'a [u8],
@@ -97,7 +98,7 @@ impl Rng {
     }
 }
 
-/// Numbers that have broken things before.
+/// Boundary values that often expose bugs in length and offset fields.
 const BOUNDARY_VALUES: [u64; 12] = [
     0,
     1,
@@ -130,7 +131,7 @@ fn mutate(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
             bytes.splice(at..at, part);
         }
         6 => {
-            // A number of 4 or 8 bytes that is odd, or nearly what it was.
+            // Overwrites a field of 4 or 8 bytes with a boundary value.
             let width = if rng.below(2) == 0 { 4 } else { 8 };
             if let Some(field) = bytes.get_mut(at..at + width) {
                 let value = BOUNDARY_VALUES[rng.below(BOUNDARY_VALUES.len())].to_be_bytes();

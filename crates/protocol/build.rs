@@ -1,4 +1,4 @@
-//! Generates the messages, the API keys and the error codes from the facts in `schema/`. Needs nothing but `std`.
+//! Generates the message types, API keys and error codes from the files in `schema/`.
 
 #[path = "build/enums.rs"]
 mod enums;

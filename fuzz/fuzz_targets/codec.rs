@@ -1,4 +1,4 @@
-//! Hands what the fuzzer invents to the codec of every message.
+//! The libFuzzer target that feeds arbitrary bytes to the codec of every message.
 #![no_main]
 
 #[path = "../codec.rs"]

@@ -1,28 +1,29 @@
-//! The facts of one configuration key. Its name, type, default and rule, and whether it may change at runtime, are Kafka's; its effect
-//! is Ottla's.
+//! The definition of a config key. Its name, type, default, validator and update mode are Kafka's; its effect says how
+//! Ottla treats it.
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigKey {
     pub name: &'static str,
     pub kind: ConfigType,
-    /// The default, as a person would write it. `None` is Kafka's null.
+    /// The default value as it would be written in a config file. `None` is Kafka's null.
     pub default: Option<&'static str>,
     pub rule: Rule,
     pub update_mode: UpdateMode,
-    /// Kafka applies a change of the key at runtime, and Ottla only at the start.
+    /// Whether Ottla applies a change of this key only at startup, although Kafka applies it dynamically.
     pub at_start: bool,
-    /// Kafka knows the key only as a dynamic config. It ignores the key in a file, and describes it only where it is set.
+    /// Whether Kafka knows the key only as a dynamic config: it ignores the key in a file, and describes it only if it
+    /// is set.
     pub runtime_only: bool,
-    /// Kafka shows the key only where it is set.
+    /// Whether this is an internal config, which Kafka describes only if it is set.
     pub internal: bool,
     pub effect: Effect,
-    /// Keys of brokers whose values a topic or a group has if it sets none. An earlier key beats the later ones.
+    /// The broker keys that supply the default of this topic or group config, in order of precedence.
     pub synonyms: Vec<&'static str>,
     pub documentation: &'static str,
 }
 
-/// Kafka's types (`ConfigDef.Type`), with the numbers that DescribeConfigs gives them.
+/// Kafka's config types (`ConfigDef.Type`), with their codes in DescribeConfigs responses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ConfigType {
     Boolean = 1,
@@ -36,31 +37,31 @@ pub enum ConfigType {
     Password = 9,
 }
 
-/// Which values are right, beyond the type (`ConfigDef.Validator`).
+/// A restriction on a config value in addition to its type (Kafka's `ConfigDef.Validator`).
 #[derive(Clone, Debug, PartialEq)]
 pub enum Rule {
-    /// A list has no empty elements.
+    /// Any value is allowed, except a list with empty elements.
     Any,
-    /// A list may have empty elements, too.
+    /// Any value is allowed, including a list with empty elements.
     AlsoEmpty,
-    /// Both ends included; without an end it is `i64::MAX`.
+    /// The value must lie in this inclusive range. The upper bound is `i64::MAX` if there is none.
     Between(i64, i64),
-    /// From 0 on, both ends included.
+    /// The value must lie between 0 and this bound, inclusive.
     FractionUpTo(f64),
-    /// -1, or both ends included.
+    /// The value must be -1 (the default compression level) or lie in this inclusive range.
     LevelOrDefault(i64, i64),
     NotEmpty,
-    /// Each element is one of these; there may be none.
+    /// Every list element must be one of these names. The list may be empty.
     AnyOf(Vec<&'static str>),
-    /// Each element is one of these, and there is one.
+    /// Every list element must be one of these names, and the list must not be empty.
     SomeOf(Vec<&'static str>),
     OneOf(Vec<&'static str>),
     OneOfInAnyCase(Vec<&'static str>),
-    /// `*`, or partition:broker pairs.
+    /// The value must be `*` or a list of `partition:broker` pairs.
     ThrottledReplicas,
 }
 
-/// Whether Kafka lets a running broker change it, and for whom.
+/// Whether Kafka allows a broker config to be updated dynamically, and if so, per broker or cluster-wide.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum UpdateMode {
     ClusterWide,
@@ -68,18 +69,18 @@ pub enum UpdateMode {
     ReadOnly,
 }
 
-/// What setting the key does here.
+/// How Ottla treats a config key that is set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Effect {
-    /// What Kafka does.
+    /// The key has the same effect as in Kafka.
     Served,
-    /// Nothing, for this reason. Accepted, since nobody is harmed; named in a warning.
+    /// The key is accepted but has no effect, and a warning gives this reason.
     WithoutEffect(&'static str),
-    /// Any value but the default would promise what is not kept: the broker does not start, for this reason.
+    /// Ottla cannot honour any value but the default, so the broker refuses to start and gives this reason.
     Refused(&'static str),
 }
 
-/// What a number counts, and so which suffixes may follow it.
+/// The unit of a numeric config, which determines the suffixes (such as `MiB` or `h`) that its value may have.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Unit {
     Bytes,
@@ -91,12 +92,13 @@ pub enum Unit {
 }
 
 impl ConfigKey {
-    /// Whether the value is a secret, which nobody may be shown.
+    /// Whether the value is a secret that must never be displayed.
     pub fn is_sensitive(&self) -> bool {
         self.kind == ConfigType::Password
     }
 
-    /// Reads the unit from the name, since Kafka's names are regular. `group.max.size` counts members, `.buffer.size` bytes.
+    /// Infers the unit from the key's name. For example, `*.buffer.size` is in bytes, while `group.max.size` is a plain
+    /// count.
     pub fn unit(&self) -> Unit {
         let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| self.name.ends_with(suffix));
         match self.kind {
@@ -133,14 +135,14 @@ impl ConfigType {
     }
 }
 
-/// The name of a type in the documentation.
+/// Formats a config type as the documentation names it.
 impl fmt::Display for ConfigType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-/// Ends the sentence "must be ...".
+/// Formats a validation rule as text that follows the words "must be".
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

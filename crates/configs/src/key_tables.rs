@@ -1,17 +1,17 @@
-//! Reads the tables in `keys/`. Each line has one key with its facts. A line that cannot be read ends the process at the first use of its
-//! table; a test reads all tables.
+//! Parses the config key tables in `keys/`, which define one key per line. A malformed line panics when its table is
+//! first used; a test parses all tables.
 use std::sync::LazyLock;
 
 use crate::key::{ConfigKey, ConfigType, Effect, Rule, UpdateMode};
 
-/// Keys of brokers that stand under one heading of the documentation.
+/// The broker config keys under one heading of the documentation.
 #[derive(Debug)]
 pub struct KeySection {
     pub heading: &'static str,
     pub keys: Vec<ConfigKey>,
 }
 
-/// The keys of `server.properties` in the order of the documentation.
+/// Returns the broker config keys, grouped and ordered as in the documentation.
 pub fn broker_sections() -> &'static [KeySection] {
     static AREAS: LazyLock<Vec<KeySection>> = LazyLock::new(|| {
         let (_, areas) = include_str!("../keys/broker.txt").split_once("\n## ").expect("the file has headings");
@@ -24,7 +24,7 @@ pub fn broker_sections() -> &'static [KeySection] {
     &AREAS
 }
 
-/// The keys of `server.properties`, sorted by name.
+/// Returns all broker config keys, sorted by name.
 pub fn broker_keys() -> &'static [&'static ConfigKey] {
     static KEYS: LazyLock<Vec<&'static ConfigKey>> = LazyLock::new(|| {
         let mut keys: Vec<&ConfigKey> = broker_sections().iter().flat_map(|area| &area.keys).collect();
@@ -39,7 +39,7 @@ pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| keys[index])
 }
 
-/// The configs of topics, in the order in which Kafka looks at them.
+/// Returns the topic config keys, in the order in which Kafka validates them.
 pub fn topic_keys() -> &'static [ConfigKey] {
     static KEYS: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| table(include_str!("../keys/topic.txt")));
     &KEYS
@@ -49,13 +49,13 @@ pub fn topic_key(name: &str) -> Option<&'static ConfigKey> {
     topic_keys().iter().find(|key| key.name == name)
 }
 
-/// The configs of groups, by name.
+/// Returns the group config keys, sorted by name.
 pub fn group_keys() -> &'static [ConfigKey] {
     static KEYS: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| table(include_str!("../keys/group.txt")));
     &KEYS
 }
 
-/// The configs of subscriptions to clients' metrics, by name.
+/// Returns the config keys of client metrics subscriptions (KIP-714), sorted by name.
 pub fn client_metrics_keys() -> &'static [ConfigKey] {
     static KEYS: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| table(include_str!("../keys/client_metrics.txt")));
     &KEYS
@@ -65,7 +65,8 @@ fn table(text: &'static str) -> Vec<ConfigKey> {
     text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(key).collect()
 }
 
-/// Reads a line `NAME TYPE FACT... | DOCUMENTATION`. The facts `min` and `max` are the ends of a range, which begins with 0 for a double.
+/// Parses a line of the form `NAME TYPE ATTRIBUTE... | DOCUMENTATION`. The attributes `min` and `max` bound a range;
+/// for a double the lower bound is always 0.
 fn key(line: &'static str) -> ConfigKey {
     let (facts, documentation) =
         line.split_once(" | ").unwrap_or_else(|| panic!("{line}: the documentation is missing"));
@@ -130,7 +131,7 @@ fn kind(name: &str) -> Option<ConfigType> {
     [Boolean, Class, Double, Int, List, Long, Password, Short, String].into_iter().find(|kind| kind.name() == name)
 }
 
-/// The text of a reason, by the name that a key gives.
+/// Looks up the text in `reasons.txt` that explains why a key has no effect or is refused.
 fn reason(name: &str) -> &'static str {
     let reason = pairs(include_str!("../keys/reasons.txt")).find(|(known, _)| *known == name);
     reason.unwrap_or_else(|| panic!("there is no reason {name}")).1

@@ -1,5 +1,5 @@
-//! Lists every configuration key with its facts, parses its values, and has Kafka's messages for values that are wrong. Knows no value
-//! that is set: `node` reads those of files, and `metadata` those of the cluster.
+//! Defines every config key, and parses and validates values with Kafka's error messages. The configured values live
+//! elsewhere: `node` reads config files, and `metadata` holds the dynamic configs.
 mod key;
 mod key_tables;
 pub mod properties;

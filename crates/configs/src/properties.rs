@@ -1,7 +1,7 @@
-//! The format of `server.properties`, as `java.util.Properties` reads it, with the line of each entry. UTF-8 is read as
-//! such (Java would take it for Latin-1), UTF-16 by its mark; other bytes are Latin-1.
+//! Parses `.properties` files as `java.util.Properties` does, and records each entry's line number. Unlike Java, it
+//! recognises UTF-8, and UTF-16 with a byte order mark. Anything else is read as Latin-1.
 
-/// One `key=value` and the line it begins in, from 1.
+/// One `key=value` entry, with the 1-based number of the line on which it starts.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Entry {
     pub name: String,
@@ -9,14 +9,15 @@ pub struct Entry {
     pub line: usize,
 }
 
-/// An escape that Java does not read either.
+/// The error for a malformed backslash escape, which Java rejects too.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BadEscape {
     pub line: usize,
 }
 
 pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, BadEscape> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes); // What Windows' editors put in front of UTF-8.
+    // Strips the UTF-8 byte order mark that Windows editors add.
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
         char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -41,8 +42,8 @@ pub fn has_continued_line(text: &str) -> bool {
     text.lines().rev().skip(1).any(is_continued)
 }
 
-/// Reads a text as the value of one key: continued lines are joined, and escapes are replaced. Other line breaks stay.
-/// Returns `None` for an escape that Java does not read.
+/// Parses text as a single property value: continuation lines are joined, escapes are replaced, and other line breaks
+/// are kept. Returns `None` for a malformed escape.
 pub fn value(text: &str) -> Option<String> {
     let mut joined = String::new();
     for line in text.lines().map(|line| line.trim_start_matches(is_blank)) {
@@ -62,7 +63,8 @@ fn is_blank(letter: char) -> bool {
     matches!(letter, ' ' | '\t' | '\x0c')
 }
 
-/// Lines that say something, with what an odd number of backslashes at the end joins to them.
+/// Returns the logical lines with their line numbers: blank lines and comments are dropped, and continuation lines are
+/// joined.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = Vec::new();
@@ -70,7 +72,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     while let Some((index, line)) = natural.next() {
         let line = line.trim_start_matches(is_blank);
         if line.is_empty() || line.starts_with(['#', '!']) {
-            continue; // A comment is not continued.
+            continue; // A trailing backslash does not continue a comment line.
         }
         let mut logical = line.to_owned();
         while is_continued(&logical) {
@@ -85,7 +87,8 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// The key ends at the first `=`, `:` or blank that no backslash protects; blanks around one `=` or `:` are no value.
+/// Splits a line into key and value at the first unescaped `=`, `:` or whitespace. Whitespace around the separator is
+/// dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|letter: char| {
@@ -100,7 +103,8 @@ fn split(line: &str) -> (&str, &str) {
 }
 
 fn unescape(text: &str) -> Option<String> {
-    let mut units: Vec<u16> = Vec::with_capacity(text.len()); // As Java's chars: an escape may be half of a pair.
+    // The text is collected as UTF-16 code units, as in Java, because a `\u` escape may be half of a surrogate pair.
+    let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut letters = text.chars();
     while let Some(letter) = letters.next() {
         let meant = match letter {
@@ -146,7 +150,7 @@ mod tests {
             (12, "g h=", "\tx\u{e9}\u{1f600}"),
             (13, "i", "=j"),
             (14, "k", "a\\"),
-            (15, "l", "\u{e9}"), // Java: two letters of Latin-1.
+            (15, "l", "\u{e9}"), // Java would read these UTF-8 bytes as two Latin-1 characters.
             (16, "m", "7"),
             (17, "n", "8"),
         ];

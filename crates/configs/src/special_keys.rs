@@ -1,20 +1,20 @@
-//! Names that stand in configurations besides those of the tables: keys for one listener, and keys that Kafka does not
-//! have any more.
+//! Recognises config names that are not in the key tables: per-listener overrides, keys that Kafka has removed, and
+//! keys meant for plugins, clients or container images.
 use crate::key::{ConfigKey, Effect};
 use crate::key_tables::{broker_key, broker_sections, pairs};
 
-/// What one listener may have for itself, and what has an effect there, beside the keys of security.
+/// The keys, other than security configs, that can be overridden per listener.
 const LISTENER_KEYS: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
-/// How keys begin that a listener may have for each of its SASL mechanisms.
+/// The prefixes of listener configs that apply to a single SASL mechanism.
 const MECHANISM_PREFIXES: [&str; 4] = ["oauthbearer.", "plain.", "scram-sha-256.", "scram-sha-512."];
 
-/// `listener.name.plaintext.max.connections` is `max.connections` of `plaintext`. Only names in lower case count, as in
-/// Kafka (`ListenerName.configPrefix`).
+/// Splits a key such as `listener.name.plaintext.max.connections` into the listener name and the base key. As in Kafka,
+/// the listener name must be in lower case to take effect (`ListenerName.configPrefix`).
 pub fn split_listener_key(name: &str) -> Option<(&str, &str)> {
     name.strip_prefix("listener.name.")?.split_once('.')
 }
 
-/// The key of which a listener may have a value of its own that has an effect.
+/// Returns the broker key that a `listener.name.*` key overrides, if such an override has an effect.
 pub fn listener_override_key(name: &str) -> Option<&'static ConfigKey> {
     let (_, base) = split_listener_key(name)?;
     let security = broker_sections().iter().find(|area| area.heading == "Security").expect("there is such an area");
@@ -26,12 +26,12 @@ pub fn listener_override_key(name: &str) -> Option<&'static ConfigKey> {
     own.or(of_mechanism.filter(is_secured))
 }
 
-/// Why a name is known although it is no key.
+/// A config name that Ottla recognises although it is not a broker key, with an explanation for the operator.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum UnsupportedKey {
-    /// For a plugin, a single listener, a client or a container image.
+    /// The key is meant for a plugin, a single listener, a client or a container image, and has no effect.
     WithoutEffect(&'static str),
-    /// Kafka 4 does not have it any more.
+    /// The key existed in older versions of Kafka, and is gone in Kafka 4.
     Removed(&'static str),
 }
 

@@ -1,7 +1,7 @@
-//! The known name that somebody probably meant: the one with the fewest typing mistakes.
+//! Suggests the known name that is closest to a misspelt one, for "did you mean" messages.
 use strsim::osa_distance;
 
-/// The name nearest to `text`, if it is near: at most a third of its letters differ.
+/// Returns the name with the smallest edit distance to `text`, provided that at most a third of the characters differ.
 pub fn nearest<'a>(text: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let text = text.to_ascii_lowercase();
     let close = |name: &&str| (text.len().min(name.len()) / 3).max(1);

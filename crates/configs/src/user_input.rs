@@ -1,12 +1,12 @@
-//! What people write into files, variables and command lines: Kafka's values, and sizes and durations with units. Who writes
-//! something wrong is told what to write instead.
+//! Parses config values from files, environment variables and command lines. Besides Kafka's syntax it accepts sizes
+//! and durations with units, and its errors say what to write instead.
 use std::fmt;
 
 use crate::key::{ConfigKey, ConfigType, Rule, Unit};
 use crate::suggestions::nearest;
 use crate::value::Value;
 
-/// Why a value is wrong, and what to write instead.
+/// The rule that a config value breaks, and what to write instead.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct InvalidValue {
     pub rule: String,
@@ -25,7 +25,7 @@ const SIZES: &[(&str, u64)] = &[
     ("tib", 1 << 40),
 ];
 
-/// In nanoseconds.
+/// The duration suffixes, with their lengths in nanoseconds.
 const DURATIONS: &[(&str, u64)] = &[
     ("ns", 1),
     ("us", 1000),
@@ -39,11 +39,12 @@ const DURATIONS: &[(&str, u64)] = &[
 ];
 
 impl ConfigKey {
-    /// Checks a value and brings it into the form that Kafka prints.
+    /// Validates a value and normalises it to the form that Kafka prints.
     pub fn read(&self, text: &str) -> Result<String, InvalidValue> {
         let text = text.trim();
         let plain = match self.kind {
-            ConfigType::Class => return Ok(text.to_owned()), // Kafka would look for it.
+            // Kafka would try to load the class; Ottla accepts any name.
+            ConfigType::Class => return Ok(text.to_owned()),
             ConfigType::Double | ConfigType::Int | ConfigType::Long | ConfigType::Short => {
                 with_suffix(text, self.unit()).map_or_else(|| text.to_owned(), |number| number.to_string())
             }
@@ -52,14 +53,14 @@ impl ConfigKey {
         };
         match self.parse(&plain) {
             Ok(Value::Double(value)) if !value.is_finite() => Err(self.wrong(text)),
-            // Also where a running broker takes it: a comma too many is a mistake.
+            // An empty list element is rejected here as a stray comma, even for keys whose dynamic updates allow it.
             Ok(Value::List(elements)) if elements.iter().any(String::is_empty) => Err(self.wrong(text)),
             Ok(value) => Ok(value.text()),
             Err(_) => Err(self.wrong(text)),
         }
     }
 
-    /// What to say of a text that is no value of this key.
+    /// Builds the error message for an invalid value of this key.
     fn wrong(&self, text: &str) -> InvalidValue {
         let rule = &self.rule;
         let (rule, remedy) = match (self.kind, rule) {
@@ -119,7 +120,7 @@ impl ConfigKey {
     }
 }
 
-/// Kafka takes an element that stands twice for one (KIP-1161).
+/// Removes duplicate list elements, as Kafka does (KIP-1161).
 fn deduplicated(text: &str) -> String {
     let mut elements: Vec<&str> = Vec::new();
     for element in text.split(',').map(str::trim) {
@@ -130,7 +131,7 @@ fn deduplicated(text: &str) -> String {
     elements.join(",")
 }
 
-/// The first element that is none of the names.
+/// Returns the first element of a comma-separated list that is not among `names`.
 fn first_unknown<'t>(text: &'t str, names: &[&str]) -> Option<&'t str> {
     text.split(',').map(str::trim).find(|element| !names.contains(element))
 }
@@ -142,7 +143,8 @@ fn suggestion(text: &str, names: &[&str]) -> String {
     }
 }
 
-/// A number with a suffix, in the unit of the key. `None` if it is none, or does not come out whole.
+/// Converts a number with a suffix, such as `1.5GiB`, to `unit`. Returns `None` if the text is malformed or the result
+/// is not an integer.
 fn with_suffix(text: &str, unit: Unit) -> Option<i64> {
     let (units, base): (&[(&str, u64)], u64) = match unit {
         Unit::Count => return None,
@@ -201,13 +203,13 @@ mod tests {
             assert_eq!(parse(name, text), Ok(value.to_owned()), "{name}={text}");
         }
         let wrong = [
-            ("log.segment.bytes", "1G"),      // Of which kind?
-            ("log.segment.bytes", "1.3B"),    // Not whole.
-            ("log.segment.bytes", "3GiB"),    // An int in Kafka.
-            ("log.segment.bytes", "1023KiB"), // Below the least.
+            ("log.segment.bytes", "1G"),      // `G` could mean GB or GiB.
+            ("log.segment.bytes", "1.3B"),    // This is not a whole number of bytes.
+            ("log.segment.bytes", "3GiB"),    // This overflows the key's type, which is INT.
+            ("log.segment.bytes", "1023KiB"), // This is below the key's minimum.
             ("log.retention.hours", "90m"),
             ("log.retention.ms", "10 parsecs"),
-            ("group.max.size", "1KiB"), // Counts members.
+            ("group.max.size", "1KiB"), // This key counts members, not bytes.
             ("log.retention.ms", "1e3"),
             ("log.retention.ms", ""),
             ("log.retention.ms", "9999999999999999999999999999999999999999999d"),

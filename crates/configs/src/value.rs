@@ -1,5 +1,5 @@
-//! Parses values as Kafka's `ConfigDef.parseType` and its validators do, with their messages. Files, clients and the metadata all have
-//! their values parsed here.
+//! Parses and validates config values as Kafka's `ConfigDef` does, with the same error messages. Values from files,
+//! from clients and from the metadata log all go through this module.
 use std::fmt::Display;
 
 use crate::key::{ConfigKey, ConfigType, Rule};
@@ -9,9 +9,9 @@ pub enum Value {
     Boolean(bool),
     Double(f64),
     List(Vec<String>),
-    /// SHORT, INT and LONG.
+    /// A value of the config type SHORT, INT or LONG.
     Number(i64),
-    /// STRING, CLASS and PASSWORD.
+    /// A value of the config type STRING, CLASS or PASSWORD.
     Text(String),
 }
 
@@ -29,9 +29,9 @@ impl Value {
 }
 
 impl ConfigType {
-    /// Parses a value of this type. The rule of a key may still forbid it.
+    /// Parses a value of this type, without applying any key's validation rule.
     fn parse(self, text: &str) -> Option<Value> {
-        let trimmed = text.trim_matches(|letter| letter <= ' '); // Java's `String.trim`.
+        let trimmed = text.trim_matches(|letter| letter <= ' '); // Trims like Java's `String.trim`.
         match self {
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => Some(Value::Boolean(true)),
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => Some(Value::Boolean(false)),
@@ -50,7 +50,7 @@ impl ConfigType {
 }
 
 impl ConfigKey {
-    /// Parses a value and checks it by the rule of the key. The error is Kafka's message.
+    /// Parses a value and validates it against the key's rule. The error is Kafka's message.
     pub fn parse(&self, text: &str) -> Result<Value, String> {
         let value = self.kind.parse(text).ok_or_else(|| match self.kind {
             ConfigType::Boolean => self.invalid(text, "Expected value to be either true or false"),
@@ -60,7 +60,7 @@ impl ConfigKey {
         Ok(value)
     }
 
-    /// Writes a text that was set in the form that DescribeConfigs shows.
+    /// Normalises a configured value to the form that DescribeConfigs returns.
     pub fn shown(&self, text: &str) -> String {
         self.kind.parse(text).map_or_else(|| text.to_owned(), |value| value.text())
     }
@@ -74,7 +74,7 @@ impl ConfigKey {
                 must(value >= least, &format_args!("Value must be at least {least}"))?;
                 must(value <= most, &no_more(most))
             }
-            // Comparisons with NaN are false: Kafka lets it pass.
+            // NaN passes both range checks, as it does in Kafka.
             (Rule::FractionUpTo(_), Value::Double(value)) if *value < 0.0 => must(false, &"Value must be at least 0"),
             (Rule::FractionUpTo(most), Value::Double(value)) if value > most => must(false, &no_more(most)),
             (Rule::LevelOrDefault(least, most), Value::Number(value)) => must(
@@ -121,25 +121,25 @@ impl ConfigKey {
         }
     }
 
-    /// The message of Kafka's `ConfigException`.
+    /// Formats an error message like Kafka's `ConfigException`.
     pub fn invalid(&self, value: &str, rule: impl Display) -> String {
         format!("Invalid value {value} for configuration {}: {rule}", self.name)
     }
 }
 
-/// `ThrottledReplicaListValidator`, which looks at the elements as one text.
+/// Validates a list of throttled replicas like Kafka's `ThrottledReplicaListValidator`.
 fn are_throttled_replicas(values: &[String]) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_pair = |text: &str| text.split_once(':').is_some_and(|(left, right)| is_number(left) && is_number(right));
     match values {
         [] => true,
         [only] if only == "*" => true,
-        // A comma at the end is not looked at.
+        // A trailing comma is allowed.
         [pairs @ .., last] => pairs.iter().all(|pair| is_pair(pair)) && (is_pair(last) || last.is_empty()),
     }
 }
 
-/// `Double.parseDouble`, except hexadecimal floats, which nobody writes into a config.
+/// Parses like Java's `Double.parseDouble`, except that hexadecimal floats are not supported.
 fn parse_java_double(text: &str) -> Option<f64> {
     let (sign, unsigned) = match text.strip_prefix('-') {
         Some(rest) => (-1.0, rest),
@@ -157,7 +157,7 @@ fn parse_java_double(text: &str) -> Option<f64> {
     Some(sign * magnitude)
 }
 
-/// `Double.toString`.
+/// Formats like Java's `Double.toString`.
 fn java_double(value: f64) -> String {
     let magnitude = value.abs();
     if value.is_nan() {

@@ -1,4 +1,4 @@
-//! Assertions (RFC 7523): signed statements by which this side proves to a provider who it is.
+//! JWT assertions (RFC 7523): signed tokens with which an OAuth client proves its identity to the identity provider.
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use env::Env;
@@ -11,7 +11,7 @@ use crate::settings::{AssertionSettings, AssertionSource};
 
 type JsonObject = Map<String, Value>;
 
-/// Files are read again each time, so that a new key or a new assertion counts at once.
+/// Reads or signs an assertion. Files are read on every call, so that a rotated key or assertion takes effect at once.
 pub fn assertion(env: &Env, source: &AssertionSource) -> Result<Secret, String> {
     match source {
         AssertionSource::File(path) => Ok(Secret::new(read_text(env, path)?.trim())),
@@ -36,7 +36,8 @@ fn sign(env: &Env, settings: &AssertionSettings) -> Result<Secret, String> {
     Ok(Secret::new(format!("{content}.{}", BASE64.encode(signature))))
 }
 
-/// The header and the claims. What the file has goes before what the configuration has, and times go before both, as in Kafka.
+/// Builds the JWT header and claims. As in Kafka, the template file overrides configured claims, and the timestamps
+/// override both.
 fn parts(env: &Env, settings: &AssertionSettings) -> Result<(JsonObject, JsonObject), String> {
     let mut header = Map::new();
     let mut claims: JsonObject =

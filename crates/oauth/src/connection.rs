@@ -1,4 +1,4 @@
-//! Opens a connection to an HTTP server, directly or through a proxy's tunnel. The caller limits the time.
+//! Opens a TCP connection to an HTTP server, directly or through a proxy's CONNECT tunnel.
 use std::io;
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::http::AGENT;
 use crate::proxy::Proxy;
 
-/// The longest response of a proxy to CONNECT.
+/// The maximum size of a proxy's response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 pub async fn direct(env: &Env, address: &Address, timeout: Duration) -> io::Result<Connection> {
     client::reach(env, address, timeout).await.map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// Asks a proxy for a tunnel to the target (RFC 9110, 9.3.6). The proxy resolves the target's name.
+/// Opens a tunnel to the target through an HTTP proxy (RFC 9110, 9.3.6). The proxy resolves the target's name.
 pub async fn tunnel(env: &Env, proxy: &Proxy, target: &Address, timeout: Duration) -> io::Result<Connection> {
     let mut connection = direct(env, &proxy.address, timeout).await?;
     let authorization =
@@ -25,7 +25,7 @@ pub async fn tunnel(env: &Env, proxy: &Proxy, target: &Address, timeout: Duratio
     let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{authorization}\r\n");
     connection.sender.write_all(request.as_bytes()).await?;
     connection.sender.flush().await?;
-    // The response is read byte by byte, because all that follows it belongs to the target.
+    // The proxy's response is read byte by byte, because everything after it comes from the target server.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == HEAD_BYTES_MAX {

@@ -1,5 +1,5 @@
-//! One request over HTTP, on a connection of its own, through a proxy if one is set. Redirects are followed only within
-//! the configured server: any other could be every server that this process can reach.
+//! A minimal HTTP client that uses one connection per request, through a proxy if one is configured. It follows
+//! redirects only within the configured server, so that a redirect cannot reach arbitrary hosts.
 use std::sync::Once;
 use std::time::Duration;
 
@@ -16,24 +16,23 @@ use crate::connection;
 use crate::proxy::{Proxies, Proxy};
 use crate::url::Url;
 
-/// The longest answer.
+/// The maximum size of an HTTP response body.
 pub const BYTES_MAX: usize = 1024 * 1024;
-/// How long a question may take if nobody says it.
+/// The timeout of an HTTP request if none is configured.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 const REDIRECTS_MAX: usize = 5;
 
-/// What a server is asked for.
 pub struct HttpRequest<'q> {
     pub url: &'q str,
-    /// Headers beside those that every request has.
+    /// Headers to send in addition to the standard ones.
     pub headers: &'q [(&'static str, String)],
-    /// With a form the request is a POST, without one a GET.
+    /// The URL-encoded form body. The request is a POST if there is one, and a GET otherwise.
     pub form: Option<String>,
-    /// For `https://`.
+    /// The TLS settings for `https://` URLs.
     pub tls: &'q TlsSettings,
     pub proxies: &'q Proxies,
-    /// The timeout of each connection with its request.
+    /// The time limit for connecting and getting the response. It applies separately to each redirect and retry.
     pub timeout: Duration,
 }
 
@@ -43,7 +42,7 @@ pub struct HttpResponse {
     location: Option<String>,
 }
 
-/// An error is the end of a sentence that names the server.
+/// Sends an HTTP request and follows redirects. The error text is written to follow the server's URL.
 pub async fn send(env: &Env, request: HttpRequest<'_>) -> Result<HttpResponse, String> {
     let mut url = Url::parse(request.url)?;
     for _ in 0..=REDIRECTS_MAX {
@@ -52,7 +51,7 @@ pub async fn send(env: &Env, request: HttpRequest<'_>) -> Result<HttpResponse, S
             return Ok(response);
         };
         let target = url.join(location).map_err(|why| format!("it redirects to a URL that cannot be used: {why}"))?;
-        // The other statuses ask for a GET, which gets no token.
+        // Redirects 301 to 303 would turn a POST into a GET, which cannot obtain a token.
         let keeps_method = request.form.is_none() || response.status >= 307;
         if !keeps_method || !url.may_redirect_to(&target) {
             let (status, target) = (response.status, redacted(&target.to_string()));
@@ -65,15 +64,16 @@ pub async fn send(env: &Env, request: HttpRequest<'_>) -> Result<HttpResponse, S
     Err(format!("it redirects more than {REDIRECTS_MAX} times"))
 }
 
-/// A failed proxy is followed by a direct request. A proxy variable is often meant for other programs, and a provider
-/// within the own network must stay reachable beside it.
+/// Sends the request through the proxy, and directly if that fails. Proxy variables are often meant for other programs,
+/// and an identity provider in the local network must stay reachable.
 async fn send_with_fallback(env: &Env, request: &HttpRequest<'_>, url: &Url) -> Result<HttpResponse, String> {
     static WARNING: Once = Once::new();
     let of_proxy = match request.proxies.find(url.is_https, &url.address.host) {
         None => return send_with_timeout(env, request, url, None).await,
         Some(Err(wrong)) => wrong.clone(),
         Some(Ok(proxy)) => match send_with_timeout(env, request, url, Some(proxy)).await {
-            // Without a tunnel, a proxy reports its own refusals and failures by these statuses.
+            // For plain HTTP there is no tunnel, so the proxy reports its own refusals and failures with these
+            // statuses.
             Ok(HttpResponse { status: status @ (403 | 407 | 500..), .. }) if !url.is_https => {
                 format!("the proxy {} responds with the status {status}", proxy.address)
             }
@@ -130,7 +130,8 @@ async fn exchange(
     if proxy.is_some() && !url.is_https {
         outgoing = outgoing.uri(url.to_string());
     }
-    // Kubernetes serves its keys only as a JWK set, and web firewalls refuse requests without a user agent.
+    // Kubernetes serves its keys only as `application/jwk-set+json`, and web firewalls reject requests without a user
+    // agent.
     outgoing = outgoing.header(ACCEPT, "application/json, application/jwk-set+json");
     outgoing = outgoing.header(USER_AGENT, AGENT).header(CACHE_CONTROL, "no-cache").header(CONNECTION, "close");
     for (name, value) in request.headers {
@@ -151,12 +152,12 @@ async fn exchange(
         let body = body.map_err(|error| format!("its response cannot be read: {error}"))?.to_bytes().to_vec();
         Ok(HttpResponse { status, body, location })
     };
-    // The driver reads and writes until the answer is complete. What ends it early is told to `receive`.
+    // hyper's connection driver does the I/O until the response is complete. Its errors also surface in `receive`.
     let (response, _) = tokio::join!(receive, driver);
     response
 }
 
-/// An address without what may be secret in it: names and passwords before the host, and questions behind the path.
+/// Removes the parts of a URL that may be secret: the user name, the password and the query string.
 pub fn redacted(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let path = rest.split('?').next().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Gets the tokens with which a node or a command logs in to others: from an OAuth provider (RFC 6749) or from a file,
-//! by Kafka's settings. Also asks servers over HTTP. Knows nothing of Kafka's protocol.
+//! Obtains the OAuth tokens with which a node or a command authenticates as a client: from an identity provider (RFC
+//! 6749) or from a file, according to Kafka's configs. The crate includes a small HTTP client.
 mod assertion;
 mod connection;
 pub mod http;

@@ -1,5 +1,5 @@
-//! Chooses the HTTP proxy for a provider: by Java's properties in `KAFKA_OPTS`, as Kafka does, and else by curl's
-//! variables, as librdkafka does. Opens no connection.
+//! Chooses the HTTP proxy for requests to an identity provider: by the Java system properties in `KAFKA_OPTS`, as Kafka
+//! does, or else by curl's environment variables, as librdkafka does.
 use std::net::IpAddr;
 
 use base64::Engine;
@@ -8,7 +8,7 @@ use client::Address;
 use env::tls::Secret;
 use percent_encoding::percent_decode_str;
 
-/// The proxies of a process. The default has none.
+/// The HTTP and HTTPS proxy settings of a process. By default no proxy is used.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Proxies {
     http: Option<Rule>,
@@ -17,9 +17,9 @@ pub struct Proxies {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Rule {
-    /// A setting that cannot be used is an error only for the requests that it applies to.
+    /// The proxy, or the error in its setting. An invalid setting affects only the requests that would use the proxy.
     proxy: Result<Proxy, String>,
-    /// The hosts that are reached directly: names with a star at either end, addresses, and CIDR ranges.
+    /// The hosts that bypass the proxy: names with an optional leading or trailing `*`, IP addresses, and CIDR ranges.
     exceptions: Vec<String>,
 }
 
@@ -31,11 +31,11 @@ pub(crate) struct Proxy {
 }
 
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.0/8", "::1"];
-/// The port that curl takes if a variable names none.
+/// curl's default proxy port, used if the environment variable has no port.
 const CURL_PORT: u16 = 1080;
 
 impl Proxies {
-    /// `variables` are the environment variables of the process.
+    /// Reads the proxy settings from the environment variables of the process.
     pub fn of(variables: &[(String, String)]) -> Self {
         let variable = |wanted: &str| {
             let found = variables.iter().find(|(name, _)| name == wanted);
@@ -47,7 +47,7 @@ impl Proxies {
         Self { http: Rule::of_java(options, "http", 80), https }
     }
 
-    /// Returns `None` if the host is reached directly.
+    /// Returns the proxy for a host, or `None` if the host is to be reached directly.
     pub(crate) fn find(&self, is_https: bool, host: &str) -> Option<Result<&Proxy, &String>> {
         let rule = if is_https { self.https.as_ref() } else { self.http.as_ref() }?;
         let host = host.to_lowercase();
@@ -67,7 +67,8 @@ impl Rule {
             Ok(port) => Ok(Proxy { address: Address::new(host.trim_matches(['[', ']']), port), authorization: None }),
             Err(_) => Err(format!("-D{scheme}.proxyPort in KAFKA_OPTS must be the number of a port")),
         };
-        // Java has one list for both schemes, and sends requests for loopback to a proxy only if the list is empty.
+        // Java uses `http.nonProxyHosts` for both HTTP and HTTPS, and proxies loopback addresses only if that list is
+        // set to empty.
         let exceptions = match property("http.nonProxyHosts") {
             Some("") => Vec::new(),
             listed => listed.unwrap_or_default().split('|').chain(LOOPBACK).map(str::to_lowercase).collect(),
@@ -80,7 +81,7 @@ impl Rule {
         let wrong = || "HTTPS_PROXY must have the form http://[USER:PASSWORD@]HOST:PORT".to_owned();
         let proxy = Proxy::parse(in_any_case("https_proxy")?).ok_or_else(wrong);
         let listed = in_any_case("no_proxy").unwrap_or_default().split([',', ' ']).filter(|entry| !entry.is_empty());
-        // A name stands for its subdomains too.
+        // A domain in `no_proxy` also matches its subdomains.
         let names = listed.map(|entry| entry.trim_start_matches("*.").trim_start_matches('.').to_lowercase());
         let exceptions = names.flat_map(|name| [format!("*.{name}"), name]).chain(LOOPBACK.map(str::to_owned));
         Some(Self { proxy, exceptions: exceptions.collect() })
@@ -115,7 +116,7 @@ fn is_match(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// Returns `None` unless `range` is a CIDR range and `host` an address of the same family.
+/// Whether `host` lies in the CIDR range. Returns `None` unless both parse and are of the same address family.
 fn is_in_range(range: &str, host: &str) -> Option<bool> {
     let (network, prefix_bits) = range.split_once('/')?;
     let (difference, bits) = match (network.parse::<IpAddr>().ok()?, host.parse::<IpAddr>().ok()?) {

@@ -1,5 +1,4 @@
-//! Reads how a node or a command gets its own token: `sasl.oauthbearer.*`, `sasl.login.*` and the options of its login.
-//! Opens no file.
+//! Parses the configs for obtaining an OAuth token: `sasl.oauthbearer.*`, `sasl.login.*` and the JAAS options.
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -12,12 +11,12 @@ use security::tls::{InvalidConfig, tls_settings};
 use crate::http;
 use crate::proxy::Proxies;
 
-/// How a node or a command gets its own token, and what it sends with the token.
+/// How a node or a command obtains and refreshes its OAuth token, and which SASL extensions it sends with it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenSettings {
     pub source: TokenSource,
     pub refresh: RefreshSettings,
-    /// Names and values that the server gets with each token: the options `extension_NAME` of the login.
+    /// The SASL extensions sent with each token, from the JAAS options `extension_NAME`.
     pub extensions: Vec<(String, Secret)>,
 }
 
@@ -28,7 +27,7 @@ pub enum TokenSource {
 }
 
 impl TokenSource {
-    /// The file or the address, without secrets.
+    /// Returns the file path or the URL of the token source, without secrets.
     pub fn redacted(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
@@ -37,7 +36,7 @@ impl TokenSource {
     }
 }
 
-/// Where a provider gives tokens, and what it wants for them.
+/// The token endpoint of an identity provider, and the settings for requests to it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Endpoint {
     pub url: String,
@@ -45,26 +44,27 @@ pub struct Endpoint {
     pub proxies: Proxies,
     pub grant: Grant,
     pub scope: Option<String>,
-    /// `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms` together.
+    /// The sum of `sasl.login.connect.timeout.ms` and `sasl.login.read.timeout.ms`.
     pub timeout: Duration,
-    /// The first pause between attempts.
+    /// The initial retry backoff, which doubles after each failed attempt.
     pub backoff: Duration,
-    /// Attempts end after this time.
+    /// The total time after which a failed token request is no longer retried.
     pub retry_timeout: Duration,
 }
 
-/// The OAuth grant for which a provider gives a token.
+/// The OAuth grant type and the credentials with which a token is requested.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Grant {
     ClientSecret {
         id: String,
         secret: Secret,
-        /// Whether the id and the secret are encoded as in a form before they go into the header (RFC 6749, 2.3.1).
+        /// Whether the client id and secret are URL-encoded before they go into the Authorization header (RFC 6749,
+        /// 2.3.1).
         is_encoded: bool,
     },
-    /// An assertion stands in the place of a secret (RFC 7523, 2.2).
+    /// The client authenticates with a JWT assertion instead of a client secret (RFC 7523, 2.2).
     ClientAssertion { id: Option<String>, assertion: AssertionSource },
-    /// The assertion itself is the grant (RFC 7523, 2.1).
+    /// A JWT assertion serves as the authorization grant (RFC 7523, 2.1).
     JwtBearer(AssertionSource),
 }
 
@@ -74,42 +74,42 @@ pub enum AssertionSource {
     Signed(AssertionSettings),
 }
 
-/// An assertion that is made and signed here, for each request anew.
+/// The settings for creating and signing a fresh JWT assertion for each token request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AssertionSettings {
     pub algorithm: String,
     pub key: PathBuf,
     pub key_password: Option<Secret>,
-    /// Claims with their values, such as `iss`.
+    /// The configured JWT claims, such as `iss`, with their values.
     pub claims: Vec<(&'static str, String)>,
-    /// A file with more claims and headers.
+    /// A JSON template file with additional JWT claims and headers.
     pub template: Option<PathBuf>,
     pub valid_s: i64,
-    /// How long before its making an assertion begins to be valid, since clocks differ.
+    /// How many seconds before its creation an assertion becomes valid (`nbf`), to allow for clock skew.
     pub valid_before_s: i64,
     pub has_id: bool,
 }
 
-/// When a token is replaced (`ExpiringCredentialRefreshConfig`).
+/// The settings that determine when a token is refreshed (Kafka's `ExpiringCredentialRefreshConfig`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct RefreshSettings {
-    /// A token is replaced after this part of its life.
+    /// The fraction of a token's lifetime after which it is refreshed.
     pub factor: f64,
-    /// Chance adds at most this part of the token's life to `factor`, so that not all clients ask at once.
+    /// The maximum random amount added to the refresh factor, so that clients do not all refresh at once.
     pub jitter: f64,
     pub min_period_s: i64,
-    /// A token is replaced at the latest this long before it expires.
+    /// A token is refreshed at least this many seconds before it expires.
     pub buffer_s: i64,
 }
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
-/// The package that had the class of logins before Kafka 4.
+/// The Java package of the login callback handler before Kafka 4.
 const OLD_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.secured.";
 const LOGIN_HANDLER: &str = "OAuthBearerLoginCallbackHandler";
 const ENDPOINT_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 impl TokenSettings {
-    /// `value` finds the value that is set for a key.
+    /// Parses the token settings. `value` looks up the configured value of a key.
     pub fn read(value: &dyn Fn(&str) -> Option<String>, login: &JaasConfig) -> Result<Self, InvalidConfig> {
         let values = ConfigLookup { value, login };
         let handler = "sasl.login.callback.handler.class";
@@ -153,7 +153,7 @@ impl TokenSettings {
         Ok(Self { source, refresh, extensions })
     }
 
-    /// Without this call the provider is asked directly.
+    /// Sets the HTTP proxies for token requests. By default the identity provider is contacted directly.
     pub fn with_proxies(mut self, proxies: &Proxies) -> Self {
         if let TokenSource::Provider(endpoint) = &mut self.source {
             endpoint.proxies = proxies.clone();
@@ -162,12 +162,13 @@ impl TokenSettings {
     }
 }
 
-/// The path of a URL that names a file. Java knows `file:/PATH` as well as `file:///PATH`.
+/// Returns the path of a `file:` URL. Like Java, this accepts both `file:/PATH` and `file:///PATH`.
 pub fn file_of_url(url: &str) -> Option<PathBuf> {
     url.strip_prefix("file:").map(|path| PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
 }
 
-/// The TLS of connections to a provider, which Kafka takes from the options of the login only.
+/// Returns the TLS settings for connections to the identity provider. As in Kafka, they come only from the JAAS
+/// options.
 pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
     tls_settings(&|key| match login.and_then(|login| login.option(key)) {
         Some(value) => Some(value.reveal().to_owned()),
@@ -185,7 +186,7 @@ struct ConfigLookup<'v> {
 }
 
 impl ConfigLookup<'_> {
-    /// The value that is set, or Kafka's default.
+    /// Returns the configured value of a key, or Kafka's default.
     fn text(&self, key: &str) -> Option<String> {
         let default = || configs::broker_key(key).and_then(|key| key.default).map(str::to_owned);
         (self.value)(key).or_else(default).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
@@ -206,8 +207,7 @@ impl ConfigLookup<'_> {
         self.parsed::<i64>(key).map(|ms| Duration::from_millis(ms.max(0) as u64))
     }
 
-    /// The value of a key. If it is not set, the option of the login that served the same purpose before the key
-    /// existed.
+    /// Returns the value of a config key or, if it is unset, of the older JAAS option that the key has replaced.
     fn or_option(&self, key: &str, option: &str) -> Option<String> {
         self.text(key)
             .or_else(|| Some(self.login.option(option)?.reveal().trim().to_owned()).filter(|text| !text.is_empty()))
@@ -227,7 +227,7 @@ impl ConfigLookup<'_> {
         }))
     }
 
-    /// If both an assertion and a secret are set, the assertion counts, as in Kafka.
+    /// Reads the client credentials grant. As in Kafka, an assertion takes precedence over a client secret.
     fn client_credentials(&self) -> Result<Grant, InvalidConfig> {
         let (id_key, secret_key) =
             ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret");

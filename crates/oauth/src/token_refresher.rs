@@ -1,4 +1,5 @@
-//! The token with which this side logs in, replaced in time by a new one (`ExpiringCredentialRefreshingLogin`).
+//! Holds the OAuth token with which this process authenticates, and refreshes it before it expires (Kafka's
+//! `ExpiringCredentialRefreshingLogin`).
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +15,11 @@ use tokio::sync::Notify;
 use crate::settings::{RefreshSettings, TokenSettings, TokenSource};
 use crate::token_request::{self, RetrievalError};
 
-/// How long Kafka waits after all attempts have failed.
+/// The backoff after a token refresh has used up all its retries. Kafka waits equally long.
 const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Cheap to clone. A task gets new tokens for as long as the process lives.
+/// A cloneable handle to the current OAuth token, which a background task refreshes for as long as the process runs.
 #[derive(Clone)]
 pub struct TokenRefresher {
     env: Env,
@@ -27,7 +28,7 @@ pub struct TokenRefresher {
 
 struct RefresherState {
     latest: Mutex<LatestToken>,
-    /// Told when `latest` changes.
+    /// Wakes the callers that wait for a token whenever `latest` changes.
     changed: Notify,
     extensions: Vec<(String, Secret)>,
 }
@@ -35,7 +36,7 @@ struct RefresherState {
 #[derive(Default)]
 struct LatestToken {
     token: Option<Token>,
-    /// Why there is no newer token.
+    /// The error of the last refresh, if it failed.
     failure: Option<String>,
 }
 
@@ -55,7 +56,8 @@ impl TokenRefresher {
         own
     }
 
-    /// The token that counts now. Waits for the first one, and fails if there is none: the error is a sentence without secrets.
+    /// Returns the current token, waiting for the first fetch if necessary. Fails if there is no unexpired token and
+    /// the last refresh failed.
     pub async fn get(&self) -> Result<Secret, String> {
         loop {
             let changed = self.shared.changed.notified();
@@ -72,7 +74,7 @@ impl TokenRefresher {
         }
     }
 
-    /// Logs in by the token that counts at that moment.
+    /// Returns SASL client credentials that use whichever token is current at each authentication.
     pub fn credentials(&self) -> Credentials {
         let own = self.clone();
         let current = Arc::new(move || {
@@ -106,7 +108,7 @@ impl TokenRefresher {
                 }
             };
             self.shared.changed.notify_waiters();
-            // Tokens end by the wall clock, which may jump.
+            // Tokens expire by the wall clock, which may jump, so the task sleeps in short steps.
             while clock.wall_ms() < due_ms {
                 let backoff = Duration::from_millis((due_ms - clock.wall_ms()).max(0) as u64);
                 clock.sleep_until(clock.now() + backoff.min(BACKOFF_AFTER_FAILURE)).await;
@@ -114,7 +116,7 @@ impl TokenRefresher {
         }
     }
 
-    /// Tries until the time for attempts is over.
+    /// Fetches a token, and retries retriable errors with exponential backoff until the retry timeout.
     async fn fetch(&self, source: &TokenSource) -> Result<Token, String> {
         let clock = &self.env.clock;
         let (mut backoff, retry_timeout) = match source {
@@ -141,7 +143,8 @@ impl TokenRefresher {
 }
 
 impl Token {
-    /// Reads the times of a token. Whoever takes the token checks it (`ClientJwtValidator`).
+    /// Reads a token's issue and expiry times. As in Kafka's `ClientJwtValidator`, verifying the signature is left to
+    /// the server.
     fn read(text: Secret, now_ms: i64) -> Result<Self, String> {
         let claims =
             text.reveal().split('.').nth(1).and_then(|claims| BASE64.decode(claims.trim_end_matches('=')).ok());
@@ -157,12 +160,13 @@ impl Token {
 }
 
 impl RefreshSettings {
-    /// When the next token is due. `random_fraction` is from 0 to 1.
+    /// Returns the wall-clock time of the next refresh. `random_fraction`, from 0 to 1, scales the jitter.
     fn due_ms(&self, token: &Token, now_ms: i64, random_fraction: f64) -> i64 {
         let part = self.factor + self.jitter * random_fraction;
         let after = |begin_ms: i64| begin_ms + ((token.expires_ms - begin_ms) as f64 * part) as i64;
         if now_ms + 1000 * (self.min_period_s + self.buffer_s) > token.expires_ms {
-            // Too short a life for both of the times around a refresh.
+            // The token expires too soon to honour both the minimum refresh period and the buffer before expiry, so
+            // both are ignored.
             return after(now_ms);
         }
         let due_ms = after(token.issued_ms.unwrap_or(now_ms));

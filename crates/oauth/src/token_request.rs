@@ -1,4 +1,4 @@
-//! One attempt to get a token from its source.
+//! Makes a single attempt to obtain an OAuth token from a file or from a token endpoint.
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::Env;
@@ -10,11 +10,10 @@ use crate::assertion::{assertion, read_text};
 use crate::http::{self, HttpRequest};
 use crate::settings::{Endpoint, Grant, TokenSource};
 
-/// Why an attempt has failed, as a sentence without secrets.
+/// The error of a failed attempt to obtain a token. It contains no secrets.
 #[derive(Debug)]
 pub struct RetrievalError {
     pub reason: String,
-    /// Another attempt may succeed soon.
     pub is_retriable: bool,
 }
 
@@ -24,10 +23,10 @@ impl From<String> for RetrievalError {
     }
 }
 
-/// Statuses after which Kafka makes no further attempt: what is wrong is in the request.
+/// The HTTP statuses that Kafka does not retry, because they mean that the request itself is wrong.
 const NON_RETRIABLE_STATUSES: [u16; 17] =
     [400, 401, 402, 403, 404, 405, 406, 407, 409, 410, 411, 412, 413, 414, 415, 501, 505];
-/// Most characters of a provider's error that are shown.
+/// The maximum number of characters of an identity provider's error text that an error message includes.
 const SHOWN_MAX: usize = 300;
 
 pub async fn token(env: &Env, source: &TokenSource) -> Result<Secret, RetrievalError> {
@@ -60,7 +59,8 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
     Ok(Secret::new(token.ok_or_else(|| wrong("its response has neither access_token nor id_token"))?))
 }
 
-/// What a provider says about its refusal (RFC 6749, 5.2). Such texts have no secrets.
+/// Extracts the error code and description from a token endpoint's error response (RFC 6749, 5.2). They contain no
+/// secrets.
 fn error_description(body: &Value) -> String {
     let pairs = [("error", "error_description"), ("errorCode", "errorSummary")];
     let found =
@@ -72,7 +72,7 @@ fn error_description(body: &Value) -> String {
 
 type Headers = Vec<(&'static str, String)>;
 
-/// The headers and the form by which a token is asked for.
+/// Builds the HTTP headers and the form body of a token request.
 fn headers_and_form(env: &Env, endpoint: &Endpoint) -> Result<(Headers, String), String> {
     let mut headers = vec![("Content-Type", "application/x-www-form-urlencoded".to_owned())];
     let scope = endpoint.scope.as_deref();
@@ -82,7 +82,7 @@ fn headers_and_form(env: &Env, endpoint: &Endpoint) -> Result<(Headers, String),
                 |text: &str| if *is_encoded { byte_serialize(text.as_bytes()).collect() } else { text.to_owned() };
             let proof = BASE64.encode(format!("{}:{}", part(id), part(secret.reveal())));
             headers.push(("Authorization", format!("Basic {proof}")));
-            // Here Kafka sends the scope as it is written.
+            // With a client secret, Kafka URL-encodes the scope only if `sasl.oauthbearer.header.urlencode` is set.
             let scope = scope.map(|scope| format!("&scope={}", part(scope)));
             return Ok((headers, format!("grant_type=client_credentials{}", scope.unwrap_or_default())));
         }

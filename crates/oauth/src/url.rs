@@ -1,4 +1,4 @@
-//! The URL of an HTTP server, and where a redirect leads from there.
+//! Parses HTTP URLs, and resolves the targets of redirects.
 use std::fmt;
 
 use client::Address;
@@ -8,9 +8,9 @@ use hyper::Uri;
 pub struct Url {
     pub is_https: bool,
     pub address: Address,
-    /// The host and the port as they were written, for the header `Host`.
+    /// The host and port as written in the URL, for the `Host` header.
     pub authority: String,
-    /// The path with its query.
+    /// The URL's path, including the query string.
     pub path: String,
 }
 
@@ -32,7 +32,7 @@ impl Url {
         })
     }
 
-    /// Resolves the value of a header `Location`, which may be relative.
+    /// Resolves the value of a `Location` header, which may be relative to this URL.
     pub fn join(&self, location: &str) -> Result<Self, &'static str> {
         let (scheme, authority) = (self.scheme(), &self.authority);
         let path = self.path.split('?').next().unwrap_or_default();
@@ -47,7 +47,8 @@ impl Url {
         })
     }
 
-    /// Whether the target is the same server, or the same host with TLS instead of without.
+    /// Whether a redirect to `target` is allowed: it must stay on the same server, or upgrade the same host from HTTP
+    /// to HTTPS.
     pub fn may_redirect_to(&self, target: &Url) -> bool {
         match (self.is_https, target.is_https) {
             (true, false) => false,

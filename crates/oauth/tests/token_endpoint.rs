@@ -1,5 +1,5 @@
-//! A node and the provider that gives it tokens, in a simulated world. The tests say what the node asks for, when it
-//! asks, and what happens if no token comes.
+//! Tests token retrieval against a simulated identity provider: the content and timing of token requests, and the
+//! handling of failures.
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -16,10 +16,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What the provider was asked, as text.
+/// The HTTP requests that the simulated identity provider has received.
 type Requests = Arc<Mutex<Vec<String>>>;
 
-/// Answers each request by `answer`, which gets its number and the time.
+/// Starts a simulated identity provider. `answer` builds each HTTP response from the request's number and the current
+/// time.
 fn provide(machine: &Machine, answer: fn(usize, i64) -> String) -> Requests {
     let (requests, env) = (Requests::default(), machine.env());
     let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 80);
@@ -53,7 +54,7 @@ fn is_whole(request: &str) -> bool {
     form.len() >= length.expect("a form has a length")
 }
 
-/// The token `number`, which is valid for ten minutes.
+/// Builds a JWT with the subject `broker-{number}` that is valid for ten minutes.
 fn token(number: usize, now_ms: i64) -> String {
     let claims = format!(r#"{{"sub":"broker-{number}","iat":{},"exp":{}}}"#, now_ms / 1000, now_ms / 1000 + 600);
     format!("{}.{}.c2lnbmVk", BASE64.encode("{}"), BASE64.encode(claims))
@@ -89,7 +90,7 @@ fn by_secret() -> Grant {
     Grant::ClientSecret { id: "broker".to_owned(), secret: Secret::new("s3cret"), is_encoded: false }
 }
 
-/// The subject of a token.
+/// Returns the `sub` claim of a JWT.
 fn subject(token: &Secret) -> String {
     let claims = BASE64.decode(token.reveal().split('.').nth(1).expect("three parts")).expect("claims");
     String::from_utf8(claims).expect("text").split('"').nth(3).expect("a subject").to_owned()
@@ -189,7 +190,7 @@ fn a_provider_that_is_down_is_retried_and_one_that_refuses_is_not() {
     });
 }
 
-/// The settings that these keys make. The provider is the machine of that name.
+/// Parses token settings from these config keys, with the simulated host `provider` as the token endpoint.
 fn configured(keys: &[(&str, &str)]) -> TokenSettings {
     let common = [
         ("sasl.oauthbearer.token.endpoint.url", "http://provider/token"),
@@ -221,7 +222,7 @@ fn the_request_for_a_token_has_what_the_keys_say() {
 fn the_keys_of_the_refresh_say_when_a_token_is_replaced() {
     let (factor, jitter) = ("sasl.login.refresh.window.factor", "sasl.login.refresh.window.jitter");
     let (period, buffer) = ("sasl.login.refresh.min.period.seconds", "sasl.login.refresh.buffer.seconds");
-    // A token lives for 600 s. The defaults replace it after 300 s.
+    // The test tokens are valid for 600 s. With the default configs they would be refreshed after 300 s.
     for (keys, earliest_s, latest_s) in [
         ([(factor, "0.6"), (jitter, "0"), (period, "0"), (buffer, "0")], 358, 361),
         ([(factor, "0.6"), (jitter, "0"), (period, "400"), (buffer, "0")], 398, 401),
@@ -319,7 +320,7 @@ fn a_redirect_is_followed_within_the_server_and_named_otherwise() {
     });
 }
 
-/// A network in which every name has these addresses.
+/// A network wrapper that resolves every host name to the given addresses.
 struct Resolving(Arc<dyn Net>, Vec<SocketAddr>);
 
 impl Net for Resolving {

@@ -1,4 +1,4 @@
-//! The enums over all messages: API keys, kinds of message, error codes.
+//! Generates the enums of API keys, metadata records, message kinds and error codes.
 
 use std::fmt::Write as _;
 

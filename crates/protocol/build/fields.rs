@@ -1,4 +1,4 @@
-//! How one field of a message looks in Rust: its types, its default, and the code that reads, writes and copies it.
+//! Generates the Rust code for one field of a message: its types, its default, and how it is read, written and copied.
 
 use crate::rust_syntax::{VersionCondition, field_name, when};
 use crate::schema::{FieldKind, FieldSpec, Versions};
@@ -12,7 +12,7 @@ impl FieldSpec {
         !self.nullable.is_empty()
     }
 
-    /// The versions in which the field is written in its place, and not as a tagged field.
+    /// The versions in which the field is a regular field rather than a tagged field.
     pub fn in_place(&self) -> Versions {
         if self.tagged.is_empty() {
             return self.versions;
@@ -58,7 +58,7 @@ impl FieldSpec {
         })
     }
 
-    /// Whether Rust's own default is the schema's.
+    /// Whether the schema's default for the field equals Rust's `Default`.
     pub fn default_is_rusts(&self) -> bool {
         match &self.kind {
             _ if self.is_option() => self.default_is_null(),
@@ -96,7 +96,8 @@ impl FieldSpec {
         }
     }
 
-    /// Reads the field in its place, in those versions of `among` that have it there. The others get its default.
+    /// Generates the expression that reads a regular (untagged) field. Versions in `among` that lack the field get its
+    /// default.
     pub fn read_in_place(&self, among: Versions) -> String {
         let in_place = self.in_place();
         if in_place.and(among).is_empty() {
@@ -128,7 +129,7 @@ impl FieldSpec {
         when(in_place, among, "version").choose(&read, &self.view_default())
     }
 
-    /// Reads the value of the field's tag.
+    /// Generates the expression that reads the value of a tagged field.
     pub fn read_tagged(&self) -> String {
         match (&self.kind, self.is_option()) {
             (FieldKind::Struct(name), true) => format!("r.nullable_tagged_struct::<{name}View<'_>>()"),
@@ -139,7 +140,7 @@ impl FieldSpec {
         }
     }
 
-    /// Writes the field in its place. `among`: the versions that have it there.
+    /// Generates the code that writes a regular (untagged) field. `among` are the versions in which it is untagged.
     pub fn write_in_place(&self, among: Versions) -> String {
         let name = self.rust_name();
         let null_check = match when(self.nullable, among, "version") {
@@ -186,7 +187,7 @@ impl FieldSpec {
         }
     }
 
-    /// Whether the field has another value than its default, as an expression over `self`.
+    /// Generates an expression over `self` that is true if the field differs from its default.
     pub fn is_set(&self) -> String {
         let name = self.rust_name();
         match (&self.kind, self.is_option()) {
@@ -204,7 +205,7 @@ impl FieldSpec {
         }
     }
 
-    /// The copy of the field from view to owned, as an expression over `self`.
+    /// Generates an expression over `self` that copies the field from the borrowed view to the owned struct.
     pub fn to_owned(&self) -> String {
         let name = self.rust_name();
         let copy = match &self.kind {
@@ -260,7 +261,7 @@ fn number_type(kind: &FieldKind) -> &'static str {
     }
 }
 
-/// The method of `Reader` for this type. `Writer` has the same, except for arrays.
+/// Returns the name of the `Reader` method for this type. `Writer` uses the same names, except for arrays.
 fn read_method(kind: &FieldKind) -> &'static str {
     match kind {
         FieldKind::Bool => "bool",

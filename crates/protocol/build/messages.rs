@@ -1,4 +1,4 @@
-//! The module of a message: for each of its structs the owned shape and the view, and what connects them.
+//! Generates one module per message, with an owned struct and a borrowed view for each struct of its schema.
 
 use std::fmt::Write as _;
 
@@ -52,7 +52,7 @@ fn module(message: &MessageSpec) -> String {
     out
 }
 
-/// Whether the view of a struct needs a default: it is a field by itself and may be absent.
+/// Whether a struct is the type of a non-array field. Such a field may be absent, so the struct's view needs a default.
 fn is_struct_field(message: &MessageSpec, name: &str) -> bool {
     let fields = message.structs.iter().flat_map(|part| &part.fields);
     fields.into_iter().any(|field| field.kind == FieldKind::Struct(name.to_owned()))
@@ -128,7 +128,7 @@ fn write(part: &StructSpec, message: &MessageSpec, is_message: bool) -> String {
         let present = if field.tagged.is_empty() {
             in_place.perform(&write, absent)
         } else {
-            // Versions that have the field as a tagged one write it with the tags below.
+            // In versions where the field is tagged, it is written later, with the other tagged fields.
             when(field.versions, part.versions, "version").perform(&in_place.perform(&write, ""), absent)
         };
         out.push_str(&present);
@@ -154,7 +154,7 @@ fn write(part: &StructSpec, message: &MessageSpec, is_message: bool) -> String {
     out
 }
 
-/// The method that tells the error codes of a response, for the message and for each struct that has some.
+/// Generates the method `each_error_code` for a response, or for a nested struct that contains error codes.
 fn each_error_code(part: &StructSpec, message: &MessageSpec) -> String {
     if message.kind != "response" {
         return String::new();
@@ -188,8 +188,8 @@ fn each_error_code(part: &StructSpec, message: &MessageSpec) -> String {
     if has_any { out } else { String::new() }
 }
 
-/// When Kafka's classes count an error code, if that is not just in the versions that have it. A test compares them
-/// all.
+/// Returns the condition under which Kafka's `errorCounts` includes a struct's error code, for the structs that do not
+/// simply count it in every version that has it. A test compares all responses with Kafka.
 fn counts_where(part: &str) -> Option<&'static str> {
     Some(match part {
         "AddRaftVoterResponse"
@@ -229,7 +229,8 @@ fn read(part: &StructSpec) -> String {
     for field in &part.fields {
         let mutable = if field.tagged.is_empty() { "" } else { "mut " };
         let read = field.read_in_place(part.versions);
-        writeln!(out, "let {mutable}{} = {read};", field.rust_name()).unwrap(); // Without its type: it compiles faster.
+        // Omitting the variable's type makes the generated code compile faster.
+        writeln!(out, "let {mutable}{} = {read};", field.rust_name()).unwrap();
     }
     let tagged: Vec<_> = part.fields.iter().filter(|field| !field.tagged.is_empty()).collect();
     if tagged.is_empty() {

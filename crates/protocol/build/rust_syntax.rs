@@ -1,8 +1,9 @@
-//! Names and conditions in the generated Rust.
+//! Helpers that generate Rust identifiers and version conditions.
 
 use crate::schema::Versions;
 
-/// `ClusterId` to `cluster_id`, `KRaftVersionFeature` to `kraft_version_feature`; keywords become raw identifiers.
+/// Converts a schema field name to snake case, such as `ClusterId` to `cluster_id`. Rust keywords become raw
+/// identifiers.
 pub fn field_name(name: &str) -> String {
     let snake = snake_case(name);
     match snake.as_str() {
@@ -27,13 +28,13 @@ pub fn snake_case(name: &str) -> String {
     out
 }
 
-/// `UNKNOWN_TOPIC_ID` to `UnknownTopicId`.
+/// Converts a name such as `UNKNOWN_TOPIC_ID` to `UnknownTopicId`.
 pub fn camel_case(name: &str) -> String {
     let word = |word: &str| word[..1].to_owned() + &word[1..].to_lowercase();
     name.split('_').map(word).collect()
 }
 
-/// What the generated code asks of a version.
+/// A condition on the message version in generated code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VersionCondition {
     Always,
@@ -41,7 +42,7 @@ pub enum VersionCondition {
     If(String),
 }
 
-/// Whether a version that is known to be in `among` is in `versions`, as an expression over `version`.
+/// Builds the condition that the variable `version` lies in `versions`, given that it is known to lie in `among`.
 pub fn when(versions: Versions, among: Versions, version: &str) -> VersionCondition {
     let inside = versions.and(among);
     if inside.is_empty() {
@@ -60,7 +61,7 @@ pub fn when(versions: Versions, among: Versions, version: &str) -> VersionCondit
 }
 
 impl VersionCondition {
-    /// An expression that is one of two.
+    /// Generates an expression that yields `then` if the condition holds, and `otherwise` if not.
     pub fn choose(&self, then: &str, otherwise: &str) -> String {
         match self {
             Self::Always => then.to_owned(),
@@ -70,7 +71,7 @@ impl VersionCondition {
         }
     }
 
-    /// A statement under a condition, with one for the other case (empty if there is nothing to do).
+    /// Generates a statement that runs `then` if the condition holds, and `otherwise` if not. Either may be empty.
     pub fn perform(&self, then: &str, otherwise: &str) -> String {
         match self {
             Self::Always => then.to_owned(),

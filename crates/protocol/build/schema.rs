@@ -1,4 +1,4 @@
-//! Reads the schema facts that `cargo xtask schema` writes. A broken file stops the build with its line.
+//! Reads the schema files that `cargo xtask schema` writes. A broken file stops the build with its line.
 //!
 //! A line that begins with the kind of a message begins that message:
 //! `request FetchRequest versions=4-18 flexible=12+ key=1 listeners=broker,controller [unstable]`.
@@ -8,7 +8,7 @@
 
 use std::path::Path;
 
-/// An inclusive range; empty when `low > high`.
+/// An inclusive range of message versions, which is empty if `low > high`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     pub low: i16,
@@ -24,14 +24,14 @@ pub struct MessageSpec {
     pub key: Option<i16>,
     pub listeners: Vec<String>,
     pub unstable: bool,
-    /// The message itself first, then every struct inside it.
+    /// The top-level struct of the message, followed by all nested structs.
     pub structs: Vec<StructSpec>,
 }
 
 #[derive(Debug)]
 pub struct StructSpec {
     pub name: String,
-    /// The versions in which it can occur.
+    /// The message versions in which this struct can occur.
     pub versions: Versions,
     pub fields: Vec<FieldSpec>,
 }
@@ -45,7 +45,7 @@ pub struct FieldSpec {
     pub tag: Option<u32>,
     pub tagged: Versions,
     pub default: Option<String>,
-    /// The field is always written as in versions that are not flexible.
+    /// Whether the field keeps the non-flexible encoding even in flexible versions.
     pub never_flexible: bool,
     pub ignorable: bool,
 }
@@ -127,7 +127,7 @@ impl FieldKind {
     }
 }
 
-/// All messages of all files of a folder but the error codes, by file name.
+/// Parses the messages of all schema files in a folder, in file name order. `error_codes.txt` is skipped.
 pub fn read_folder(folder: &Path) -> Vec<MessageSpec> {
     let mut paths: Vec<_> =
         std::fs::read_dir(folder).expect("schema folder").map(|entry| entry.unwrap().path()).collect();
@@ -193,7 +193,7 @@ fn message(rest: &mut &[Line<'_>]) -> MessageSpec {
     message
 }
 
-/// The fields of a struct that can occur in `parent` versions; the structs inside it are added to `structs`.
+/// Parses the fields of a struct that exists in the `parent` versions, and appends its nested structs to `structs`.
 fn struct_fields(
     rest: &mut &[Line<'_>],
     depth: usize,

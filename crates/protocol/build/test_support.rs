@@ -1,6 +1,5 @@
-//! Code for the tests, one piece per struct: random values that a version can hold, which of its possible shapes a
-//! message shows, and the JSON that Kafka's own converters make of it. Each file is included by `tests/oracle/`, where
-//! the traits are.
+//! Generates test code for each struct: random values that are valid in a version, tracking of field coverage, and the
+//! JSON that Kafka's converters produce. The files in `tests/oracle/` define the traits and include this code.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -26,7 +25,8 @@ pub fn random(messages: &[MessageSpec]) -> String {
     out
 }
 
-/// For each message the shapes that its versions can show, and code that finds the shapes of one message.
+/// Generates the field shapes (null, empty, long and so on) that tests must cover for each message, and code that
+/// records the shapes that a message has.
 pub fn shapes(messages: &[MessageSpec]) -> String {
     let mut out = per_struct(messages, "Walk", |out, part| {
         out.push_str("fn walk(&self, seen: &mut ShapeCoverage) {\n");
@@ -59,7 +59,8 @@ pub fn shapes(messages: &[MessageSpec]) -> String {
     out
 }
 
-/// Which shapes a field can have, and in which versions.
+/// Lists the shapes (null, empty, long and so on) that each field of a message can have, with the versions that allow
+/// them.
 fn expected(message: &MessageSpec) -> BTreeMap<(String, &'static str), Vec<i16>> {
     let mut found = BTreeMap::new();
     for version in message.versions.low..=message.versions.high {
@@ -90,7 +91,7 @@ fn expected_in(
             _ => vec![],
         };
         if is_message && !shapes.is_empty() {
-            shapes.push("Long"); // Deeper inside, the tests' messages stay small.
+            shapes.push("Long"); // Only top-level fields must be long, so that test messages stay small.
         }
         if field.nullable.contains(version) {
             shapes.push("Null");
@@ -177,7 +178,7 @@ fn random_field(field: &FieldSpec, part: &StructSpec) -> String {
 
 fn json_field(field: &FieldSpec) -> String {
     let name = field.rust_name();
-    // Kafka's names in JSON begin with a small letter, whatever follows.
+    // Kafka's JSON field names are the schema's names with the first letter in lower case.
     let mut json_name = field.name.clone();
     json_name[..1].make_ascii_lowercase();
     match (&field.kind, field.is_option()) {

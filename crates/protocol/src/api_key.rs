@@ -1,23 +1,24 @@
-//! The APIs of Kafka 4.4 and what is the same for every message of one: versions, header versions, listeners. Which of
-//! them a server serves is the server's business. The enum itself is generated from `schema/`.
+//! The API keys of Kafka 4.4, with their versions, header versions and listener types. The enum is generated from
+//! `schema/`. Which APIs a node supports is decided elsewhere.
 
 use std::ops::RangeInclusive;
 
 include!(concat!(env!("OUT_DIR"), "/api_keys.rs"));
 
-/// What the schema says about an API.
+/// The properties of an API according to Kafka's message schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiSpec {
     pub name: &'static str,
     pub versions: RangeInclusive<i16>,
-    /// The first flexible version (KIP-482); `i16::MAX` if none is, `i16::MIN` if all are, unknown ones included.
+    /// The first flexible version (KIP-482). It is `i16::MAX` if no version is flexible, and `i16::MIN` if all are,
+    /// including unknown ones.
     pub flexible_from: i16,
-    /// The newest version is not released; Kafka serves it with `unstable.api.versions.enable` only.
+    /// Whether the latest version is unreleased, so that Kafka supports it only with `unstable.api.versions.enable`.
     pub latest_version_unstable: bool,
     pub listeners: Listeners,
 }
 
-/// Where Kafka answers an API.
+/// The listener types on which Kafka exposes an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listeners {
     pub broker: bool,
@@ -33,12 +34,12 @@ impl ApiKey {
         self.spec().name
     }
 
-    /// All versions that decode and encode here.
+    /// All versions of the API that this crate can encode and decode.
     pub fn versions(self) -> RangeInclusive<i16> {
         self.spec().versions.clone()
     }
 
-    /// The versions without one that is not released.
+    /// The versions of the API, excluding an unstable latest version.
     pub fn stable_versions(self) -> RangeInclusive<i16> {
         let spec = self.spec();
         *spec.versions.start()..=*spec.versions.end() - i16::from(spec.latest_version_unstable)
@@ -48,13 +49,14 @@ impl ApiKey {
         version >= self.spec().flexible_from
     }
 
-    /// Unknown versions have a header too, so that ApiVersions can be answered at any.
+    /// Returns the request header version, even for unknown API versions, because ApiVersions must get a response at
+    /// any version.
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// ApiVersions is answered with the oldest header always, as its client does not know yet what the broker speaks
-    /// (KIP-511).
+    /// Returns the response header version. ApiVersions always uses version 0, because its client does not yet know
+    /// what the broker supports (KIP-511).
     pub fn response_header_version(self, version: i16) -> i16 {
         i16::from(self.is_flexible(version) && self != Self::ApiVersions)
     }

@@ -1,12 +1,13 @@
-//! An array that stays in the frame: the bytes of its elements, walked once when the message was validated, read again
-//! when someone iterates. Never allocates.
+//! A zero-copy view of an array in a message. Its elements are validated once when the message is decoded, and parsed
+//! again on each iteration.
 
 use std::fmt;
 use std::marker::PhantomData;
 
 use crate::{Reader, Uuid};
 
-/// A validated array of `T`, borrowed from a frame. Iterating reads each element anew: keep an element, not an index.
+/// A validated array of `T`, borrowed from a frame. Each iteration parses the elements again, so keep an element rather
+/// than its index.
 pub struct Array<'a, T> {
     elements: &'a [u8],
     length: u32,
@@ -15,11 +16,11 @@ pub struct Array<'a, T> {
     element: PhantomData<T>,
 }
 
-/// What an array can hold, and what a struct can be read as.
+/// A type that can be decoded as an array element or as a nested struct.
 pub trait Element<'a>: Sized {
     fn read(reader: &mut Reader<'a>) -> Self;
 
-    /// Validates and steps over `count` elements.
+    /// Validates and skips `count` elements.
     fn skip(reader: &mut Reader<'a>, count: usize) {
         for _ in 0..count {
             Self::read(reader);
@@ -56,7 +57,7 @@ impl<'a, T: Element<'a>> Array<'a, T> {
         ArrayIter { reader, left: self.len(), element: PhantomData }
     }
 
-    /// All elements, each passed through `owned`. Allocates once: that many elements were in the frame.
+    /// Converts each element with `owned` and collects the results, with a single allocation for the vector.
     pub fn to_vec<O>(&self, owned: fn(&T) -> O) -> Vec<O> {
         let mut elements = Vec::with_capacity(self.len());
         for element in self {

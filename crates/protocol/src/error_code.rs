@@ -5,7 +5,7 @@ use std::fmt;
 include!(concat!(env!("OUT_DIR"), "/error_codes.rs"));
 
 impl ErrorCode {
-    /// The number on the wire.
+    /// Returns the numeric error code that is sent on the wire.
     pub const fn code(self) -> i16 {
         self as i16
     }

@@ -1,4 +1,5 @@
-//! Frames: four bytes of length, a header, a message. How long a frame may be is for the server to say.
+//! Encodes and decodes request and response frames: a four-byte length, a header and a message body. The server
+//! enforces the size limit.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -10,19 +11,19 @@ use crate::{ApiKey, DecodeError, EncodeError, Message, Request, Segments, View};
 
 const FRAME_CAPACITY: usize = 256;
 
-/// A request as it came: its header read, its body not yet. Whether the version is served is not checked here, since
-/// ApiVersions is answered at any version.
+/// A request with its header parsed and its body still encoded. The API version is not checked here, because
+/// ApiVersions must get a response at any version.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestFrame<'a> {
     pub api_key: ApiKey,
     pub api_version: i16,
     pub correlation_id: i32,
     pub client_id: Option<&'a str>,
-    /// What is behind the header: `View::decode(api_version, body)`.
+    /// The encoded request after the header, to be decoded by `View::decode(api_version, body)`.
     pub body: &'a [u8],
 }
 
-/// Why a frame is not a request. Kafka closes the connection on either.
+/// Why a request header cannot be parsed. Kafka closes the connection in both cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     Header(DecodeError),
@@ -30,7 +31,7 @@ pub enum FrameError {
 }
 
 impl<'a> RequestFrame<'a> {
-    /// Reads the header of a frame, which is given without its four bytes of length.
+    /// Parses the header of a request frame, which must not include the four-byte length prefix.
     pub fn parse(frame: &'a [u8]) -> Result<Self, FrameError> {
         let truncated = DecodeError { kind: crate::DecodeErrorKind::Truncated, at: frame.len() };
         let Some((&[key_high, key_low, version_high, version_low], _)) = frame.split_first_chunk() else {
@@ -47,9 +48,9 @@ impl<'a> RequestFrame<'a> {
 }
 
 impl RequestFrame<'_> {
-    /// The version to answer at, of those that are served: the one that was asked for. ApiVersions at a version that is
-    /// not served is answered at version 0 with UNSUPPORTED_VERSION, its body unread (KIP-511); on all else Kafka closes
-    /// the connection, which is `None`.
+    /// Returns the version of the response, which is that of the request if it is supported. An unsupported ApiVersions
+    /// request gets a version 0 response with UNSUPPORTED_VERSION (KIP-511). For other unsupported versions the result
+    /// is `None`, and Kafka closes the connection.
     pub fn response_version(&self, served: &RangeInclusive<i16>) -> Option<i16> {
         match served.contains(&self.api_version) {
             true => Some(self.api_version),
@@ -58,7 +59,7 @@ impl RequestFrame<'_> {
     }
 }
 
-/// The whole frame of a request, its length included.
+/// Encodes a complete request frame, including its length prefix.
 pub fn encode_request<R: Request>(
     request: &R,
     version: i16,
@@ -79,7 +80,7 @@ pub fn encode_request<R: Request>(
     put_length(frame, length)
 }
 
-/// The whole frame of a response to a request of `api_key` at `version`, its length included.
+/// Encodes a complete response frame for `api_key` at `version`, including its length prefix.
 pub fn encode_response<M: Message>(
     response: &M,
     api_key: ApiKey,
@@ -92,8 +93,8 @@ pub fn encode_response<M: Message>(
     put_length(frame, length)
 }
 
-/// As [`encode_response`], but records may be [`Records::External`](crate::Records::Elsewhere): the frame comes in
-/// segments between which the caller writes them, with `writev` or `sendfile`. Nothing of the records is copied.
+/// Like [`encode_response`], but allows [`Records::External`](crate::Records::External). The frame is returned in
+/// segments, between which the caller sends the records without copying them, by `writev` or `sendfile`.
 pub fn encode_response_in_segments<M: Message>(
     response: &M,
     api_key: ApiKey,
@@ -109,7 +110,7 @@ pub fn encode_response_in_segments<M: Message>(
     Ok(segments)
 }
 
-/// Reads the header of a response to a request of `api_key` at `version`: its correlation id, and the message behind it.
+/// Decodes the header of a response for `api_key` at `version`, and returns the correlation id and the encoded body.
 pub fn decode_response_header(api_key: ApiKey, version: i16, frame: &[u8]) -> Result<(i32, &[u8]), DecodeError> {
     let header_version = api_key.response_header_version(version);
     let (header, body) = ResponseHeaderView::decode_prefix(header_version, frame)?;
@@ -123,7 +124,8 @@ fn response_header(api_key: ApiKey, version: i16, correlation_id: i32) -> Result
     Ok(frame)
 }
 
-/// Room for the length, and for most responses: a vector that grows from nothing costs more than the encoding.
+/// Starts a frame with a placeholder for its length. The capacity fits most responses, since growing a vector costs
+/// more than encoding.
 fn new_frame() -> Vec<u8> {
     let mut frame = Vec::with_capacity(FRAME_CAPACITY);
     frame.extend_from_slice(&[0; 4]);
@@ -154,7 +156,8 @@ mod tests {
 
     #[test]
     fn api_versions_of_the_future_gets_a_version_0_response_with_the_oldest_header() {
-        // Key 18, version 99, correlation id 7, no client id, no tagged fields; then a body that nobody knows.
+        // The header has API key 18, version 99, correlation id 7, no client id and no tagged fields. An unknown body
+        // follows.
         let bytes = [0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 0xde, 0xad];
         let frame = RequestFrame::parse(&bytes).expect("its header is flexible like that of the newest version");
         assert_eq!((frame.api_version, frame.correlation_id, frame.body), (99, 7, &[0xde, 0xad][..]));

@@ -1,31 +1,31 @@
-//! The order in which Java goes through the keys of a `HashMap`. Some answers of Kafka list keys in this order, or name
+//! Reproduces the iteration order of Java's `HashMap`, because some Kafka responses list keys in that order or report
 //! only the first.
 
-/// As Java hashes a string: its UTF-16 code units.
+/// Computes Java's `String.hashCode`.
 pub fn hash_code(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// The order of a map with this many buckets. Keys of one bucket are in the order in which they came, which a stable
-/// sort keeps.
+/// The iteration order of a Java `HashMap` with a given number of buckets. Keys in the same bucket keep their insertion
+/// order, so use a stable sort.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct HashOrder {
     buckets: usize,
 }
 
 impl HashOrder {
-    /// The order of a map that grew to this many keys.
+    /// The iteration order of a `HashMap` that started with the default capacity and grew to this many keys.
     pub fn grown(keys: usize) -> HashOrder {
         HashOrder { buckets: HashOrder::sized(keys).buckets.max(16) }
     }
 
-    /// The order of a map that was made for this many keys, and has them.
+    /// The iteration order of a `HashMap` that was presized for exactly this many keys.
     pub fn sized(keys: usize) -> HashOrder {
-        // Java doubles the buckets whenever there are more than three keys for four buckets.
+        // Java doubles the number of buckets whenever the load factor exceeds 0.75.
         HashOrder { buckets: keys.saturating_mul(4).div_ceil(3).next_power_of_two() }
     }
 
-    /// Keys come in the order of this number.
+    /// Returns the index of the key's bucket. Java iterates over the keys in ascending order of this index.
     pub fn place(self, key: &str) -> usize {
         let hash = hash_code(key).cast_unsigned();
         (hash ^ hash >> 16) as usize & (self.buckets - 1)
@@ -46,7 +46,7 @@ mod tests {
     fn keys_come_in_the_order_of_java() {
         let names = ["alpha", "mid", "no.such", "other.thing", "zeta"];
         assert_eq!(ordered(HashOrder::grown(5), &names), ["zeta", "no.such", "alpha", "mid", "other.thing"]);
-        // Both keys have the same hash.
+        // "Aa" and "BB" have the same hash code, so they keep their insertion order.
         assert_eq!(ordered(HashOrder::grown(2), &["Aa", "BB"]), ["Aa", "BB"]);
         assert_eq!(ordered(HashOrder::grown(2), &["BB", "Aa"]), ["BB", "Aa"]);
         let many: Vec<String> = (0..30).map(|number| format!("key.{number}")).collect();

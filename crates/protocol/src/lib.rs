@@ -1,14 +1,14 @@
 //! Kafka 4.4's wire protocol: every request and response of keys 0-94 at every version, the records of the metadata
-//! log and those of the internal topics. Generated from the facts in `schema/` (written by `cargo xtask schema`, read by
+//! log and those of the internal topics. They are generated from the files in `schema/` (written by `cargo xtask schema`, read by
 //! `build.rs`).
 //!
-//! Each message has two shapes, in a module named after it: an owned struct (`metadata_request::MetadataRequest`) that
+//! Each message has two types, in a module named after it: an owned struct (`metadata_request::MetadataRequest`) that
 //! [`Message::encode`] writes, and a view (`MetadataRequestView<'a>`) that [`View::decode`] borrows from a frame. Names
 //! are Kafka's in snake_case; a field that a version lacks has the schema's default.
 //!
 //! Decoding validates the whole message once and allocates nothing; arrays are then read lazily ([`Array`]). Unlike
-//! Kafka's, it refuses strings that are not UTF-8 and tagged fields that lie about their size. Bytes after the message
-//! are ignored, as Kafka does. Record batches are bytes here: this crate knows no sockets, no clock and no batch format.
+//! Kafka's, it refuses strings that are not UTF-8 and tagged fields with a wrong declared size. Bytes after the message
+//! are ignored, as Kafka does. Record batches are opaque bytes to this crate.
 
 mod api_key;
 mod array;
@@ -39,11 +39,11 @@ pub use tagged_fields::{TaggedField, UnknownTags};
 pub use uuid::{InvalidUuid, Uuid};
 pub use writer::{EncodeError, Writer};
 
-/// More elements than this in one array are refused, as Kafka 4.4 does (`MessageUtil.MAX_ARRAY_LENGTH`).
+/// The maximum number of elements in an array, as in Kafka 4.4 (`MessageUtil.MAX_ARRAY_LENGTH`).
 pub const ARRAY_ELEMENTS_MAX: usize = 1_000_000;
-/// More tagged fields than this in one struct are refused, as Kafka 4.4 does (`MessageUtil.MAX_TAGGED_FIELD_COUNT`).
+/// The maximum number of tagged fields in a struct, as in Kafka 4.4 (`MessageUtil.MAX_TAGGED_FIELD_COUNT`).
 pub const TAGGED_FIELDS_MAX: usize = 10_000;
-/// Kafka's strings are never longer, also where the length is a varint.
+/// The maximum length of a string in Kafka's protocol, which also applies to compact strings.
 pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));

@@ -1,5 +1,5 @@
-//! What all generated messages have in common: owned structs are [`Message`]s and write themselves, views are
-//! [`View`]s and read themselves.
+//! The traits of all generated messages: [`Message`] for the owned structs that are encoded, and [`View`] for the
+//! borrowed structs that are decoded.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use crate::records::Hole;
 use crate::{ApiKey, DecodeError, DecodeErrorKind, Element, EncodeError, Reader, Writer};
 
-/// An owned message.
+/// A protocol message that owns its data and can be encoded.
 pub trait Message: Clone + Debug + Default + PartialEq {
     const NAME: &'static str;
     const VERSIONS: RangeInclusive<i16>;
@@ -15,14 +15,14 @@ pub trait Message: Clone + Debug + Default + PartialEq {
 
     fn is_flexible(version: i16) -> bool;
 
-    /// Writes all fields. [`Message::encode`] is what callers want.
+    /// Writes all fields of the message. Callers should use [`Message::encode`] instead.
     fn write(&self, writer: &mut Writer<'_>);
 
-    /// Sets for how long the broker holds the client back. Does nothing if the message has no such field.
+    /// Sets the response's `throttle_time_ms`. Does nothing if the message has no such field.
     fn set_throttle_time_ms(&mut self, _: i32) {}
 
-    /// Each error code of a response, as it counts in Kafka's metrics of errors (`AbstractResponse.errorCounts`). A
-    /// code that the version lacks does not count.
+    /// Reports each error code of a response that Kafka's error metrics would count (`AbstractResponse.errorCounts`).
+    /// Fields that this version lacks are skipped.
     fn each_error_code(&self, _version: i16, _report: &mut impl FnMut(i16)) {}
 
     /// Appends the message to `out`, or fails and leaves `out` as it was. A field that the version lacks must have its
@@ -31,31 +31,32 @@ pub trait Message: Clone + Debug + Default + PartialEq {
         encode_into(self, version, out, None)
     }
 
-    /// Decodes to the owned shape, unknown tagged fields included. Servers want [`View::decode`].
+    /// Decodes into an owned message, including unknown tagged fields. Servers should use [`View::decode`], which does
+    /// not allocate.
     fn decode(version: i16, bytes: &[u8]) -> Result<Self, DecodeError> {
         Ok(Self::View::decode(version, bytes)?.to_message())
     }
 }
 
-/// A message that is asked of a broker or controller.
+/// A request message, with its API key and its response type.
 pub trait Request: Message {
     const KEY: ApiKey;
     type Response: Message;
 }
 
-/// A message that lies in a frame.
+/// A decoded message that borrows its data from the frame.
 pub trait View<'a>: Element<'a> {
     type Owned: Message<View<'a> = Self>;
 
-    /// Copies what is borrowed; every view has it as `to_owned` too.
+    /// Copies the view into an owned message, like the view's inherent `to_owned` method.
     fn to_message(&self) -> Self::Owned;
 
-    /// Validates the whole message. Bytes behind it are ignored, as in Kafka.
+    /// Decodes and validates the whole message. Trailing bytes are ignored, as in Kafka.
     fn decode(version: i16, bytes: &'a [u8]) -> Result<Self, DecodeError> {
         Ok(Self::decode_prefix(version, bytes)?.0)
     }
 
-    /// Validates the message and says what follows it.
+    /// Decodes and validates the message, and also returns the bytes that follow it.
     fn decode_prefix(version: i16, bytes: &'a [u8]) -> Result<(Self, &'a [u8]), DecodeError> {
         if !Self::Owned::VERSIONS.contains(&version) {
             return Err(DecodeError { kind: DecodeErrorKind::UnsupportedVersion, at: 0 });
@@ -66,17 +67,17 @@ pub trait View<'a>: Element<'a> {
     }
 }
 
-/// Writes the version in two bytes, and then the message. Records of internal topics have this form, and so has the
-/// consumer protocol.
+/// Encodes a two-byte version followed by the message. The records of internal topics and the consumer protocol use
+/// this format.
 pub fn encode_with_version<M: Message>(message: &M, version: i16) -> Result<Vec<u8>, EncodeError> {
     let mut out = version.to_be_bytes().to_vec();
     message.encode(version, &mut out)?;
     Ok(out)
 }
 
-/// The counterpart of [`encode_with_version`]: the version that the bytes state, and the message. A version above the
-/// newest is read as the newest, as Kafka does with the consumer protocol, whose later versions only append; a caller
-/// that must refuse such a one looks at the version.
+/// Decodes what [`encode_with_version`] writes, and returns the stated version and the message. A version above the
+/// latest is read as the latest, as Kafka does for the consumer protocol, whose versions only append fields. Callers
+/// that must reject such a version check the returned one.
 pub fn decode_with_version<'a, V: View<'a>>(bytes: &'a [u8]) -> Result<(i16, V), DecodeError> {
     let Some((version, body)) = bytes.split_first_chunk() else {
         return Err(DecodeError { kind: DecodeErrorKind::Truncated, at: 0 });

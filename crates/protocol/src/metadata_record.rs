@@ -1,5 +1,5 @@
-//! The records of the metadata log as they lie in its batches: a frame that says type and version, and a message
-//! (`AbstractApiMessageSerde`). What a record means is `metadata`'s.
+//! Encodes and decodes the records of the metadata log: a frame with the record's type and version, followed by the
+//! message (Kafka's `AbstractApiMessageSerde`). The crate `metadata` interprets them.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use crate::{DecodeError, EncodeError, Message, View};
 
 include!(concat!(env!("OUT_DIR"), "/metadata_record.rs"));
 
-/// The only version of the frame.
+/// The version of the frame around a metadata record. Kafka has only this one.
 const FRAME_VERSION: u32 = 1;
 
-/// Why the value of a record is no record of the metadata log. Kafka ends its process at each of these.
+/// Why a record value cannot be decoded as a metadata record. Kafka treats each of these errors as fatal.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MetadataRecordError {
     Body {
@@ -18,7 +18,7 @@ pub enum MetadataRecordError {
         version: u32,
         error: DecodeError,
     },
-    /// The frame ends too early, or one of its numbers is invalid.
+    /// The record's frame is truncated, or contains an invalid varint.
     Frame,
     FrameVersion(u32),
     TrailingBytes {
@@ -29,7 +29,7 @@ pub enum MetadataRecordError {
 }
 
 impl MetadataRecord {
-    /// The value of a record in the log.
+    /// Encodes this metadata record as a record value for the metadata log.
     pub fn encode(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         let mut out = Vec::with_capacity(64);
         for number in [FRAME_VERSION, self.type_code(), version as u32] {
@@ -39,7 +39,7 @@ impl MetadataRecord {
         Ok(out)
     }
 
-    /// Reads the value of a record. A version above the newest that is known is refused.
+    /// Decodes a record value from the metadata log. Versions newer than the latest known one are rejected.
     pub fn decode(bytes: &[u8]) -> Result<Self, MetadataRecordError> {
         let mut rest = bytes;
         let mut number = || read_varint(&mut rest).ok_or(MetadataRecordError::Frame);

@@ -1,8 +1,8 @@
-//! Reads Kafka's primitive types from bytes that are not trusted.
+//! Reads Kafka's primitive types from untrusted bytes.
 //!
-//! The first error sticks: it is noted with its position, the rest of the input is dropped, and every later read gives
-//! a default. So generated code reads field after field without a branch of its own, loops end at once, and
-//! [`Reader::finish`] says at the end whether what was read may be used. It knows no message.
+//! Errors are sticky: the first one is stored with its position, the remaining input is dropped, and later reads return
+//! defaults. Generated code can therefore read field after field without checks, and [`Reader::finish`] reports whether
+//! the result is valid.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::array::{Array, Element};
 use crate::tagged_fields::{TagSection, UnknownTags};
 use crate::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX, Uuid};
 
-/// What is left of a message, at the version that it is written in.
+/// A cursor over the unread bytes of a message, which also knows the message's version.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -20,7 +20,7 @@ pub struct Reader<'a> {
     error: Option<DecodeError>,
 }
 
-/// Why bytes are not a message, and where in the message this was noticed.
+/// Why a message cannot be decoded, and the byte position at which the problem was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeError {
     pub kind: DecodeErrorKind,
@@ -29,21 +29,21 @@ pub struct DecodeError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeErrorKind {
-    /// An array of more elements than bytes remain, or than `ARRAY_ELEMENTS_MAX`.
+    /// An array's length exceeds the remaining bytes or `ARRAY_ELEMENTS_MAX`.
     ArrayTooLong,
-    /// A string above `STRING_BYTES_MAX`.
+    /// A string is longer than `STRING_BYTES_MAX`.
     StringTooLong,
-    /// A tagged field that this version does not have.
+    /// The message has a known tagged field that does not exist in its version.
     TagNotInVersion,
-    /// A tagged field whose value is shorter or longer than it says.
+    /// A tagged field's value is shorter or longer than its declared size.
     TagSize,
-    /// A struct of more tagged fields than bytes remain, or than `TAGGED_FIELDS_MAX`.
+    /// A struct's count of tagged fields exceeds the remaining bytes or `TAGGED_FIELDS_MAX`.
     TooManyTags,
     Truncated,
     UnexpectedNull,
     UnsupportedVersion,
     Utf8,
-    /// A varint of more than five bytes (ten for 64 bits).
+    /// A varint is longer than five bytes.
     Varint,
 }
 
@@ -65,7 +65,8 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
-    /// The bytes behind the message, or the first error. Nothing that was read counts before this said `Ok`.
+    /// Returns the bytes after the message, or the first error. Values that were read are valid only if this returns
+    /// `Ok`.
     pub fn finish(&self) -> Result<&'a [u8], DecodeError> {
         self.error.map_or(Ok(self.rest), Err)
     }
@@ -113,7 +114,8 @@ impl<'a> Reader<'a> {
         Uuid(self.take())
     }
 
-    /// As Kafka's `ByteUtils.readUnsignedVarint`: a fifth byte may not continue, and what it holds above bit 31 is lost.
+    /// Reads a varint like Kafka's `ByteUtils.readUnsignedVarint`: it has at most five bytes, and bits beyond the 32nd
+    /// are dropped.
     pub fn unsigned_varint(&mut self) -> u32 {
         if let [byte, rest @ ..] = self.rest
             && *byte < 0x80
@@ -146,7 +148,8 @@ impl<'a> Reader<'a> {
         self.string_of(length)
     }
 
-    /// A string with a two-byte length even in a flexible version: the client id of a request header.
+    /// Reads a string that has a two-byte length even in flexible versions, such as the client id in the request
+    /// header.
     pub fn nullable_old_string(&mut self) -> Option<&'a str> {
         let length = i32::from(self.i16());
         self.string_of(length)
@@ -165,7 +168,7 @@ impl<'a> Reader<'a> {
         self.nullable_array().unwrap_or_else(|| self.null())
     }
 
-    /// Walks the elements once, so that what [`Array`] yields later has been validated.
+    /// Reads an array and validates all its elements, so that iterating over the [`Array`] later cannot fail.
     pub fn nullable_array<T: Element<'a>>(&mut self) -> Option<Array<'a, T>> {
         let length = if self.flexible { self.compact_length() } else { self.i32() };
         if length < 0 {
@@ -181,17 +184,17 @@ impl<'a> Reader<'a> {
         Some(Array::new(elements, length as usize, self.version, self.flexible))
     }
 
-    /// A nullable struct: a sign byte, then its fields.
+    /// Reads a nullable struct: a marker byte, which is negative for null, followed by the fields.
     pub fn nullable_struct<T: Element<'a>>(&mut self) -> Option<T> {
         (self.i8() >= 0).then(|| T::read(self))
     }
 
-    /// A nullable struct in a tagged field: 0 or 1 as a varint, then its fields.
+    /// Reads a nullable struct inside a tagged field: a varint, which is 0 for null, followed by the fields.
     pub fn nullable_tagged_struct<T: Element<'a>>(&mut self) -> Option<T> {
         (self.unsigned_varint() as i32 > 0).then(|| T::read(self))
     }
 
-    /// Begins the tagged fields of a struct. There are none in a version that is not flexible.
+    /// Starts reading the tagged fields of a struct. Non-flexible versions have none.
     pub fn tags(&mut self) -> TagSection<'a> {
         if !self.flexible {
             return TagSection::default();
@@ -204,7 +207,8 @@ impl<'a> Reader<'a> {
         TagSection::new(self.rest, count)
     }
 
-    /// The next tag of the section; its value is next to be read. Checks that the value before it had its stated size.
+    /// Reads the next tag, after which the caller reads its value. Also checks that the previous value had its declared
+    /// size.
     pub fn next_tag(&mut self, section: &mut TagSection<'a>) -> Option<u32> {
         if section.is_inside_value() && self.rest.len() != section.rest_after_value() {
             self.fail(DecodeErrorKind::TagSize);
@@ -221,19 +225,19 @@ impl<'a> Reader<'a> {
         Some(tag)
     }
 
-    /// Steps over the value of a tag that the schema does not know, and remembers that there was one.
+    /// Skips the value of a tagged field that the schema does not define, and notes in `section` that there was one.
     pub fn unknown_tag(&mut self, section: &mut TagSection<'a>) {
         self.rest = &self.rest[self.rest.len().saturating_sub(section.rest_after_value())..];
         section.saw_unknown();
     }
 
-    /// The tagged fields of a struct for which the schema knows none.
+    /// Reads the tagged fields of a struct whose schema defines none.
     #[inline]
     pub fn unknown_tags(&mut self) -> UnknownTags<'a> {
         match self.rest {
             _ if !self.flexible => UnknownTags::default(),
             [0, rest @ ..] => {
-                self.rest = rest; // None, as nearly always.
+                self.rest = rest; // This is the fast path for zero tagged fields.
                 UnknownTags::default()
             }
             _ => self.some_unknown_tags(),
@@ -267,7 +271,7 @@ impl<'a> Reader<'a> {
         *head
     }
 
-    /// Flexible versions write a length plus one. Whatever is negative in Kafka's 32 bits is null.
+    /// Reads a compact length, which is encoded as the length plus one. As in Kafka, any negative result means null.
     fn compact_length(&mut self) -> i32 {
         (self.unsigned_varint() as i32).wrapping_sub(1)
     }
@@ -283,7 +287,7 @@ impl<'a> Reader<'a> {
         let before = self.rest;
         let bytes = self.slice(length as usize);
         Some(std::str::from_utf8(bytes).unwrap_or_else(|_| {
-            self.rest = before; // The error is where the string begins.
+            self.rest = before; // Rewinds, so that the error reports the start of the string.
             self.fail(DecodeErrorKind::Utf8);
             ""
         }))

@@ -1,5 +1,5 @@
-//! Record batches inside a message: bytes that this crate passes on unread, or only their length, when the bytes are
-//! still in a file and shall go to the socket without passing through here.
+//! The record batches in a message. They are either opaque bytes in memory, or just a length if the caller sends them
+//! to the socket itself, for example from a file.
 
 use std::ops::Range;
 
@@ -9,29 +9,29 @@ use bytes::Bytes;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Records {
     InMemory(Bytes),
-    /// This many bytes, which the sender of the frame puts in itself. See [`Segments`].
+    /// Only the length of the records. The caller sends their bytes itself; see [`Segments`].
     External(usize),
 }
 
-/// An encoded frame with holes in it where records that are [`Records::External`] belong, in the order of the fields.
+/// An encoded frame with a hole for each [`Records::External`] field, in field order.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Segments {
     pub(crate) bytes: Vec<u8>,
     pub(crate) holes: Vec<Hole>,
 }
 
-/// `length` bytes are missing before the byte at `at`.
+/// A gap in an encoded frame: `length` bytes of records must be sent before the byte at index `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hole {
     pub at: usize,
     pub length: usize,
 }
 
-/// One piece of a frame, in the order in which it goes to the socket.
+/// One part of a frame to be sent: either encoded bytes, or a placeholder for external records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Segment<B> {
     Bytes(B),
-    /// The next of the records that are elsewhere.
+    /// A placeholder for the next [`Records::External`] field, whose bytes the caller sends.
     Records {
         length: usize,
     },
@@ -67,7 +67,7 @@ impl<B: Into<Bytes>> From<B> for Records {
 }
 
 impl Segments {
-    /// Length of the whole frame, its four bytes of length and the records included.
+    /// The length of the whole frame, including the length prefix and the external records.
     pub fn len(&self) -> usize {
         self.bytes.len() + self.holes.iter().map(|hole| hole.length).sum::<usize>()
     }
@@ -76,7 +76,7 @@ impl Segments {
         self.len() == 0
     }
 
-    /// All of the frame but the records; [`Segments::iter`] says where they belong.
+    /// The encoded frame without the external records. [`Segments::iter`] shows where those belong.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -88,7 +88,7 @@ impl Segments {
         })
     }
 
-    /// As [`Segments::iter`], with bytes that share one allocation and outlive the frame. Nothing is copied.
+    /// Like [`Segments::iter`], but yields owned `Bytes` that share one allocation. Nothing is copied.
     pub fn into_segments(self) -> impl Iterator<Item = Segment<Bytes>> {
         let bytes = Bytes::from(self.bytes);
         pieces(self.holes.into_iter(), bytes.len()).map(move |piece| match piece {
@@ -98,7 +98,7 @@ impl Segments {
     }
 }
 
-/// Where in `length` bytes the pieces between the holes lie, and the holes; no piece is empty.
+/// Yields the non-empty byte ranges between the holes of a `length`-byte buffer, interleaved with the holes.
 fn pieces(holes: impl Iterator<Item = Hole>, length: usize) -> impl Iterator<Item = Segment<Range<usize>>> {
     let mut start = 0;
     holes.map(Some).chain(std::iter::once(None)).flat_map(move |hole| {

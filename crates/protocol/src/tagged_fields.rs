@@ -1,5 +1,5 @@
-//! Tagged fields (KIP-482): optional fields behind a struct, each with its tag and size, so that readers step over
-//! those of a newer schema. Knows how they lie in the frame, not what any of them means.
+//! Tagged fields (KIP-482): optional fields at the end of a struct. Each has a tag and a size, so that readers can skip
+//! those that they do not know.
 
 use bytes::Bytes;
 
@@ -12,15 +12,15 @@ pub struct TaggedField {
     pub value: Bytes,
 }
 
-/// The unknown ones among the tagged fields of a struct, borrowed from the frame.
+/// The tagged fields of a struct that the schema does not define, borrowed from the frame.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UnknownTags<'a> {
-    // The whole section if an unknown tag was seen in it, with the known ones among them.
+    // The struct's whole tagged field section, including known fields, or empty if it has no unknown tag.
     section: &'a [u8],
     count: u32,
 }
 
-/// The tagged fields of one struct while a [`Reader`] walks through them.
+/// The progress of a [`Reader`] through the tagged fields of one struct.
 #[derive(Debug, Default)]
 pub struct TagSection<'a> {
     section: &'a [u8],
@@ -32,7 +32,7 @@ pub struct TagSection<'a> {
 }
 
 impl UnknownTags<'_> {
-    /// The fields whose tag is not in `known`.
+    /// Copies out the tagged fields whose tag is not in `known`.
     pub fn to_fields(self, known: &[u32]) -> Vec<TaggedField> {
         let mut reader = Reader::new(self.section, 0, true);
         let mut fields = Vec::new();

@@ -1,13 +1,13 @@
-//! Kafka's topic, directory and member ids: 128 bits, written as 22 characters of base64url. Makes none itself.
+//! Kafka's `Uuid` for topic, directory and member ids: 128 bits, printed as 22 characters of base64url.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// An id in the order of its bytes on the wire.
+/// A 128-bit id, with its bytes in wire order.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid(pub [u8; 16]);
 
-/// The text is not 16 bytes in base64url without padding.
+/// The error for text that is not the base64url encoding of 16 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidUuid;
 
@@ -15,7 +15,7 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 const TEXT_LENGTH: usize = 22;
 
 impl Uuid {
-    /// No id: the default on the wire.
+    /// The all-zero id, which means "no id" and is the default on the wire.
     pub const ZERO: Self = Self([0; 16]);
     /// The id of `__cluster_metadata` (`Uuid.METADATA_TOPIC_ID`).
     pub const METADATA_TOPIC: Self = Self(1u128.to_be_bytes());
@@ -28,7 +28,7 @@ impl Uuid {
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bits = u128::from_be_bytes(self.0);
-        // 21 characters of 6 bits, and the last 2 bits with four zeros behind them.
+        // The first 21 characters encode 6 bits each. The last one encodes the remaining 2 bits, padded with zeros.
         for index in 0..TEXT_LENGTH as u32 {
             let sextet = if index == 21 { bits << 4 } else { bits >> (122 - 6 * index) };
             write!(f, "{}", char::from(ALPHABET[sextet as usize & 63]))?;
@@ -47,7 +47,8 @@ impl FromStr for Uuid {
     type Err = InvalidUuid;
 
     fn from_str(text: &str) -> Result<Self, InvalidUuid> {
-        let text = text.strip_suffix("==").unwrap_or(text); // Java's decoder takes padding, so Kafka's tools do.
+        // Kafka's tools accept base64 padding, because Java's decoder does.
+        let text = text.strip_suffix("==").unwrap_or(text);
         if text.len() != TEXT_LENGTH {
             return Err(InvalidUuid);
         }
@@ -74,7 +75,7 @@ mod tests {
 
     #[test]
     fn text_is_what_kafka_prints() {
-        // From org.apache.kafka.common.Uuid: ZERO_UUID, METADATA_TOPIC_ID and new Uuid(0x0123456789abcdef, 0xfedcba9876543210).
+        // The expected strings are what `org.apache.kafka.common.Uuid` prints for the same three ids.
         let mixed = Uuid(0x0123_4567_89ab_cdef_fedc_ba98_7654_3210_u128.to_be_bytes());
         for (uuid, text) in [
             (Uuid::ZERO, "AAAAAAAAAAAAAAAAAAAAAA"),

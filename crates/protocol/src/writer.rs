@@ -1,5 +1,5 @@
-//! Writes Kafka's primitive types. Like [`Reader`](crate::Reader), the first error sticks and [`Message::encode`]
-//! (crate::Message::encode) reports it, so generated code writes field after field.
+//! Writes Kafka's primitive types. As in [`Reader`](crate::Reader), the first error is stored and reported at the end,
+//! so generated code can write field after field without checks.
 
 use std::fmt;
 
@@ -8,16 +8,17 @@ use bytes::Bytes;
 use crate::records::Hole;
 use crate::{Records, STRING_BYTES_MAX, TaggedField, Uuid};
 
-/// Little follows a field of bytes. The bytes are not moved if there is room for that from the beginning.
+/// Extra capacity reserved after a bytes field, so that the few fields that follow do not reallocate and copy the
+/// buffer.
 const TRAILING_BYTES: usize = 64;
 
-/// Appends a message to a buffer, at the version that it is written in.
+/// Encodes a message of a given version by appending to a buffer.
 #[derive(Debug)]
 pub struct Writer<'o> {
     out: &'o mut Vec<u8>,
     version: i16,
     flexible: bool,
-    // None if records that are elsewhere are an error.
+    // Collects the positions of external records. If this is `None`, external records are an error.
     holes: Option<&'o mut Vec<Hole>>,
     error: Option<EncodeError>,
 }
@@ -25,22 +26,22 @@ pub struct Writer<'o> {
 /// Why a message cannot be written at a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EncodeError {
-    /// The field has a value, but the version has no such field, and the schema does not say that it may be ignored.
+    /// The named field has a non-default value, but does not exist in this version and is not ignorable.
     FieldNotInVersion(&'static str),
-    /// The version does not allow null here.
+    /// The named field is null, which this version does not allow.
     Null(&'static str),
-    /// Records are elsewhere, but the frame was to be encoded into one buffer.
+    /// The message has [`Records::External`], but is being encoded into a single buffer.
     ExternalRecords,
-    /// An unknown tagged field that is a known one, comes twice, is out of order or above 31 bits.
+    /// An unknown tagged field collides with a known tag, is duplicated or out of order, or has a tag above `i32::MAX`.
     TagOrder(u32),
-    /// Strings end at `STRING_BYTES_MAX`, all else at what 31 bits count.
+    /// A string exceeds `STRING_BYTES_MAX`, or an array or bytes field is too long for an `i32` length.
     TooLong,
-    /// Unknown tagged fields, and the version is not flexible.
+    /// The message has unknown tagged fields, but the version is not flexible.
     UnknownTags,
     UnsupportedVersion,
 }
 
-/// The tagged fields of one struct while they are written, in ascending order.
+/// The progress of writing a struct's tagged fields, which must be in ascending tag order.
 #[derive(Debug)]
 pub struct TagsInProgress<'m> {
     count_at: usize,
@@ -139,7 +140,8 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// A string with a two-byte length even in a flexible version: the client id of a request header.
+    /// Writes a string that has a two-byte length even in flexible versions, such as the client id in the request
+    /// header.
     pub fn nullable_old_string(&mut self, value: Option<&str>) {
         let flexible = std::mem::replace(&mut self.flexible, false);
         self.nullable_string(value);
@@ -210,7 +212,7 @@ impl<'o> Writer<'o> {
         values.iter().for_each(|value| self.uuid(value));
     }
 
-    /// The length of bytes or of an array.
+    /// Writes the length prefix of a bytes field or an array.
     pub fn length(&mut self, length: usize) {
         if length >= i32::MAX as usize {
             self.fail(EncodeError::TooLong);
@@ -221,7 +223,7 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// Null bytes or a null array.
+    /// Writes the length prefix of a null bytes field or a null array.
     pub fn null_length(&mut self) {
         if self.flexible {
             self.out.push(0);
@@ -230,7 +232,7 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// The tagged fields of a struct for which the schema knows none.
+    /// Writes the tagged fields of a struct whose schema defines none.
     pub fn unknown_tags(&mut self, unknown: &[TaggedField]) {
         match (self.flexible, unknown) {
             (true, []) => self.out.push(0),
@@ -245,11 +247,12 @@ impl<'o> Writer<'o> {
 
     pub fn begin_tags<'m>(&mut self, unknown: &'m [TaggedField]) -> TagsInProgress<'m> {
         let count_at = self.out.len();
-        self.out.push(0); // Room for the count, as long as it is below 128.
+        self.out.push(0); // This placeholder for the field count is widened later if necessary.
         TagsInProgress { count_at, count: 0, next_tag: 0, unknown }
     }
 
-    /// Writes the unknown tags below `tag` and then `tag`. The value follows; [`Writer::end_tag`] puts its size before it.
+    /// Writes the unknown tagged fields that precede `tag`, and then `tag`. The caller writes the value and calls
+    /// [`Writer::end_tag`], which fills in its size.
     pub fn begin_tag(&mut self, tags: &mut TagsInProgress<'_>, tag: u32) -> usize {
         while let [field, rest @ ..] = tags.unknown
             && field.tag < tag
@@ -260,7 +263,7 @@ impl<'o> Writer<'o> {
             self.out.extend_from_slice(&field.value);
         }
         self.tag_number(tags, tag);
-        self.out.push(0); // Room for the size, as long as it is below 128.
+        self.out.push(0); // This placeholder for the value's size is widened later if necessary.
         self.out.len()
     }
 
@@ -287,12 +290,13 @@ impl<'o> Writer<'o> {
         self.unsigned_varint(tag);
     }
 
-    /// Puts a varint where one byte of room was left, moving what is behind it when it takes more.
+    /// Replaces the one-byte placeholder at `at` with a varint, and shifts the following bytes if the varint is longer.
     fn patch_varint(&mut self, at: usize, value: usize) {
         let (bytes, length) = varint(value as u32);
         self.out[at] = bytes[0];
         if length > 1 {
-            // No holes are behind `at`: no tagged field holds records (checked by the generator).
+            // Shifting is safe for the positions of external records, because the generator allows no records in tagged
+            // fields.
             self.out.splice(at + 1..at + 1, bytes[1..length].iter().copied());
         }
     }

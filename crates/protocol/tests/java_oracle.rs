@@ -1,7 +1,8 @@
-//! Kafka's own generated Java classes as the judge: every message at every version, both ways, values and refusals.
+//! Compares this codec with Kafka's generated Java classes, for every message and version, in both directions and on
+//! invalid input.
 //!
-//! Needs a JDK and maven, which fetches Kafka's jars to `target/cache/protocol-oracle` at the first run. Without them
-//! the tests print `not run: reason`, and fail if `OTTLA_TEST_COMPLETE` is 1.
+//! The tests need a JDK, and Maven to download Kafka's jars to `target/cache/protocol-oracle`. Without them they print
+//! `not run: reason`, or fail if `OTTLA_TEST_COMPLETE` is 1.
 
 #[path = "oracle/field_coverage.rs"]
 mod field_coverage;
@@ -27,7 +28,7 @@ fn every_version() -> impl Iterator<Item = (MessageKind, i16)> {
     MessageKind::ALL.iter().flat_map(|&kind| kind.versions().map(move |version| (kind, version)))
 }
 
-/// Random messages that together show all that the schema allows in this version.
+/// Generates random messages until they cover every field shape (null, empty, long and so on) that this version allows.
 fn messages_of_every_shape(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
     let (mut seen, mut messages) = (ShapeCoverage::default(), Vec::new());
     for drawn in 0..MESSAGES_PER_VERSION_MAX {
@@ -81,7 +82,8 @@ fn we_read_what_java_writes_and_write_the_same_bytes() {
         let context = || format!("{} v{version}: {by_schema:02x?}", kind.name());
         let Outcome::Transcoded { consumed, encoded, json } = outcome else { panic!("{outcome:?} {}", context()) };
         assert_eq!(consumed, by_schema.len(), "{}", context());
-        // Two spellings: Kafka's generic serialisation, which also writes defaults in tagged fields, and its classes'.
+        // Both Java encodings must decode: that of the generic `Struct` serialiser, which also writes tagged fields
+        // with default values, and that of the generated class.
         for bytes in [&by_schema, &encoded] {
             assert_eq!(kind.check(*version, bytes), Ok(&[][..]), "{}", context());
             assert_eq!(kind.reencode(*version, *version, bytes), Ok(Ok(encoded.clone())), "{}", context());
@@ -95,8 +97,8 @@ fn we_read_what_java_writes_and_write_the_same_bytes() {
     assert!(missing < 1200, "Java's messages no longer show what they did");
 }
 
-/// Bytes that are nearly a message: both sides take them for the same message, or refuse them. We refuse two things
-/// more: strings that are not UTF-8 (Java replaces what it cannot read) and tagged fields that lie about their size.
+/// Both codecs must decode a mutated message identically, or both reject it. Ottla additionally rejects strings that
+/// are not UTF-8 (Java substitutes characters) and tagged fields with a wrong size.
 #[test]
 fn java_and_we_agree_on_what_is_no_message() {
     let mut rng = Rng::new(2);
@@ -132,7 +134,7 @@ fn java_and_we_agree_on_what_is_no_message() {
     assert!(taken > 1000 && refused > 1000 && stricter > 100, "the mutations no longer reach all of this");
 }
 
-/// A message of one version written at another: fields are dropped, or the version cannot hold what is set.
+/// When a message is re-encoded at another version, both codecs must drop the same fields or both fail.
 #[test]
 fn java_and_we_agree_on_what_another_version_can_hold() {
     let mut rng = Rng::new(3);
@@ -158,12 +160,13 @@ fn java_and_we_agree_on_what_another_version_can_hold() {
     assert!(held > 1000 && not_held > 1000, "the random messages no longer reach both");
 }
 
-/// What metrics count as the errors of an answer. A code that Kafka does not know is its UNKNOWN_SERVER_ERROR.
+/// The error codes that metrics count for a response must match Kafka's `errorCounts`. Unknown codes count as
+/// UNKNOWN_SERVER_ERROR.
 #[test]
 fn java_and_we_count_the_same_errors() {
     let mut rng = Rng::new(4);
     let mut responses = Vec::new();
-    // Kafka counts the errors of these in ways of their own, which `each_error_code` does not follow.
+    // Kafka counts the errors of these APIs in special ways, which `each_error_code` does not reproduce.
     let later = ["AddPartitionsToTxn", "AssignReplicasToDirs", "DescribeShareGroupOffsets", "FetchSnapshot"];
     let api = |kind: &MessageKind| kind.name().strip_suffix("Response").filter(|api| !later.contains(api));
     for (kind, version) in every_version().filter(|(kind, _)| api(kind).is_some()) {
@@ -189,13 +192,13 @@ fn java_and_we_count_the_same_errors() {
     assert!(counted > 1000);
 }
 
-/// Kafka 4.4 refuses more than a million elements and more than 10,000 tagged fields, and so do we, to the element.
+/// Both codecs accept exactly a million array elements and 10,000 tagged fields, and reject one more.
 #[test]
 fn java_and_we_agree_on_how_much_is_too_much() {
     let kind = |name: &str| *MessageKind::ALL.iter().find(|kind| kind.name() == name).expect("a message");
     let mut asked = Vec::new();
     for count in [ARRAY_ELEMENTS_MAX, ARRAY_ELEMENTS_MAX + 1] {
-        // Arrays of strings, structs and numbers, the last also inside a struct; lengths of four bytes and varints.
+        // The cases cover arrays of strings, structs and numbers, a nested array, and both regular and compact lengths.
         let (plain, compact) = ((count as u32).to_be_bytes().to_vec(), varint(count + 1));
         let one_topic = [0, 0, 0, 0, 1, 0, 1, b'a'].to_vec();
         asked.push((kind("DeleteTopicsRequest"), 1, [plain.clone(), vec![0; 2 * count + 4]].concat()));
@@ -276,7 +279,8 @@ fn api_keys_have_kafkas_names_versions_and_header_versions() {
     for key in ApiKey::ALL {
         let (versions, stable) = (key.versions(), key.stable_versions());
         let mut line = format!("{} {key} {} {} {}", key.code(), versions.start(), versions.end(), stable.end());
-        // Unknown versions count too: ApiVersions is answered at any.
+        // Header versions are compared for unknown API versions too, because ApiVersions gets a response at any
+        // version.
         for version in -1..=versions.end() + 2 {
             line += &format!(" {}/{}", key.request_header_version(version), key.response_header_version(version));
         }

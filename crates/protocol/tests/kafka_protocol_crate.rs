@@ -1,5 +1,5 @@
-//! A second judge: the `kafka-protocol` crate, written by others from the same schemas. It is of an older Kafka, so it
-//! is asked about the versions that it knows only.
+//! Compares this codec with the independent `kafka-protocol` crate. That crate follows an older Kafka release, so only
+//! the versions that it knows are compared.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
@@ -16,7 +16,8 @@ fn kind(name: &str) -> MessageKind {
 #[test]
 fn the_kafka_protocol_crate_decodes_what_we_encode_and_encodes_what_we_decode() {
     let mut rng = Rng::new(4);
-    // Theirs writes unknown tagged fields behind the known ones, whatever their order; Kafka's classes judge those.
+    // The `kafka-protocol` crate writes unknown tagged fields out of order, so those are compared only with Kafka's
+    // Java classes.
     rng.with_unknown_tags = false;
     let (mut judged, mut unknown, mut apis_unknown) = (0, 0, Vec::new());
     for &api_key in ApiKey::ALL {
@@ -45,7 +46,8 @@ fn the_kafka_protocol_crate_decodes_what_we_encode_and_encodes_what_we_decode() 
     assert!(judged > 3000 && unknown < judged / 20);
 }
 
-/// False if the crate says that it does not know the version.
+/// Round-trips a random message through the `kafka-protocol` crate. Returns false if the crate does not support the
+/// version.
 fn judge<E: std::fmt::Debug>(
     kind: MessageKind,
     version: i16,

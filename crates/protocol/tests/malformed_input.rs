@@ -1,5 +1,5 @@
-//! Bytes that nobody wrote on purpose, and bytes that somebody wrote to do harm: nothing panics, what is taken for a
-//! message is one (`fuzz/codec.rs`), and memory stays in proportion to what was received.
+//! Tests decoding of random and malicious input: nothing panics, whatever decodes can be encoded again
+//! (`fuzz/codec.rs`), and memory use stays proportional to the input size.
 
 #[path = "../../../fuzz/codec.rs"]
 mod codec;
@@ -12,7 +12,7 @@ use protocol::{MessageKind, RequestFrame};
 use crate::random_messages::{Rng, random_message};
 
 const MUTANTS_PER_VERSION: usize = 60;
-/// What may be allocated to copy a message to its owned shape.
+/// The fixed allowance of memory for copying a decoded message into its owned form.
 const OWNED_BYTES_MIN: u64 = 64 << 10;
 const OWNED_BYTES_PER_BYTE: f64 = 64.0;
 
@@ -31,7 +31,7 @@ fn inputs_that_the_fuzzer_once_kept_still_hold() {
     assert!(files.len() >= 50, "{} files in {}", files.len(), corpus.display());
 }
 
-/// Every prefix, and mutants of valid messages of every version.
+/// Decodes truncated and mutated copies of valid messages of every version.
 #[test]
 fn any_bytes_are_a_message_or_refused() {
     let mut rng = Rng::new(5);
@@ -72,8 +72,8 @@ fn any_bytes_are_a_frame_or_refused() {
     assert!(parsed > 10_000);
 }
 
-/// Validating allocates nothing at all, whatever the bytes claim. Copying to the owned shape, as clients do, takes a
-/// struct for each element that was received, and an element may be one byte.
+/// Decoding a view never allocates, whatever lengths the input claims. Copying to an owned message allocates one struct
+/// per array element, and an element can be as small as one byte.
 #[test]
 fn memory_is_bounded_by_what_was_received() {
     let mut rng = Rng::new(7);
@@ -82,7 +82,7 @@ fn memory_is_bounded_by_what_was_received() {
         for bytes in [with_false_lengths(kind, version, &mut rng), minimal(kind, version, &mut rng)].concat() {
             let checked = measure(|| taken += usize::from(kind.check(version, &bytes).is_ok()));
             assert_eq!(checked, AllocationInfo::default(), "{} v{version}: {bytes:02x?}", kind.name());
-            // No message has that version: it is decoded, and then not encoded.
+            // Re-encoding at a version that does not exist fails at once, so only the decoding is measured.
             let owned = measure(|| drop(kind.reencode(version, i16::MAX, &bytes)));
             let factor = owned.bytes_max.saturating_sub(OWNED_BYTES_MIN) as f64 / bytes.len() as f64;
             if factor > worst {
@@ -95,7 +95,7 @@ fn memory_is_bounded_by_what_was_received() {
     assert!(taken > judged / 10 && worst < OWNED_BYTES_PER_BYTE, "{taken} of {judged} taken, {worst_of}: {worst:.1}");
 }
 
-/// Messages of thousands of elements, each of as few bytes as possible.
+/// Generates messages with an array of thousands of elements, each as small as possible.
 fn minimal(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
     let one = |array: usize| {
         rng.minimal = Some(array / 2);
@@ -106,7 +106,7 @@ fn minimal(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
     all
 }
 
-/// Messages with zeros behind them, and in turn at each of their first bytes a length that claims all that follows.
+/// Generates message prefixes that end in a huge length field at each possible position, followed by zeros.
 fn with_false_lengths(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
     const ZEROS: usize = 16 << 10;
     let message = random_message(kind, rng, version);
@@ -114,8 +114,8 @@ fn with_false_lengths(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec
     for at in 0..message.len().min(40) {
         let claims: [&[u8]; 4] = [
             &((ZEROS - 64) as u32).to_be_bytes(),
-            &[0x80, 0x7f],       // 16,255 as a varint
-            &[0xff, 0xff, 0x7f], // two million
+            &[0x80, 0x7f],       // This is the varint 16,256.
+            &[0xff, 0xff, 0x7f], // This is a varint of about two million.
             &[0x7f, 0xff, 0xff, 0xff],
         ];
         for claim in claims {

@@ -1,4 +1,4 @@
-//! How a server and a client use the codec, from the frame of a request to the frame of its response, and back.
+//! Tests complete request and response round trips, using the codec as a client and a server do.
 
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchRequestView, FetchTopic};
 use protocol::fetch_response::{FetchResponse, FetchResponseView, FetchableTopicResponse, PartitionData};
@@ -11,12 +11,12 @@ use protocol::{
 
 #[test]
 fn metadata_goes_from_client_to_server_and_back() {
-    // Client. What is not named has Kafka's default.
+    // The client encodes a request. Fields that are not set have Kafka's defaults.
     let topic = MetadataRequestTopic { name: Some("orders".into()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
     let frame = encode_request(&request, 12, 7, Some("app")).expect("version 12 can hold it");
 
-    // Server. The four bytes of length are the connection's; all that is read borrows from the frame.
+    // The server strips the length prefix and decodes the request, which borrows from the frame.
     let frame = RequestFrame::parse(&frame[4..]).expect("a request header");
     assert_eq!((frame.api_key, frame.api_version, frame.client_id), (ApiKey::Metadata, 12, Some("app")));
     let request = MetadataRequestView::decode(frame.api_version, frame.body).expect("a Metadata request");
@@ -33,7 +33,7 @@ fn metadata_goes_from_client_to_server_and_back() {
     let response = MetadataResponse { controller_id: 1, topics, ..Default::default() };
     let frame = encode_response(&response, frame.api_key, frame.api_version, frame.correlation_id).expect("it fits");
 
-    // Client again.
+    // The client decodes the response.
     let (correlation_id, body) = decode_response_header(ApiKey::Metadata, 12, &frame[4..]).expect("a header");
     let response = MetadataResponseView::decode(12, body).expect("a Metadata response");
     let topic = response.topics.first().expect("one topic");
@@ -67,7 +67,7 @@ fn a_fetch_response_leaves_holes_for_external_records() {
     let segments = encode_response_in_segments(&response, frame.api_key, frame.api_version, frame.correlation_id)
         .expect("it fits");
 
-    // The connection: `writev` and `sendfile` in turn.
+    // This loop stands in for the connection, which alternates between `writev` and `sendfile`.
     let mut sent = Vec::new();
     for segment in segments.iter() {
         match segment {

@@ -1,15 +1,15 @@
-//! The files and environment variables to which a configuration may refer. Knows no key.
+//! Gives config providers access to the host's files and environment variables.
 use std::io;
 use std::path::{Path, PathBuf};
 
 use env::Disk;
 
-/// A larger file is refused.
+/// The maximum size of a file that a config provider reads.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Copy)]
 pub struct Host<'a> {
-    /// `None` stands for a machine without any file.
+    /// The disk to read files from. With `None`, every file is reported as not found.
     pub disk: Option<&'a dyn Disk>,
     pub variables: &'a [(String, String)],
 }

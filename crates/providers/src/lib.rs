@@ -1,5 +1,6 @@
-//! Replaces placeholders of the form `${provider:path:key}` as Kafka's file, directory and environment variable providers do
-//! (KIP-421, KIP-993). It is only for configurations that the owner of the process has written, never for values from clients.
+//! Resolves placeholders of the form `${provider:path:key}`, like Kafka's file, directory and environment variable
+//! config providers (KIP-421, KIP-993). Use it only for configuration written by the owner of the process, never for
+//! values from clients.
 mod host_access;
 
 use std::collections::BTreeMap;
@@ -18,21 +19,22 @@ const CLASSES: [(&str, ProviderKind); 3] = [
     ("EnvVarConfigProvider", ProviderKind::Variable),
     ("FileConfigProvider", ProviderKind::File),
 ];
-/// An `allowlist.pattern` is refused if it is larger than this when compiled.
+/// The maximum size of a compiled `allowlist.pattern`.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// The providers that one configuration declares. A provider is checked only when a placeholder uses it.
+/// The config providers that a configuration declares. A provider is validated only when a placeholder uses it.
 pub struct Providers<'a> {
     host: Host<'a>,
-    /// `config.providers` and the keys below it.
+    /// The values of `config.providers` and of all `config.providers.*` keys.
     values: BTreeMap<String, String>,
 }
 
-/// A value after its placeholders have been replaced.
+/// A config value after its placeholders have been replaced.
 #[derive(Debug, Eq, PartialEq)]
 pub struct Resolved {
     pub text: String,
-    /// Completes a sentence that begins with the key. It is set if something like a placeholder is left in the text.
+    /// A warning, written to follow the key's name, if the value still contains something that looks like a
+    /// placeholder.
     pub warning: Option<&'static str>,
 }
 
@@ -51,13 +53,14 @@ struct Placeholder<'t> {
 }
 
 impl<'a> Providers<'a> {
-    /// `entries` are all keys with their values. Of two entries with the same key the later one counts.
+    /// Collects the provider declarations from all entries of a configuration. If a key occurs twice, the later entry
+    /// wins.
     pub fn new<'e>(host: Host<'a>, entries: impl IntoIterator<Item = (&'e str, &'e str)>) -> Self {
         let own = entries.into_iter().filter(|(name, _)| *name == LIST || is_provider_key(name));
         Self { host, values: own.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect() }
     }
 
-    /// Whether this key belongs to the configuration of a declared provider.
+    /// Whether this key is `config.providers`, or the class or parameter of a declared provider.
     pub fn reads(&self, name: &str) -> bool {
         let is_of = |provider: &str| {
             let parameter = self.kind(provider).ok().map(|kind| parameter_key(provider, kind));
@@ -76,7 +79,8 @@ impl<'a> Providers<'a> {
         while let Some((before, placeholder, after)) = next_placeholder(rest) {
             resolved.text.push_str(before);
             if self.names().any(|name| name == placeholder.provider) {
-                // In a shell, a default value would follow `:-`, and it may be a password.
+                // The error hides everything after `:-`, which in shell syntax is a default value and may be a
+                // password.
                 let shown = placeholder
                     .whole
                     .split_once(":-")
@@ -90,7 +94,7 @@ impl<'a> Providers<'a> {
                 let rule = format!("has a placeholder whose provider is not in {LIST}");
                 return Err(wrong(rule, format!("correct the provider's name, or add it to {LIST}")));
             } else {
-                // Without providers, this may be a password that only looks like a placeholder.
+                // The text stays unchanged, because it may be a password that only looks like a placeholder.
                 resolved.text.push_str(placeholder.whole);
                 resolved.warning = Some(
                     "has a placeholder that is used as it is written, because its provider is not in config.providers",
@@ -174,7 +178,7 @@ impl<'a> Providers<'a> {
     }
 }
 
-/// Whether a key is one below `config.providers`, such as `config.providers.file.class`.
+/// Whether a key starts with `config.providers.`, such as `config.providers.file.class`.
 pub fn is_provider_key(name: &str) -> bool {
     name.strip_prefix(LIST).is_some_and(|rest| rest.starts_with('.'))
 }
@@ -201,7 +205,7 @@ fn class_key(provider: &str) -> String {
     format!("{LIST}.{provider}.class")
 }
 
-/// Each kind of provider has one parameter, which limits what it may read.
+/// Returns the key of a config provider's only parameter, which restricts the paths or variables that it may read.
 fn parameter_key(provider: &str, kind: ProviderKind) -> String {
     let parameter = if kind == ProviderKind::Variable { "allowlist.pattern" } else { "allowed.paths" };
     format!("{LIST}.{provider}.param.{parameter}")

@@ -1,5 +1,5 @@
-//! Reads `sasl.jaas.config`, the login of one side of SASL: `LoginModule required option="value" ... ;` (`JaasConfig`). Modules are
-//! recognised by their names; nothing is ever loaded.
+//! Parses `sasl.jaas.config`, which has the form `LoginModule required option="value" ... ;`. Login modules are
+//! recognised by their class names; no class is ever loaded.
 mod file;
 
 use std::collections::BTreeMap;
@@ -25,12 +25,12 @@ const MODULES: &[(&str, LoginModule)] = &[
     ("org.apache.kafka.common.security.scram.ScramLoginModule", LoginModule::Scram),
 ];
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
-/// An option with this prefix has the password of a user whom PLAIN lets in.
+/// JAAS options with this prefix define the users and passwords that the PLAIN mechanism accepts.
 const USER: &str = "user_";
-/// An option with this prefix has what the server of OAUTHBEARER gets beside a token.
+/// JAAS options with this prefix define the SASL extensions that an OAUTHBEARER client sends with its token.
 const EXTENSION: &str = "extension_";
 
-/// One module with its options.
+/// One JAAS login module with its options.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct JaasConfig {
     pub module: LoginModule,
@@ -38,7 +38,7 @@ pub struct JaasConfig {
 }
 
 impl JaasConfig {
-    /// Errors contain no values, since values are secrets.
+    /// Parses a `sasl.jaas.config` value. Error messages never contain option values, which are secrets.
     pub fn parse(text: &str) -> Result<JaasConfig, String> {
         let mut words = Tokenizer { letters: text.chars().peekable() };
         let module =
@@ -57,17 +57,17 @@ impl JaasConfig {
         self.options.get(name)
     }
 
-    /// The name and the password with which this side logs in elsewhere.
+    /// Returns the `username` and `password` options, with which this process authenticates as a SASL client.
     pub fn credentials(&self) -> Option<(&str, &Secret)> {
         Some((self.option("username")?.reveal(), self.option("password")?))
     }
 
-    /// The users whom PLAIN lets in, with their passwords.
+    /// Returns the users that the PLAIN mechanism accepts, with their passwords.
     pub fn users(&self) -> impl Iterator<Item = (&str, &Secret)> {
         self.with_prefix(USER)
     }
 
-    /// The extensions of a login by OAUTHBEARER, with their values.
+    /// Returns the names and values of the OAUTHBEARER extensions.
     pub fn extensions(&self) -> impl Iterator<Item = (&str, &Secret)> {
         self.with_prefix(EXTENSION)
     }
@@ -97,7 +97,7 @@ impl Token {
 }
 
 impl Tokenizer<'_> {
-    /// Reads what follows the class of a login module, up to its semicolon.
+    /// Parses the control flag and the options that follow a login module's class name, up to the semicolon.
     fn flag_and_options(&mut self) -> Result<BTreeMap<String, Secret>, String> {
         let flag = self.next()?.filter(|word| FLAGS.contains(&word.text.to_ascii_lowercase().as_str()));
         flag.ok_or_else(|| format!("the login module must be followed by one of {}", FLAGS.join(", ")))?;
@@ -109,7 +109,7 @@ impl Tokenizer<'_> {
             let key = word.text;
             let equals = self.next().ok().flatten().is_some_and(|word| word.is("="));
             if let (false, Some(previous)) = (equals, &previous) {
-                // The word is not named, since it may be the rest of a password.
+                // The error omits the unexpected token, because it may be the rest of a password.
                 return Err(format!("the value of its option {previous} is not followed by an option or a semicolon"));
             }
             let value = if equals { self.next()?.filter(|word| !word.is(";") && !word.is("=")) } else { None };
@@ -123,7 +123,7 @@ impl Tokenizer<'_> {
         Err("it must end with a semicolon".to_owned())
     }
 
-    /// The next word, as Java's `StreamTokenizer` divides the text: a slash outside quotation marks begins a comment.
+    /// Returns the next token, as Java's `StreamTokenizer` would: a slash outside quotes starts a comment.
     fn next(&mut self) -> Result<Option<Token>, String> {
         loop {
             match self.letters.next() {

@@ -1,5 +1,5 @@
-//! Checks JSON web tokens (RFC 7519) like Kafka's brokers (`BrokerJwtValidator`): signature, audience, issuer and expiry. A
-//! token without a signature is never accepted.
+//! Validates JSON web tokens (RFC 7519) as Kafka's `BrokerJwtValidator` does: signature, audience, issuer and expiry.
+//! Unsigned tokens are never accepted.
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -11,22 +11,22 @@ use serde_json::Value;
 use crate::Principal;
 use crate::sasl::Authenticated;
 
-/// The rules for tokens, from `sasl.oauthbearer.*`.
+/// Validates JSON web tokens according to the `sasl.oauthbearer.*` configs.
 pub struct JwtValidator {
-    /// The token must name one of these. If there are none, its audience is not checked.
+    /// A token must have one of these audiences. If the list is empty, the audience is not checked.
     pub audiences: Vec<String>,
-    /// `None` accepts any issuer.
+    /// The issuer that a token must have, or `None` to accept any issuer.
     pub issuer: Option<String>,
-    /// The claim that names the user.
+    /// The name of the JWT claim that holds the user name.
     pub subject_claim: String,
     pub scope_claim: String,
     pub clock_skew_ms: i64,
-    /// Is called for each token that names a key outside the key set. It must not wait.
+    /// A callback for each token whose signing key is not in the key set. It must not block.
     pub on_unknown_key: Box<dyn Fn() + Send + Sync>,
     keys: ArcSwap<JsonWebKeySet>,
 }
 
-/// The keys of an issuer (RFC 7517).
+/// The public keys of a token issuer (JWKS, RFC 7517).
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct JsonWebKeySet(Vec<JsonWebKey>);
 
@@ -38,15 +38,16 @@ struct JsonWebKey {
     key: PublicKey,
 }
 
-/// Whether the key has signed the message by the algorithm.
+/// A function that verifies a signature, given the algorithm, the public key, the message and the signature.
 pub type IsSigned<'v> = dyn Fn(&str, &PublicKey, &[u8], &[u8]) -> bool + 'v;
 
-/// All algorithms have a public key. With a shared key, everybody who can check tokens could make them.
+/// Only public-key algorithms are accepted, because with a shared secret everybody who can validate tokens could also
+/// forge them.
 const ALGORITHMS: [&str; 10] =
     ["ES256", "ES384", "ES512", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
 impl JwtValidator {
-    /// Nobody is let in before [`Self::set_keys`].
+    /// Creates a validator that rejects every token until [`Self::set_keys`] is called.
     pub fn new(
         audiences: Vec<String>,
         issuer: Option<String>,
@@ -62,12 +63,12 @@ impl JwtValidator {
         self.keys.store(Arc::new(keys));
     }
 
-    /// The user that a token names. Nothing is verified, so this is only good for logs.
+    /// Returns the user name in a token without verifying anything, so the result is only fit for logging.
     pub fn claimed_user(&self, token: &str) -> Option<String> {
         Some(object(token.split('.').nth(1)?)?[&self.subject_claim].as_str()?.trim().to_owned())
     }
 
-    /// An error says what is wrong, but nothing secret from the token.
+    /// Validates a token and returns its principal. Error messages contain nothing secret from the token.
     pub fn check(&self, token: &str, now_ms: i64, is_signed: &IsSigned<'_>) -> Result<Authenticated, String> {
         let (signed, signature) = token.rsplit_once('.').ok_or("it is not a JSON web token")?;
         let (header, claims) = signed.split_once('.').ok_or("it is not a JSON web token")?;
@@ -113,7 +114,8 @@ impl JwtValidator {
         if !is_for_us && !self.audiences.is_empty() {
             return Err(format!("it is not for {}", self.audiences.join(" or ")));
         }
-        // Kafka ignores a scope of any other type.
+        // Only an array with non-string elements is an invalid scope, because Kafka ignores a scope of any other JSON
+        // type.
         if claims[&self.scope_claim].as_array().is_some_and(|scopes| !scopes.iter().all(Value::is_string)) {
             return Err(format!("its claim {} is neither a string nor a list of strings", self.scope_claim));
         }
@@ -132,7 +134,7 @@ fn object(part: &str) -> Option<Value> {
 }
 
 impl JsonWebKeySet {
-    /// Keys of kinds that are not known here are left out.
+    /// Parses a JWKS document, and skips keys of unsupported types.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         let set: Value = serde_json::from_slice(text).map_err(|error| format!("it is not JSON: {error}"))?;
         let keys = set["keys"].as_array().ok_or("it has no list `keys`")?;
@@ -140,7 +142,8 @@ impl JsonWebKeySet {
         if keys.is_empty() { Err("it has no RSA, EC or Ed25519 key".to_owned()) } else { Ok(Self(keys)) }
     }
 
-    /// The key that a token names. If it names none, only a single key can be meant.
+    /// Finds the key with a token's key id. A token without a key id matches only if exactly one key fits its
+    /// algorithm.
     fn find(&self, id: Option<&str>, algorithm: &str) -> Option<&PublicKey> {
         let mut fitting = self.0.iter().filter(|key| key.algorithm.as_deref().is_none_or(|only| only == algorithm));
         match id {
@@ -157,7 +160,7 @@ impl JsonWebKey {
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        // Some providers write a zero byte in front, as Java's `BigInteger` does (RFC 7518, 6.3.1.1).
+        // Some identity providers prefix RSA numbers with a zero byte, as Java's `BigInteger` does (RFC 7518, 6.3.1.1).
         let unpadded = |name: &str| Some(number(name)?.into_iter().skip_while(|byte| *byte == 0).collect());
         let public = match key["kty"].as_str()? {
             "RSA" => PublicKey::Rsa { modulus: unpadded("n")?, exponent: unpadded("e")? },
@@ -199,7 +202,7 @@ mod tests {
         json!({"iss": "https://issuer", "aud": ["other", "kafka"], "sub": " alice ", "iat": 999_999, "exp": 1_000_060, "scope": "a b"})
     }
 
-    /// Checks a token whose signature is right if it is the text `signed`.
+    /// Validates a token with a stub verifier, for which the only valid signature is the text `signed`.
     fn check(header: &Value, claims: &Value, signature: &str) -> Result<Authenticated, String> {
         rules().check(&token(header, claims, signature), NOW_MS, &|_, _, _, signature| signature == b"signed")
     }

@@ -1,5 +1,5 @@
-//! The names of users, and the ways to prove them. Every login is a state machine that answers messages. Knows no socket, no
-//! clock and no request.
+//! Principals and authentication: the SASL mechanisms as state machines, JAAS configs, JWT validation and the `ssl.*`
+//! configs. This crate does no I/O and reads no clock.
 pub mod jaas;
 pub mod jwt;
 mod principal;

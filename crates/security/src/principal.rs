@@ -1,10 +1,10 @@
-//! Who is at the other end of a connection (`KafkaPrincipal`).
+//! The identity of the peer of a connection (Kafka's `KafkaPrincipal`).
 use std::fmt;
 use std::str::FromStr;
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Principal {
-    /// The type is `User`. Only in access control entries may tools write others.
+    /// The principal type, which is always `User` for a connection. ACLs may contain other types.
     pub kind: String,
     pub name: String,
 }
@@ -17,7 +17,7 @@ impl Principal {
         Self { kind: Self::USER.to_owned(), name: name.into() }
     }
 
-    /// The principal of a connection without a login.
+    /// The principal of an unauthenticated connection.
     pub fn anonymous() -> Self {
         Self::user(Self::ANONYMOUS)
     }
@@ -33,7 +33,7 @@ impl fmt::Display for Principal {
     }
 }
 
-/// `Type:name`. The name may have further colons.
+/// Parses a principal of the form `Type:name`. The name may contain further colons.
 impl FromStr for Principal {
     type Err = String;
 

@@ -1,28 +1,29 @@
-//! `ssl.principal.mapping.rules`: turns the name in a client's certificate into a principal (Kafka's `SslPrincipalMapper`).
-//! Patterns are those of Java, except ones that need backtracking: they are refused when the rules are read.
+//! Maps the subject of a client certificate to a principal name by `ssl.principal.mapping.rules` (Kafka's
+//! `SslPrincipalMapper`). Patterns have Java's regex syntax, but those that need backtracking are rejected when the
+//! rules are parsed.
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 use regex_automata::{Anchored, Input};
 
-/// A pattern is refused if it is larger than this when compiled.
+/// The maximum size of a compiled regular expression.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// The rules are tried in their order. Without any rule nobody gets in.
+/// Principal mapping rules, of which the first that matches applies. An empty list rejects every certificate.
 #[derive(Debug)]
 pub struct MappingRules(Vec<Rule>);
 
 #[derive(Debug)]
 enum Rule {
-    /// The principal has the name of the certificate.
+    /// The principal name is the certificate's subject, unchanged.
     Default,
     ReplaceRule(ReplaceRule),
 }
 
 #[derive(Debug)]
 struct ReplaceRule {
-    /// The rule applies to a name if this matches the whole name.
+    /// The rule's pattern, anchored: the rule applies only if the pattern matches the whole subject.
     whole: PikeVM,
-    /// Every match of this in the name is replaced.
+    /// The rule's pattern, unanchored: every match in the subject is replaced.
     part: PikeVM,
     replacement: Vec<ReplacementPart>,
     case: Case,
@@ -42,7 +43,8 @@ enum Case {
 }
 
 impl MappingRules {
-    /// Reads `RULE:pattern/replacement/[L|U]` and `DEFAULT`, with commas between them. The error says which rule is wrong, and why.
+    /// Parses a comma-separated list of `RULE:pattern/replacement/[L|U]` and `DEFAULT`. The error names the invalid
+    /// rule.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         let mut rest = text.trim_start_matches([',', ' ', '\t']);
@@ -70,7 +72,7 @@ impl MappingRules {
         Ok(Self(rules))
     }
 
-    /// The name of the principal; `None` if no rule applies to `name`.
+    /// Returns the principal name for a certificate subject, or `None` if no rule matches.
     pub fn map(&self, name: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(name.to_owned()),
@@ -89,7 +91,7 @@ fn not_a_rule(rest: &str) -> String {
     format!("{rest:?} does not begin with a rule: write DEFAULT, or RULE:pattern/replacement/ with L or U after it")
 }
 
-/// The text before and behind the next slash that has no backslash.
+/// Splits the text at the first slash that is not escaped by a backslash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
     let at = text.find(|letter| {
@@ -126,7 +128,7 @@ impl ReplaceRule {
         })
     }
 
-    /// Replaces like Java's `replaceAll`, which also finds an empty match at the end of another match.
+    /// Replaces all matches like Java's `replaceAll`, which also finds an empty match directly after another match.
     fn replace_all(&self, name: &str) -> String {
         let mut cache = self.part.create_cache();
         let mut found = self.part.create_captures();
@@ -152,7 +154,8 @@ impl ReplaceRule {
     }
 }
 
-/// Translates a pattern of Java, in which classes such as `\w` have only ASCII. Possessive ones such as `a*+` are refused.
+/// Translates a Java regex to Rust's syntax. Classes such as `\w` become ASCII-only, and possessive quantifiers such as
+/// `a*+` are rejected.
 fn translated(pattern: &str) -> Result<String, String> {
     let mut translated = String::with_capacity(pattern.len());
     let mut letters = pattern.chars().peekable();
@@ -184,8 +187,8 @@ fn translated(pattern: &str) -> Result<String, String> {
     Ok(translated)
 }
 
-/// Reads a replacement: `$1` is a group, and a backslash makes the next letter plain. As in Kafka, the number of a missing
-/// group is text.
+/// Parses a replacement, in which `$1` refers to a capture group and a backslash escapes the next character. As in
+/// Kafka, a reference to a missing group is literal text.
 fn parse_replacement(replacement: &str, groups: usize) -> Result<Vec<ReplacementPart>, String> {
     let mut parse_replacement = Vec::new();
     let mut text = String::new();
@@ -254,7 +257,7 @@ mod tests {
         assert_eq!(MappingRules::default().map("CN=a").as_deref(), Some("CN=a"));
     }
 
-    /// Java 17 gave these results.
+    /// The expected results come from running the same rules on Java 17.
     #[test]
     fn replacing_is_what_java_does() {
         let cases = [

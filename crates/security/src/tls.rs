@@ -1,12 +1,12 @@
-//! Reads Kafka's `ssl.*` for brokers and for clients, and checks the rules between the keys (`DefaultSslEngineFactory`). Opens
-//! no file.
+//! Reads and cross-validates Kafka's `ssl.*` configs for brokers and clients, as `DefaultSslEngineFactory` does. No
+//! file is opened here.
 use env::tls::{ClientAuth, MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 
-/// A wrong value: its key, the rule that it breaks, and the remedy.
+/// A config error: the key, the rule that its value breaks, and the remedy.
 pub type InvalidConfig = (&'static str, String, String);
 
-/// The settings for one side of TLS. `value` finds the value in force for a key, wherever it is set. An empty value
-/// counts as none, except as the password of a keystore.
+/// Reads the TLS settings of a client or a server. `value` looks up the effective value of a config key. An empty value
+/// counts as unset, except for the keystore password.
 pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSettings, InvalidConfig> {
     let has_empty_password = value(KEYSTORE.password).is_some_and(|password| password.is_empty());
     let value = &|key: &str| value(key).filter(|value| !value.is_empty());
@@ -41,7 +41,7 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
         text.split(',').map(|element| element.trim().to_owned()).filter(|element| !element.is_empty()).collect()
     };
     let protocols: Vec<String> = list("ssl.enabled.protocols");
-    // Kafka's own guide lists old versions beside TLSv1.2. Java does not use them either.
+    // Kafka's documentation lists obsolete TLS versions beside TLSv1.2, so they are accepted and ignored, as in Java.
     let is_served = |protocol: &String| ["TLSv1.2", "TLSv1.3"].contains(&protocol.as_str());
     let is_skipped =
         |protocol: &String| OBSOLETE_PROTOCOLS.contains(&protocol.as_str()) && protocols.iter().any(is_served);
@@ -65,7 +65,7 @@ pub fn tls_settings(value: &dyn Fn(&str) -> Option<String>) -> Result<TlsSetting
     })
 }
 
-/// Versions that `ssl.enabled.protocols` may name, and that are never used (`jdk.tls.disabledAlgorithms`).
+/// Protocol versions that `ssl.enabled.protocols` may list, but that are never enabled (`jdk.tls.disabledAlgorithms`).
 const OBSOLETE_PROTOCOLS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// The configuration keys of a keystore or a truststore.

@@ -1,4 +1,5 @@
-//! Feeds mutated bytes to every login and to every parser of logins. Nothing may panic.
+//! Feeds mutated input to every SASL mechanism, and to the parsers of JAAS configs, JWKS and principal mapping rules.
+//! Nothing may panic.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 
@@ -9,7 +10,7 @@ use security::sasl::{
 };
 use security::{MappingRules, Principal, jaas};
 
-/// Knows every user, and accepts every token that follows its rules, whoever has signed it.
+/// A credential provider for which every user exists and every JWT signature is valid.
 struct AcceptAll(JwtValidator);
 
 impl CredentialProvider for AcceptAll {

@@ -1,13 +1,13 @@
-//! Counts durations in buckets, four for each doubling, from a quarter of a microsecond to a minute. So a quantile is off by
-//! an eighth at most. The counts below whole doublings are exact, and Prometheus gets those.
+//! A lock-free histogram of durations from 0.25 µs to about a minute, with four buckets per power of two, so quantiles
+//! are accurate to an eighth. The counts at powers of two are exact, and are what Prometheus gets.
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Doublings of a microsecond whose bounds are kept: `2^0 µs ..= 2^OCTAVES µs`, about a minute.
+/// The number of powers of two that a histogram covers: its bounds run from 1 µs to `2^OCTAVES` µs, about a minute.
 pub const OCTAVES: u32 = 26;
 const PER_OCTAVE: usize = 4;
 const BUCKETS: usize = (OCTAVES as usize + 1) * PER_OCTAVE;
-/// A quarter of a microsecond: the four quarters below the first microsecond are the first four buckets.
+/// The width of the first four buckets, which together cover the first microsecond.
 const UNIT_NANOS: u64 = 250;
 
 pub struct Histogram {
@@ -15,7 +15,7 @@ pub struct Histogram {
     nanos: AtomicU64,
 }
 
-/// A histogram at one moment, or the difference of two.
+/// A snapshot of a histogram, or the difference between two snapshots.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Distribution {
     buckets: [u64; BUCKETS],
@@ -33,12 +33,12 @@ impl Histogram {
         self.nanos.fetch_add(nanos, Ordering::Relaxed);
     }
 
-    /// The sum of all durations.
+    /// Returns the sum of all recorded durations.
     pub fn sum(&self) -> Duration {
         Duration::from_nanos(self.nanos.load(Ordering::Relaxed))
     }
 
-    /// Each count is right, but they belong to one moment only if nobody adds meanwhile.
+    /// Takes a snapshot. Buckets are read one by one, so the snapshot is not atomic while other threads record.
     pub fn read(&self) -> Distribution {
         let mut buckets = [0; BUCKETS];
         for (read, bucket) in buckets.iter_mut().zip(&self.buckets) {
@@ -88,7 +88,7 @@ impl Distribution {
         self.buckets[0] += count;
     }
 
-    /// The durations that were added since `earlier`, a reading of the same histogram.
+    /// Returns the distribution of the durations recorded since `earlier`, an older snapshot of the same histogram.
     pub fn since(&self, earlier: &Distribution) -> Distribution {
         let mut difference = self.clone();
         for (bucket, earlier) in difference.buckets.iter_mut().zip(&earlier.buckets) {
@@ -98,8 +98,8 @@ impl Distribution {
         difference
     }
 
-    /// The time that this share of the durations, `0.0 ..= 1.0`, did not exceed. `None` without durations. Inside a bucket,
-    /// durations are taken as evenly spread.
+    /// Estimates the quantile `share` (0.0 to 1.0) by linear interpolation within its bucket. Returns `None` if the
+    /// distribution is empty.
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let count = self.count();
         if count == 0 {
@@ -120,7 +120,7 @@ impl Distribution {
 }
 
 fn nanos(took: Duration) -> u64 {
-    // 64 bits overflow after 584 years.
+    // Wrapping arithmetic is safe here: 64 bits of nanoseconds hold 584 years.
     took.as_secs().wrapping_mul(1_000_000_000).wrapping_add(u64::from(took.subsec_nanos()))
 }
 
@@ -129,7 +129,7 @@ fn bucket_of(nanos: u64) -> usize {
     if units < PER_OCTAVE as u64 {
         return units as usize;
     }
-    let doubling = 63 - units.leading_zeros() as usize; // At least 2, as there are 4 units.
+    let doubling = 63 - units.leading_zeros() as usize; // `units` is at least 4 here, so `doubling` is at least 2.
     let quarter = (units >> (doubling - 2)) as usize & (PER_OCTAVE - 1);
     ((doubling - 1) * PER_OCTAVE + quarter).min(BUCKETS - 1)
 }

@@ -1,11 +1,11 @@
-//! The latencies that a measurement has seen, in buckets of 1.6 %: four times as fine as those of [`crate::Histogram`],
-//! and for one owner. A measurement of any length takes 24 KB.
+//! A single-threaded latency histogram for benchmarks. Its buckets are at most 1.6 % wide, much finer than those of
+//! [`crate::Histogram`], and it always takes 24 KB.
 use std::time::Duration;
 
 /// Each power of two has this many buckets.
 const PARTS: u64 = 64;
 const PARTS_BITS: u32 = PARTS.trailing_zeros();
-/// Longer latencies than 2^52 nanoseconds, 52 days, count as that long.
+/// Latencies are capped at 2^52 nanoseconds, which is 52 days.
 const POWERS: u32 = 52;
 const BUCKETS: usize = (PARTS * (POWERS - PARTS_BITS + 1) as u64) as usize;
 
@@ -43,7 +43,7 @@ impl Latencies {
         self.count
     }
 
-    /// The latency that this share of all, `0.0 ..= 1.0`, did not exceed. 0 if there are none.
+    /// Returns the quantile `share` (0.0 to 1.0) in milliseconds, or 0 if no latency was recorded.
     pub fn quantile_ms(&self, share: f64) -> f64 {
         let rank = ((self.count as f64 * share).ceil() as u64).max(1);
         let mut seen = 0;
@@ -54,7 +54,7 @@ impl Latencies {
         found.map_or(0.0, |bucket| ms(highest(bucket).min(self.max_nanos)))
     }
 
-    /// 0 if there are none.
+    /// Returns the mean latency in milliseconds, or 0 if no latency was recorded.
     pub fn mean_ms(&self) -> f64 {
         ms(self.sum_nanos) / self.count.max(1) as f64
     }
@@ -68,7 +68,8 @@ fn ms(nanos: u64) -> f64 {
     nanos as f64 / 1e6
 }
 
-/// Latencies below `2 * PARTS` have buckets of one nanosecond. With each further power of two, buckets are twice as wide.
+/// Returns the bucket index of a latency. Below `2 * PARTS` ns, buckets are 1 ns wide; the width doubles with each
+/// further power of two.
 fn bucket(nanos: u64) -> usize {
     let shift = (u64::BITS - nanos.leading_zeros()).saturating_sub(PARTS_BITS + 1);
     (u64::from(shift) * PARTS + (nanos >> shift)) as usize

@@ -1,6 +1,6 @@
-//! Counters and histograms that many threads add to and that are read now and then. Adding costs one or two atomic additions
-//! and allocates nothing. [`Latencies`] are finer, for programs that measure. Knows no names, no labels and no clock: the
-//! reader gives the numbers a meaning.
+//! Lock-free counters, gauges and histograms for metrics. An update costs one or two atomic additions and never
+//! allocates. Metric names and labels are added by the code that reads them. [`Latencies`] is a finer histogram for
+//! benchmarks.
 mod histogram;
 mod latencies;
 
@@ -9,7 +9,7 @@ pub use latencies::Latencies;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A number that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -27,7 +27,7 @@ impl Counter {
     }
 }
 
-/// A number that goes up and down, but never below zero if each `leave` follows its `enter`.
+/// A count that goes up and down. It never drops below zero as long as each `leave` follows its `enter`.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicU64);
 

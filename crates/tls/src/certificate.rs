@@ -1,5 +1,5 @@
-//! What Ottla needs to know of an X.509 certificate, which `x509-parser` parses. `trust` decides whether it is good.
-//! `x509-cert` would not do: it sorts the attributes of a name and refuses some kinds of text, which changes principals.
+//! The fields of an X.509 certificate that Ottla needs, parsed by `x509-parser`. `x509-cert` is not used because it
+//! sorts the attributes of a name and rejects some string types, which would change principals.
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 use x509_parser::certificate::X509Certificate;
@@ -10,22 +10,22 @@ use crate::der::{Malformed, Reader, SEQUENCE};
 
 #[derive(Debug)]
 pub struct Certificate<'a> {
-    /// The issuer's name in the bytes of the certificate, to compare with the subject of another one.
+    /// The DER encoding of the issuer's name, for comparison with the subject of another certificate.
     pub issuer: &'a [u8],
     pub subject: &'a [u8],
-    /// The public key with its algorithm.
+    /// The DER-encoded SubjectPublicKeyInfo: the public key with its algorithm.
     pub public_key: &'a [u8],
-    /// Milliseconds since 1970.
+    /// The start of the validity period (notBefore), in milliseconds since 1970.
     pub begins_ms: i64,
     pub expires_ms: i64,
     pub alternative_names: Vec<GeneralName<'a>>,
-    /// It is of version 1 or 2, which have no extensions.
+    /// Whether the certificate is of X.509 version 1 or 2, which have no extensions.
     pub is_before_v3: bool,
-    /// It may sign other certificates, as far as it says itself.
+    /// Whether the certificate declares that it may sign other certificates.
     pub is_ca: bool,
-    /// What the issuer has signed.
+    /// The bytes that the issuer's signature covers (TBSCertificate).
     pub signed: &'a [u8],
-    /// By which algorithm: an object identifier with its parameters.
+    /// The signature algorithm: an object identifier with its parameters.
     pub algorithm: &'a [u8],
     pub signature: &'a [u8],
     pub x509: X509Certificate<'a>,
@@ -41,7 +41,7 @@ impl<'a> Certificate<'a> {
         let (issuer, subject) = (x509.issuer.as_raw(), x509.subject.as_raw());
         let may_sign = x509.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
         let names = x509.subject_alternative_name().map_err(|_| Malformed)?;
-        // A signature is verified over the very bytes of the certificate.
+        // The signature covers the original bytes of the certificate, so they are sliced out and not encoded again.
         let mut parts = Reader::new(bytes).inside(SEQUENCE)?;
         Ok(Self {
             issuer,
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use crate::{distinguished_name, hostname_verification, pem, support};
 
-    /// A peer sends its certificate before it is authenticated.
+    /// Certificate parsing must not panic, because a peer sends its certificate before it is authenticated.
     #[test]
     fn a_truncated_certificate_is_refused_and_no_changed_byte_causes_a_panic() {
         for file in ["server.pem", "version-1.pem", "names/07.pem"] {

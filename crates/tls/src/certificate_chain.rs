@@ -1,7 +1,7 @@
-//! Verifies the chains that Java takes and webpki does not: those with a peer's certificate of version 1 (`openssl x509 -req`
-//! without extensions), with `CA:TRUE` (`openssl req -x509 -CA`) or for any extended key usage, and those with critical
-//! `certificatePolicies`. No crate has Java's rules. A peer decides what it sends, so these checks must be sound for every
-//! chain; what they cannot check, they refuse.
+//! Verifies the certificate chains that Java accepts and webpki rejects: those whose leaf is of version 1 (`openssl
+//! x509 -req` without extensions), has `CA:TRUE` (`openssl req -x509 -CA`) or has anyExtendedKeyUsage, and those with
+//! critical `certificatePolicies`. No crate implements Java's rules. The peer controls the chain, so whatever cannot be
+//! checked is rejected.
 use std::fmt;
 use std::sync::Arc;
 
@@ -19,10 +19,12 @@ use x509_parser::oid_registry::{
 use crate::certificate::Certificate;
 use crate::der::{Reader, SEQUENCE};
 
-/// Most certificates that are considered beside the peer's own. Each is used once, so this also bounds a chain's length.
+/// The maximum number of certificates considered besides the leaf. Each is used once, so this also bounds a chain's
+/// length.
 const OTHERS_MAX: usize = 8;
 
-/// The extensions that may be critical. Like Java, Ottla asks for no particular policy and reads no revocation lists.
+/// The extensions that may be marked critical. Like Java, Ottla requires no particular policy and reads no revocation
+/// lists.
 const KNOWN_EXTENSIONS: [Oid<'static>; 6] = [
     OID_X509_EXT_BASIC_CONSTRAINTS,
     OID_X509_EXT_CERTIFICATE_POLICIES,
@@ -32,14 +34,14 @@ const KNOWN_EXTENSIONS: [Oid<'static>; 6] = [
     OID_X509_EXT_SUBJECT_ALT_NAME,
 ];
 
-/// The side of a connection that shows a chain.
+/// Whether a certificate chain is presented by a TLS client or by a TLS server.
 #[derive(Clone, Copy)]
 pub enum Purpose {
     Client,
     Server,
 }
 
-/// A CA of the chain has name constraints, which only webpki checks.
+/// The error for a chain in which a CA has name constraints, which only webpki can check.
 #[derive(Debug)]
 pub struct UncheckedNameConstraints;
 
@@ -58,7 +60,7 @@ pub struct Chain<'a> {
 }
 
 impl<'a> Chain<'a> {
-    /// Returns `None` unless the chain has something that only Java takes.
+    /// Parses the chain if it has a feature that only Java accepts, and returns `None` otherwise.
     pub fn if_java_only(own: &'a CertificateDer<'_>, others: &'a [CertificateDer<'_>]) -> Option<Self> {
         let own = Certificate::parse(own).ok()?;
         let others: Vec<_> = others.iter().take(OTHERS_MAX).filter_map(|it| Certificate::parse(it).ok()).collect();
@@ -80,7 +82,7 @@ impl<'a> Chain<'a> {
     ) -> Result<(), CertificateError> {
         let Self { own: mut current, mut others } = self;
         check_certificate(&current, purpose, now)?;
-        // The certificate of a CA that is only for signing certificates is not that of a peer.
+        // A leaf must allow digital signatures, which excludes a CA certificate that is only for signing certificates.
         if !current.x509.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature())) {
             return Err(CertificateError::InvalidPurpose);
         }
@@ -110,7 +112,7 @@ impl<'a> Chain<'a> {
     }
 }
 
-/// Checks what does not depend on the other certificates of the chain.
+/// Checks the validity period, critical extensions and extended key usage of a single certificate.
 fn check_certificate(certificate: &Certificate<'_>, purpose: Purpose, now: UnixTime) -> Result<(), CertificateError> {
     certificate.check_validity(now)?;
     if certificate.x509.iter_extensions().any(|it| it.critical && !KNOWN_EXTENSIONS.contains(&it.oid)) {
@@ -124,7 +126,7 @@ fn check_certificate(certificate: &Certificate<'_>, purpose: Purpose, now: UnixT
     if is_allowed { Ok(()) } else { Err(CertificateError::InvalidPurpose) }
 }
 
-/// `below` is the number of intermediate CAs between this one and the peer's certificate.
+/// Checks that `ca` may act as an intermediate CA, with `below` other intermediate CAs between it and the leaf.
 fn check_intermediate(ca: &Certificate<'_>, below: u32) -> Result<(), CertificateError> {
     if ca.is_before_v3 || !ca.is_ca {
         // A self-signed certificate at the end of a chain is a root that the truststore lacks.
@@ -158,7 +160,7 @@ fn check_signature(
     }
 }
 
-/// Verifies a signature. `key` has its algorithm in front, as in a certificate.
+/// Verifies a signature. `key` is a DER-encoded SubjectPublicKeyInfo.
 pub fn is_signed(algorithm: &dyn SignatureVerificationAlgorithm, key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     let key = SubjectPublicKeyInfoDer::from(key);
     webpki::RawPublicKeyEntity::try_from(&key)

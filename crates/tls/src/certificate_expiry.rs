@@ -7,10 +7,10 @@ use rustls::pki_types::CertificateDer;
 use crate::certificate::Certificate;
 use crate::distinguished_name;
 
-/// Most certificates that are listed for one store: those that expire first.
+/// The maximum number of certificates listed for one keystore or truststore. Those that expire first are kept.
 const LISTED_MAX: usize = 100;
 
-/// The lifetimes of the own chain, and then those of the trusted certificates.
+/// Returns the validity periods of the keystore's certificate chain, followed by those of the trusted certificates.
 pub fn lifetimes(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Vec<CertificateLifetime> {
     [store_lifetimes("keystore", chain), store_lifetimes("truststore", trusted)].concat()
 }
@@ -22,7 +22,8 @@ fn store_lifetimes(store: &'static str, certificates: &[CertificateDer<'_>]) -> 
     };
     let mut lifetimes: Vec<_> = certificates.iter().filter_map(lifetime).collect();
     if store == "truststore" {
-        // A renewed CA often stays beside the old one, which it replaces. In a chain the first of a subject counts.
+        // Only the first certificate of each subject is listed. A truststore often keeps a renewed CA beside the old
+        // one, so the later expiry must come first.
         lifetimes.sort_by_key(|lifetime| -lifetime.expires_ms);
     }
     let mut subjects = BTreeSet::new();

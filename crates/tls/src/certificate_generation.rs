@@ -1,4 +1,4 @@
-//! Makes certificates for a cluster that has none: a new authority, and the certificates that it signs.
+//! Generates a new CA and certificates signed by it, for a cluster that has no certificates yet.
 use std::time::{Duration, SystemTime};
 
 use env::tls::{IssuedCertificates, Secret, WantedCertificate};
@@ -8,7 +8,7 @@ use rcgen::{
 };
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Certificates are valid for ten years. Other tools can make ones for a shorter time.
+/// Generated certificates are valid for ten years.
 const VALID: Duration = DAY.saturating_mul(3652);
 
 pub fn issue(authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, Error> {
@@ -39,7 +39,7 @@ fn parameters(common_name: &str, hosts: Vec<String>) -> Result<CertificateParams
     let mut parameters = CertificateParams::new(hosts)?;
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, common_name);
-    // Certificates are valid from yesterday on, since the clocks of other machines may be behind.
+    // Validity starts one day in the past, because the clocks of other hosts may be behind.
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     parameters.not_before = date_time_ymd(1970, 1, 1) + since_1970.saturating_sub(DAY);
     parameters.not_after = date_time_ymd(1970, 1, 1) + since_1970 + VALID;

@@ -1,6 +1,6 @@
-//! Decides which certificates are good. The rules are those of the web (webpki), with exceptions from Java: a certificate that is
-//! itself in the truststore is good until it expires, but has signed others only if it is a CA; `chain` takes some chains that
-//! webpki refuses; and `hostname` takes more names of hosts.
+//! Verifies the certificates of TLS peers by webpki's rules, with Java's exceptions. A certificate that is itself in
+//! the truststore is trusted until it expires, but may sign others only if it is a CA. `certificate_chain` accepts some
+//! chains that webpki rejects, and `hostname_verification` accepts more host names.
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -18,7 +18,7 @@ use crate::{distinguished_name, error_messages, hostname_verification};
 /// The trusted certificates of a truststore.
 #[derive(Debug)]
 pub struct TrustStore {
-    /// The authorities among them.
+    /// The CA certificates of the truststore.
     roots: Arc<RootCertStore>,
     listed: Vec<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
@@ -27,11 +27,13 @@ pub struct TrustStore {
 }
 
 impl TrustStore {
-    /// `place` is where the certificates come from. Those that cannot be read are left out, as long as one is left.
+    /// Skips certificates that cannot be parsed, and fails if none is left. `place` names their source in the error
+    /// message.
     pub fn new(listed: Vec<CertificateDer<'static>>, place: &str) -> Result<Self, String> {
         let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
         let (good, _) = all.add_parsable_certificates(listed.iter().cloned());
-        // A client whose own certificate is trusted could make one for any name, if it counted as an authority.
+        // Only CA certificates become roots. Otherwise a client whose own certificate is trusted could issue one for
+        // any name.
         let is_ca = |listed: &&CertificateDer<'_>| Certificate::parse(listed).is_ok_and(|it| it.is_ca);
         roots.add_parsable_certificates(listed.iter().filter(is_ca).cloned());
         let parsed = listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
@@ -47,7 +49,8 @@ impl TrustStore {
         }
     }
 
-    /// Warns of each version 1 certificate that counts as a CA: it may be a client's own, which can then sign for any name.
+    /// Logs a warning for each version 1 certificate that counts as a CA: if it belongs to a client, that client can
+    /// issue certificates for any name.
     pub fn warn_of_version_1_cas(&self) {
         let parsed = self.listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
         for ca in parsed.filter(|certificate| certificate.is_before_v3 && certificate.is_ca) {
@@ -59,8 +62,8 @@ impl TrustStore {
         }
     }
 
-    /// Checks that a server with this chain of certificates, its own first, would be trusted now. An error completes a
-    /// sentence that begins with the certificate.
+    /// Checks that a server that presents this chain (leaf first) would be trusted now. The error text is written to
+    /// follow the words "the certificate".
     pub fn accepts(&self, chain: &[CertificateDer<'_>], provider: &CryptoProvider) -> Result<(), String> {
         let (own, others) = chain.split_first().ok_or("is missing")?;
         let checked = self.check_server(own, others, UnixTime::now(), &provider.signature_verification_algorithms);
@@ -96,11 +99,12 @@ impl TrustStore {
         if self.listed.iter().any(|listed| listed == own) {
             return Ok(Certificate::parse(own).map_err(|_| CertificateError::BadEncoding)?.check_validity(now)?);
         }
-        // A CA in the truststore does not expire, as in Java. One of version 1 must, since it may be a client's own certificate.
+        // As in Java, the expiry of a CA in the truststore is ignored. A version 1 CA is the exception, since it may
+        // really be a client's certificate.
         let now_ms = i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000);
         for (subject, _) in self.version_1_cas.iter().filter(|(_, expires_ms)| now_ms > *expires_ms) {
             let mut sent = [own].into_iter().chain(others).map(|certificate| Certificate::parse(certificate));
-            // A certificate that cannot be parsed here might be one that webpki accepts.
+            // A certificate that cannot be parsed here is rejected too, because webpki might accept it.
             if sent.any(|certificate| certificate.ok().is_none_or(|certificate| certificate.issuer == subject)) {
                 return Err(CertificateError::Expired.into());
             }
@@ -116,7 +120,7 @@ impl TrustStore {
     }
 }
 
-/// Whether the peer has the key of its certificate.
+/// Verifies the peer's handshake signature, which proves that it has the private key of its certificate.
 fn check_key(
     is_tls13: bool,
     message: &[u8],
@@ -129,7 +133,7 @@ fn check_key(
         (Ok(_), true) => return crypto::verify_tls13_signature(message, certificate, signed, algorithms),
         (Err(_), _) => {}
     }
-    // webpki cannot parse the certificate, so it gets only the key.
+    // webpki cannot parse this certificate (one of version 1, for example), so it is given only the public key.
     let key = Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)?.public_key;
     if is_tls13 {
         let key = SubjectPublicKeyInfoDer::from(key);
@@ -143,12 +147,12 @@ fn check_key(
     }
 }
 
-/// How a server judges its clients.
+/// Verifies client certificates on behalf of a TLS server.
 #[derive(Debug)]
 pub struct ClientVerifier {
     trusted: TrustStore,
     is_required: bool,
-    /// `None`: there is no authority.
+    /// webpki's verifier, or `None` if the truststore has no CA.
     by_chain: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -167,7 +171,8 @@ impl ClientVerifier {
 }
 
 impl ClientCertVerifier for ClientVerifier {
-    /// A client of Java shows a certificate only if one of these has signed it; one that is trusted itself has often signed itself.
+    /// Lists the subjects of all trusted certificates, not only of CAs. A Java client presents its certificate only if
+    /// the issuer is listed, and a directly trusted certificate is often self-signed.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.trusted.subjects
     }
@@ -213,7 +218,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// How a client judges its servers.
+/// Verifies server certificates on behalf of a TLS client.
 #[derive(Debug)]
 pub struct ServerVerifier {
     trusted: TrustStore,

@@ -1,5 +1,5 @@
-//! An encrypted connection that is used like all others. Its halves share only the source of new keys, which is asked once in
-//! 128 GiB. While nothing is sent or received, neither half has a buffer.
+//! A TLS connection after its handshake, as independent receiving and sending halves. They share only the state for TLS
+//! 1.3 key updates. An idle connection holds no buffers.
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use crate::record::{self, CONTENT_BYTES_MAX, Keys, RecordKind, invalid};
 
-/// Most bytes that one call reads from the socket: several records, so that system calls are few.
+/// The maximum size of one read from the socket. It covers several TLS records, to save system calls.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
-/// Most bytes that one call writes to the socket: several records, so that system calls are few.
+/// The maximum plaintext of one write to the socket. It covers several TLS records, to save system calls.
 const GATHERED_BYTES_MAX: usize = 4 * CONTENT_BYTES_MAX;
 
 const CLOSE_NOTIFY: [u8; 2] = [1, 0];
@@ -24,7 +24,7 @@ const HELLO_REQUEST: u8 = 0;
 const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
 
-/// The source of new keys, when the first ones have sealed many records.
+/// Derives the next traffic keys for a TLS 1.3 key update.
 pub trait Rekey: Send {
     fn sending(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
     fn receiving(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
@@ -40,11 +40,11 @@ impl<Endpoint: Send> Rekey for KernelConnection<Endpoint> {
     }
 }
 
-/// What both halves share. With TLS 1.2 there are no new keys.
+/// The key update state that both halves of a connection share. TLS 1.2 has no key updates.
 struct Shared {
     version: ProtocolVersion,
     keys: Mutex<Option<Box<dyn Rekey>>>,
-    /// Whether the peer wants new keys from this side as well.
+    /// Whether the peer has requested a key update that this side has not sent yet.
     owes_keys: AtomicBool,
 }
 
@@ -59,7 +59,8 @@ impl Shared {
     }
 }
 
-/// Makes an encrypted connection after the handshake. `received` has the bytes that came behind it.
+/// Wraps a socket in the TLS record layer after the handshake. `received` holds the bytes already read beyond the
+/// handshake.
 pub fn encrypted(
     raw: Connection,
     received: BytesMut,
@@ -94,18 +95,18 @@ struct Receiver {
     raw: Box<dyn env::net::Receive>,
     keys: Keys,
     received: BytesMut,
-    /// The size of the open record at the start of `received`; 0 if there is none.
+    /// The size of the decrypted record at the start of `received`, or 0 if there is none.
     record_bytes: usize,
-    /// The part of the open record's content that nobody has read yet.
+    /// The range of the decrypted record's plaintext that the caller has not read yet.
     unread: std::ops::Range<usize>,
-    /// How many bytes to skip in the next record, of a message that is ignored.
+    /// The remaining length of an ignored handshake message that continues in the next record.
     skipped_bytes: usize,
     has_ended: bool,
     shared: Arc<Shared>,
 }
 
 impl Receiver {
-    /// Opens the next record. `false` if more bytes must be received first.
+    /// Decrypts and handles the next record. Returns `false` if the record has not fully arrived.
     fn open_next(&mut self) -> io::Result<bool> {
         self.received.advance(std::mem::take(&mut self.record_bytes));
         let Some(len) = record::len(&self.received)? else { return Ok(false) };
@@ -115,7 +116,7 @@ impl Receiver {
             RecordKind::Data => self.unread = content,
             RecordKind::Alert => match self.received[content] {
                 [_, 0] => self.has_ended = true,
-                // With TLS 1.3, a client learns only here that its certificate is refused.
+                // With TLS 1.3, this alert is how a client learns that its certificate was rejected.
                 [_, alert] => {
                     let reason =
                         format!("the peer has ended the connection: {}", crate::error_messages::alert(alert.into()));
@@ -131,7 +132,7 @@ impl Receiver {
         Ok(true)
     }
 
-    /// Handles messages of the peer's TLS that come after the handshake.
+    /// Handles the post-handshake messages in a record, such as KeyUpdate.
     fn take_messages(&mut self, content: std::ops::Range<usize>) -> io::Result<()> {
         let mut rest = &self.received[content];
         let skipped = self.skipped_bytes.min(rest.len());
@@ -147,7 +148,7 @@ impl Receiver {
                     self.keys = self.shared.next(|keys| keys.receiving())?;
                     return Ok(());
                 }
-                // These are offers to shake hands faster the next time, or once more. They may be ignored.
+                // Session tickets and renegotiation requests may be ignored.
                 NEW_SESSION_TICKET | HELLO_REQUEST => {}
                 _ => return Err(invalid("received an unexpected handshake message; renegotiation is not supported")),
             }
@@ -159,11 +160,12 @@ impl Receiver {
 
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.received.capacity() - self.received.len() < CONTENT_BYTES_MAX {
-            self.received.reserve(RECEIVED_BYTES_MAX - self.received.len()); // `received` has at most a part of one record.
+            // `received` holds less than one record here.
+            self.received.reserve(RECEIVED_BYTES_MAX - self.received.len());
         }
         let received = pin!(self.raw.read_buf(&mut self.received)).poll(context);
         if self.received.is_empty() {
-            self.received = BytesMut::new(); // Most connections wait most of the time, and need no buffer then.
+            self.received = BytesMut::new(); // The buffer is freed, because most connections are idle most of the time.
         }
         received
     }
@@ -190,7 +192,9 @@ impl AsyncRead for Receiver {
                 return Poll::Ready(Ok(()));
             }
             if ready!(receiver.poll_receive(context))? == 0 {
-                receiver.has_ended = true; // Kafka's clients send no last alert, and frames show whether they are whole.
+                // A missing close_notify is not an error: Kafka clients send none, and Kafka's framing detects
+                // truncation.
+                receiver.has_ended = true;
                 return match receiver.received.is_empty() {
                     true => Poll::Ready(Ok(())),
                     false => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
@@ -203,7 +207,7 @@ impl AsyncRead for Receiver {
 struct Sender {
     raw: Box<dyn env::net::Send>,
     keys: Keys,
-    /// Sealed records that the socket has not taken yet.
+    /// Encrypted records that have not been written to the socket yet.
     sealed: Vec<u8>,
     sent_bytes: usize,
     has_ended: bool,
@@ -211,7 +215,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// Completes when the socket has taken all records.
+    /// Writes the pending encrypted records, and completes when the socket has accepted them all.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent_bytes < self.sealed.len() {
             let sent = ready!(Pin::new(&mut self.raw).poll_write(context, &self.sealed[self.sent_bytes..]))?;
@@ -231,13 +235,15 @@ impl Sender {
         self.keys.seal(kind, &mut self.sealed, at)
     }
 
-    /// Takes new keys before content is sealed, if the old ones are used up or the peer has asked for it.
+    /// Sends a KeyUpdate and switches keys if the current keys have reached their usage limit or the peer has requested
+    /// it.
     fn renew_keys(&mut self) -> io::Result<()> {
         if !self.keys.are_used_up() && !self.shared.owes_keys.load(Ordering::Acquire) {
             return Ok(());
         }
         if self.shared.version != ProtocolVersion::TLSv1_3 {
-            // rustls ends such a connection too. The client connects again.
+            // TLS 1.2 cannot update its keys, so the connection is closed, as rustls would do. The client then
+            // reconnects.
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the TLS 1.2 connection has reached the usage limit of its keys",
@@ -249,7 +255,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Tries to send at once. What the socket does not take now leaves with the next write or flush.
+    /// Starts sending, and reports `bytes` of plaintext as written. Records that the socket does not accept now go out
+    /// with the next write or flush.
     fn taken(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<io::Result<usize>> {
         match self.poll_send(context) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
@@ -343,7 +350,7 @@ impl env::net::Send for Sender {
             let read = file.read_at(&mut sender.sealed[content_at..], at + taken as u64)?;
             if read == 0 {
                 sender.sealed.truncate(record_at);
-                break; // The file has ended.
+                break; // The end of the file is reached.
             }
             sender.sealed.truncate(content_at + read);
             sender.keys.seal(RecordKind::Data, &mut sender.sealed, record_at)?;
@@ -354,7 +361,7 @@ impl env::net::Send for Sender {
 }
 
 impl Drop for Sender {
-    /// Sends the last alert if the socket takes it at once. Most peers need only the end of the stream.
+    /// Sends close_notify if the socket accepts it without blocking. Most peers only need the end of the stream.
     fn drop(&mut self) {
         if !self.has_ended && self.sealed.is_empty() && self.end().is_ok() {
             let _ = self.poll_send(&mut Context::from_waker(Waker::noop()));
@@ -370,7 +377,7 @@ mod tests {
     use super::*;
     use crate::support::{client, handshake, run, server};
 
-    /// Many times the number of records that one key may seal in tests.
+    /// This is many times the limit of records per key, which tests lower to 8.
     const RECORDS: usize = 100;
 
     #[test]

@@ -1,8 +1,8 @@
-//! A cursor over ASN.1 values (X.690) in BER, of which DER is a part. `asn1-rs` parses each value; the cursor also keeps its
-//! exact bytes, which names and signatures need. Knows no meaning of any value.
+//! A cursor over ASN.1 values (X.690) in BER, of which DER is a subset. `asn1-rs` parses each value. The cursor adds
+//! access to a value's exact bytes, which distinguished names and signatures need.
 use x509_parser::asn1_rs::{Any, FromBer};
 
-/// The bytes do not have the expected form.
+/// The error for bytes that do not have the expected ASN.1 structure.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Malformed;
 
@@ -12,26 +12,26 @@ pub const OCTET_STRING: u8 = 0x04;
 pub const OBJECT_IDENTIFIER: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
-/// The bit of a tag that says that the value has other values in it.
+/// The bit of an ASN.1 tag that marks a value as containing other values.
 const CONSTRUCTED: u8 = 0x20;
-/// How deep the parts of a string may be nested. Writers use one level.
+/// The maximum nesting depth of a BER string that is split into chunks. Real encoders use one level.
 const NESTING_MAX: usize = 4;
 
-/// The tag `[number]` of a value that has other values in it.
+/// Returns the tag byte of the constructed, context-specific ASN.1 tag `[number]`.
 pub const fn context(number: u8) -> u8 {
     0xa0 | number
 }
 
-/// One value.
+/// One ASN.1 value, borrowed from the input.
 #[derive(Clone, Copy, Debug)]
 pub struct Value<'a> {
     pub tag: u8,
     pub content: &'a [u8],
-    /// The content with its tag and length.
+    /// The complete encoding of the value: tag, length and content.
     pub whole: &'a [u8],
 }
 
-/// Values that stand one after the other.
+/// Reads a series of consecutive ASN.1 values.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
         Ok(Value { tag: whole[0], content: any.data, whole })
     }
 
-    /// The next value, which must have this tag.
+    /// Reads the next value, and fails unless it has this tag.
     pub fn value(&mut self, tag: u8) -> Result<Value<'a>, Malformed> {
         self.any().and_then(|value| if value.tag == tag { Ok(value) } else { Err(Malformed) })
     }
@@ -62,12 +62,12 @@ impl<'a> Reader<'a> {
         Ok(self.value(tag)?.content)
     }
 
-    /// The values inside the next value, which must have this tag.
+    /// Returns a reader over the contents of the next value, which must have this tag.
     pub fn inside(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
         Ok(Self::new(self.content(tag)?))
     }
 
-    /// The next value if it has this tag.
+    /// Reads the content of the next value if it has this tag, and otherwise consumes nothing.
     pub fn optional(&mut self, tag: u8) -> Result<Option<&'a [u8]>, Malformed> {
         match self.rest.first() {
             Some(next) if *next == tag => self.content(tag).map(Some),
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bits that are whole bytes, as keys and signatures are.
+    /// Reads a BIT STRING that consists of whole bytes, as keys and signatures do.
     pub fn bits(&mut self) -> Result<&'a [u8], Malformed> {
         match self.content(BIT_STRING)? {
             [0, bytes @ ..] => Ok(bytes),
@@ -83,12 +83,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next value, which must be a number from 0 on that fits into 32 bits.
+    /// Reads a non-negative INTEGER that fits into 32 bits.
     pub fn number(&mut self) -> Result<u32, Malformed> {
         u32::from_ber(self.value(INTEGER)?.whole).map(|(_, number)| number).map_err(|_| Malformed)
     }
 
-    /// The next value, which must be a string of bytes with this tag. BER may divide it into parts.
+    /// Reads a byte string with this tag, and joins its chunks if BER has split it.
     pub fn bytes(&mut self, tag: u8) -> Result<Vec<u8>, Malformed> {
         self.joined(tag, NESTING_MAX)
     }
@@ -105,7 +105,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// An object identifier in the form `1.2.840`. That of `asn1-rs` is wrong for those from `2.40` on.
+/// Formats an object identifier in dotted notation, such as `1.2.840`. `asn1-rs` gets identifiers from `2.40` upward
+/// wrong.
 pub fn dotted(identifier: &[u8]) -> String {
     let mut numbers = Vec::new();
     let mut number = 0_u64;

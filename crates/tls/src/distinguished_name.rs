@@ -1,10 +1,10 @@
-//! The name of a certificate's owner as Java writes it (`X500Principal.getName`, RFC 2253), letter by letter: principals, ACLs
-//! and mapping rules of a Kafka cluster have that form. No crate writes it, and it needs the exact bytes of each value.
+//! Formats the subject of a certificate exactly as Java does (`X500Principal.getName`, RFC 2253), because Kafka's
+//! principals, ACLs and principal mapping rules use that form. No crate produces it.
 use std::fmt::Write as _;
 
 use crate::der::{self, Malformed, Reader};
 
-/// The attributes that Java writes by name. All others are written as numbers.
+/// The attribute types that Java writes as keywords. All others are written as dotted object identifiers.
 const KEYWORDS: [(&[u8], &str); 9] = [
     (&[0x55, 4, 3], "CN"),
     (&[0x55, 4, 6], "C"),
@@ -24,7 +24,7 @@ const IA5_STRING: u8 = 0x16;
 const GENERAL_STRING: u8 = 0x1b;
 const BMP_STRING: u8 = 0x1e;
 
-/// The name that `subject` has, the most specific part first.
+/// Formats a DER-encoded distinguished name, with the most specific part first.
 pub fn format(subject: &[u8]) -> Result<String, Malformed> {
     let mut parts = parts(subject)?;
     parts.reverse();
@@ -35,7 +35,7 @@ pub fn format(subject: &[u8]) -> Result<String, Malformed> {
     Ok(written.collect::<Vec<_>>().join(","))
 }
 
-/// The last common name, without escapes.
+/// Returns the last common name (CN) of a DER-encoded distinguished name, without escaping.
 pub fn common_name(subject: &[u8]) -> Option<String> {
     let parts = parts(subject).ok()?;
     parts.iter().flatten().rev().find(|(kind, _)| *kind == KEYWORDS[0].0).and_then(|(_, value)| text(*value))

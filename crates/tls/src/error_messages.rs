@@ -1,5 +1,5 @@
-//! Explains for the log why a handshake has failed: what is wrong, and what to do about it. An alert says little, and TLS
-//! libraries use them differently, so its explanation names every likely cause.
+//! Log messages for failed TLS handshakes, with the cause and the remedy. TLS alerts are vague and libraries use them
+//! differently, so the message for an alert lists every likely cause.
 use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
 
 use crate::certificate_chain::UncheckedNameConstraints;
@@ -7,13 +7,14 @@ use crate::der::{self, OBJECT_IDENTIFIER, Reader};
 use crate::hostname_verification;
 use crate::keystore_loader::Identity;
 
-/// Most names of a certificate that a message lists.
+/// The maximum number of a certificate's host names that an error message lists.
 const HOSTS_MAX: usize = 10;
-/// The signatures by MD5 with RSA, and by SHA-1 with RSA (two identifiers), DSA and ECDSA.
+/// The object identifiers of the insecure signature algorithms: MD5 with RSA, and SHA-1 with RSA (twice), DSA and
+/// ECDSA.
 const BROKEN_SIGNATURES: [&str; 5] =
     ["1.2.840.113549.1.1.4", "1.2.840.113549.1.1.5", "1.3.14.3.2.29", "1.2.840.10040.4.3", "1.2.840.10045.4.1"];
 
-/// The side of the handshake that this process has.
+/// Whether this process is the client or the server in a handshake.
 #[derive(Clone, Copy)]
 pub enum Role<'a> {
     Client,
@@ -62,7 +63,7 @@ pub fn closed(role: Role<'_>, has_received: bool) -> String {
     format!("the peer disconnected during the handshake, {why}")
 }
 
-/// Says what is wrong with a certificate. The text completes a sentence that begins with the certificate.
+/// Describes what is wrong with a certificate. The text is written to follow the words "the certificate".
 pub fn certificate(error: &CertificateError) -> String {
     let what = match error {
         CertificateError::UnknownIssuer => {
@@ -147,16 +148,16 @@ fn hosts(names: &[String]) -> String {
     }
 }
 
-/// What a client means by the alert that it ends a handshake with.
+/// Explains the alert with which a client has aborted a handshake.
 fn client_alert(description: AlertDescription, own: &Identity) -> String {
     let hosts = hosts(&hostname_verification::all(&own.own()));
     let what = match description {
-        // rustls and OpenSSL send this alert for a wrong name, and UnknownCA for an unknown CA.
+        // rustls and OpenSSL send BadCertificate for a host name mismatch, and UnknownCA for an unknown CA.
         AlertDescription::BadCertificate => format!(
             "it most likely connects by a name that this listener's certificate lacks, which is for {hosts}: add the \
              name to subjectAltName, or advertise one that it has. Go clients send this alert for an unknown CA too"
         ),
-        // Java sends this alert for both.
+        // Java sends CertificateUnknown both for a host name mismatch and for an unknown CA.
         AlertDescription::CertificateUnknown => format!(
             "it does not accept this listener's certificate, and its own log says why: it may connect by another name \
              than {hosts}, or not trust the CA"
@@ -169,7 +170,8 @@ fn client_alert(description: AlertDescription, own: &Identity) -> String {
     format!("{what} (TLS alert {description:?})")
 }
 
-/// What a peer means by the alert that it ends a connection with. Where servers and clients differ, it is a server.
+/// Explains a fatal alert from the peer. Where clients and servers use an alert differently, the peer is assumed to be
+/// a server.
 pub fn alert(alert: AlertDescription) -> String {
     let what = match alert {
         AlertDescription::UnknownCA => {

@@ -1,5 +1,5 @@
-//! The handshake: rustls decides, and this module carries its messages to the socket and back, one record at a time. So no
-//! bytes that follow the handshake are taken for a part of it.
+//! Drives a rustls handshake over a socket. rustls is given one record at a time, so that it never consumes the
+//! application data that follows the handshake.
 use std::io;
 
 use bytes::{Buf, BytesMut};
@@ -13,21 +13,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::error_messages::{self, Role};
 use crate::record::{self, invalid};
 
-/// Most alerts that are sent after a failed handshake.
+/// The maximum number of records taken from rustls for sending after a failed handshake.
 const LAST_RECORDS_MAX: usize = 8;
-/// Most bytes that a refused client may still send before it has read the alert.
+/// The maximum number of bytes read and discarded from a rejected peer while it has yet to read the alert.
 const IGNORED_BYTES_MAX: usize = 64 * 1024;
 
-/// What a session needs next.
+/// The next action that a rustls handshake needs.
 pub enum Step {
-    /// Another call of [`Session::step`].
+    /// Call [`Session::step`] again, without any I/O.
     Again,
     Send,
     Receive,
 }
 
 pub trait Session {
-    /// Takes what it can from `received`, and adds to `sent` what must be sent. Returns how many bytes it has taken.
+    /// Lets rustls process `received`, and appends its output to `sent`. Returns the number of bytes consumed and the
+    /// next action.
     fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>);
     fn state(&self) -> &CommonState;
 }
@@ -71,7 +72,7 @@ fn step<Endpoint>(status: UnbufferedStatus<'_, '_, Endpoint>, sent: &mut Vec<u8>
     (status.discard, step)
 }
 
-/// Shakes hands. Returns the bytes received behind the last record of the handshake.
+/// Runs the TLS handshake, and returns the bytes that were received after its last record.
 pub async fn handshake(
     session: &mut impl Session,
     connection: &mut Connection,
@@ -79,7 +80,7 @@ pub async fn handshake(
 ) -> io::Result<BytesMut> {
     let mut received = BytesMut::new();
     let mut sent = Vec::new();
-    // The size of the whole records at the front of `received` that the session has been shown.
+    // The total size of the complete records at the start of `received` that rustls has been given.
     let mut shown = 0;
     let mut has_received = false;
     loop {
@@ -110,12 +111,12 @@ pub async fn handshake(
     }
 }
 
-/// Waits for the record that follows the first `shown` bytes, and returns its length, or `None` if the peer has closed
-/// the connection.
+/// Reads until a complete record follows the first `shown` bytes, and returns its length, or `None` if the peer has
+/// closed the connection.
 async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Connection) -> io::Result<Option<usize>> {
     loop {
         if received.first().is_some_and(|first| !record::KINDS.contains(first)) {
-            // No alert is sent: a client without TLS would take it for the length of a frame, and wait or make room for that.
+            // No alert is sent, because a plaintext client would misread it as the size of a huge response.
             return Err(invalid("the peer does not speak TLS: compare security.protocol of both sides"));
         }
         if let Some(len) = record::len(&received[shown..])? {
@@ -123,18 +124,18 @@ async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Con
         }
         match connection.receiver.read_buf(received).await {
             Ok(0) => return Ok(None),
-            // A listener without TLS closes the connection with unread bytes, which resets it.
+            // A plaintext listener closes the connection with data unread, which causes a TCP reset.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(None),
             read => read?,
         };
     }
 }
 
-/// Sends the alert of a failed session. Then reads what the peer still sends, since unread bytes would reset the connection
-/// before the peer has read the alert.
+/// Sends the alert of a failed handshake, and then drains the peer's input. Closing with data unread would reset the
+/// connection before the peer has read the alert.
 async fn send_alert(session: &mut impl Session, mut sent: Vec<u8>, connection: &mut Connection) {
     for _ in 0..LAST_RECORDS_MAX {
-        // A failed session may only be stepped while it has something to write.
+        // After a failure, rustls may only be called while it has data to send.
         if !session.state().wants_write() {
             break;
         }

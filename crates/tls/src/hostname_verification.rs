@@ -1,6 +1,6 @@
-//! Whether a certificate names a host, by the rules of Java (`sun.security.util.HostnameChecker`). They allow more than those of
-//! the web: a wildcard may be a part of the first label and have a single label behind it, and the common name counts if the
-//! certificate has no DNS name.
+//! Checks whether a certificate matches a host, by Java's rules (`sun.security.util.HostnameChecker`). These are looser
+//! than webpki's: a wildcard may be part of the first label and be followed by a single label, and the common name is
+//! used if the certificate has no DNS name.
 use std::net::IpAddr;
 
 use rustls::pki_types::ServerName;
@@ -10,7 +10,7 @@ use x509_parser::extensions::GeneralName;
 use crate::certificate::Certificate;
 use crate::distinguished_name;
 
-/// The tag of a DNS name among the alternative names.
+/// The ASN.1 tag of a DNS name in subjectAltName.
 const DNS_NAME: Tag = Tag(2);
 
 pub fn matches_host(certificate: &Certificate<'_>, host: &ServerName<'_>) -> bool {
@@ -21,7 +21,7 @@ pub fn matches_host(certificate: &Certificate<'_>, host: &ServerName<'_>) -> boo
     }
 }
 
-/// All names and addresses that the certificate is good for.
+/// Returns all host names and IP addresses for which the certificate is valid.
 pub fn all(certificate: &Certificate<'_>) -> Vec<String> {
     patterns(certificate).into_iter().chain(addresses(certificate).iter().map(IpAddr::to_string)).collect()
 }
@@ -54,7 +54,7 @@ fn matches(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// Each `*` stands for any number of characters.
+/// Matches one DNS label against a pattern in which each `*` stands for any number of characters.
 fn matches_label(pattern: &str, label: &str) -> bool {
     let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == label };
     let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));

@@ -1,5 +1,5 @@
-//! Java's own format of keystores, JKS: a list of entries with a hash at the end, and keys encrypted in a way of its own
-//! (`sun.security.provider.JavaKeyStore` and `KeyProtector`).
+//! Reads Java's JKS keystore format: a list of entries followed by a hash, with private keys encrypted by a proprietary
+//! scheme (`sun.security.provider.JavaKeyStore` and `KeyProtector`).
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -9,7 +9,7 @@ use crate::keystore::{Entry, Error};
 
 const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const HASH_BYTES: usize = 20;
-/// Java hashes this text between the password and the store.
+/// Java's integrity hash of a JKS file covers the password, then this fixed text, then the file's content.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 const KEY: u32 = 1;
 const TRUSTED: u32 = 2;
@@ -18,7 +18,8 @@ pub fn is_jks(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
-/// Without a password the hash is not checked and keys stay closed. That is enough for a truststore.
+/// Reads a JKS file. Without a password the hash is not checked and keys are not decrypted, which suffices for a
+/// truststore.
 pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Vec<Entry>, Error> {
     let (content, hash) = bytes.split_at_checked(bytes.len().saturating_sub(HASH_BYTES)).ok_or(Error::Malformed)?;
     if let Some(password) = password {
@@ -31,7 +32,7 @@ pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) ->
     for _ in 0..reader.number()? {
         let kind = reader.number()?;
         reader.name()?;
-        reader.take(8)?; // When it was made.
+        reader.take(8)?; // Skips the entry's creation time.
         entries.push(match kind {
             KEY => {
                 let closed = reader.block()?;
@@ -50,7 +51,7 @@ pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) ->
     Ok(entries)
 }
 
-/// The bytes of a password as Java hashes them.
+/// Encodes a password as UTF-16BE, which is the form that Java hashes.
 fn wide(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
@@ -100,7 +101,7 @@ impl<'a> Reader<'a> {
 
     fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, Error> {
         if version > 1 {
-            self.name()?; // `X.509`; there is no other.
+            self.name()?; // Skips the certificate type, which is always `X.509`.
         }
         Ok(CertificateDer::from(self.block()?.to_vec()))
     }

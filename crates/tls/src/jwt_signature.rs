@@ -1,4 +1,4 @@
-//! Signatures by the algorithms of RFC 7518, as JSON web tokens have them.
+//! Creates and verifies the signatures of JSON web tokens, with the algorithms of RFC 7518.
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
     self, ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED,
@@ -24,7 +24,7 @@ pub fn verify(algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]
             RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, message, signature).is_ok()
         }
         PublicKey::Ec { curve, x, y } => {
-            // Each algorithm has one curve (RFC 7518, 3.4).
+            // Each ECDSA algorithm allows exactly one curve (RFC 7518, 3.4).
             let (parameters, coordinate_bytes) = match (algorithm, curve.as_str()) {
                 ("ES256", "P-256") => (&ECDSA_P256_SHA256_FIXED, 32),
                 ("ES384", "P-384") => (&ECDSA_P384_SHA384_FIXED, 48),
@@ -34,7 +34,7 @@ pub fn verify(algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]
             if x.len() != coordinate_bytes || y.len() != coordinate_bytes {
                 return false;
             }
-            let point = [&[4], x.as_slice(), y].concat(); // 4: not compressed.
+            let point = [&[4], x.as_slice(), y].concat(); // The prefix 4 marks an uncompressed point.
             UnparsedPublicKey::new(parameters, point).verify(message, signature).is_ok()
         }
         PublicKey::Ed25519(key) => {
@@ -43,7 +43,7 @@ pub fn verify(algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]
     }
 }
 
-/// Signs by the key in a PEM text. An error is the end of a sentence that names the key.
+/// Signs a message with a PEM-encoded private key. The error text is written to follow the name of the key file.
 pub fn sign(algorithm: &str, key: &str, key_password: Option<&str>, message: &[u8]) -> Result<Vec<u8>, String> {
     let key = private_key(key, key_password)?;
     let unfit = |_| {
@@ -65,7 +65,7 @@ pub fn sign(algorithm: &str, key: &str, key_password: Option<&str>, message: &[u
     }
 }
 
-/// The private key of a PEM text, decrypted.
+/// Extracts the private key from PEM text, and decrypts it if necessary.
 fn private_key(text: &str, password: Option<&str>) -> Result<Vec<u8>, String> {
     let blocks = pem::blocks(text).map_err(|error| format!("is broken: {error}"))?;
     let block = blocks.into_iter().find(|block| block.label.ends_with("PRIVATE KEY")).ok_or("has no private key")?;

@@ -3,9 +3,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 pub enum Entry {
     Key {
-        /// `None` if there was no password to open the key.
+        /// The private key, or `None` if no password was given to decrypt it.
         key: Option<PrivateKeyDer<'static>>,
-        /// The key's own certificate, then those of its issuers.
+        /// The key's certificate chain, leaf first.
         certificates: Vec<CertificateDer<'static>>,
     },
     Trusted(CertificateDer<'static>),
@@ -15,7 +15,7 @@ pub enum Entry {
 #[derive(Debug, Eq, PartialEq)]
 pub enum Error {
     Malformed,
-    /// The identifier of an encryption.
+    /// The keystore uses an unsupported encryption scheme, which has this object identifier.
     Unknown(String),
     WrongKeyPassword,
     WrongPassword,

@@ -1,5 +1,5 @@
-//! Reads the stores of Kafka's `ssl.keystore.*` and `ssl.truststore.*`: the own key with its certificates, or the trusted
-//! certificates. Every error names the file and the remedy, and never shows a secret.
+//! Loads the keystore and the truststore that `ssl.keystore.*` and `ssl.truststore.*` configure. Every error message
+//! names the file and the remedy, and never contains a secret.
 use std::sync::Arc;
 
 use env::Disk;
@@ -15,7 +15,7 @@ use crate::{distinguished_name, jks, pem, pkcs12};
 /// The largest file that is read as a keystore.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The key and the certificates that one side of a connection shows.
+/// The private key and the certificate chain with which a TLS client or server identifies itself.
 #[derive(Debug)]
 pub struct Identity {
     pub certified: Arc<CertifiedKey>,
@@ -25,13 +25,13 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The certificate that belongs to the key.
+    /// Returns the leaf certificate, which belongs to the private key.
     pub fn own(&self) -> Certificate<'_> {
         Certificate::parse(&self.certified.cert[0]).expect("`identity` has parsed it")
     }
 }
 
-/// Reads `ssl.keystore.*`.
+/// Loads the private key and its certificate chain from the keystore (`ssl.keystore.*`).
 pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
     let place = place(store, "ssl.keystore");
     let entries = entries(disk, store, "ssl.keystore")?;
@@ -40,7 +40,7 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
         Entry::Key { key, certificates } => Some((key, certificates)),
         Entry::Trusted(_) => None,
     });
-    // Java takes the key that suits the client. Nearly all keystores have one key, so the first is taken here.
+    // Java picks the key that suits each peer. Ottla uses the first key, since nearly all keystores have only one.
     let (key, mut certificates) = keys
         .into_iter()
         .next()
@@ -68,14 +68,14 @@ pub fn identity(disk: &dyn Disk, store: &Store) -> Result<Identity, String> {
     Ok(Identity { certified, subject, entries: count })
 }
 
-/// Reads `ssl.truststore.*`: the certificates of all who are trusted.
+/// Loads the trusted certificates from the truststore (`ssl.truststore.*`).
 pub fn trusted(disk: &dyn Disk, store: &Store) -> Result<Vec<CertificateDer<'static>>, String> {
     let place = place(store, "ssl.truststore");
     let trusted: Vec<_> = entries(disk, store, "ssl.truststore")?
         .into_iter()
         .filter_map(|entry| match entry {
             Entry::Trusted(certificate) => Some(certificate),
-            // As in Java, the certificate of a key is trusted too.
+            // As in Java, the leaf certificate of a private key entry in a truststore is trusted too.
             Entry::Key { certificates, .. } => certificates.into_iter().next(),
         })
         .collect();
@@ -111,7 +111,7 @@ fn entries(disk: &dyn Disk, store: &Store, key: &str) -> Result<Vec<Entry>, Stri
         return pem_entries(&place, &String::from_utf8_lossy(&bytes), key_password);
     }
     let password = store.password.as_ref().map(Secret::reveal);
-    // As in Java, either type reads either format.
+    // As in Java, the file's content decides between JKS and PKCS#12, whichever of the two types is configured.
     let is_jks = jks::is_jks(&bytes);
     let entries = match is_jks {
         true => jks::read(&bytes, password, key_password),
@@ -138,7 +138,7 @@ fn entries(disk: &dyn Disk, store: &Store, key: &str) -> Result<Vec<Entry>, Stri
     })
 }
 
-/// The entries of a PEM text: a key with all certificates, or certificates to trust.
+/// Parses PEM text into either one private key with its certificate chain, or a list of trusted certificates.
 fn pem_entries(place: &str, text: &str, key_password: Option<&str>) -> Result<Vec<Entry>, String> {
     let mut key = None;
     let mut certificates = Vec::new();
@@ -148,7 +148,7 @@ fn pem_entries(place: &str, text: &str, key_password: Option<&str>) -> Result<Ve
             continue;
         }
         if !block.label.ends_with("PRIVATE KEY") {
-            continue; // Other blocks, such as the name of a curve, repeat what the key has.
+            continue; // Other PEM blocks, such as EC parameters, only repeat what the key contains.
         }
         let old = || {
             format!(

@@ -1,6 +1,5 @@
-//! TLS for the binary: rustls with the cryptography of AWS-LC behind the traits of `env::tls`, and the files that Java and OpenSSL
-//! keep keys in. Knows no Kafka but the meaning of its `ssl.*`. Only the crate `ottla` depends on it: no test and no simulation
-//! builds it.
+//! Implements the traits of `env::tls` with rustls and AWS-LC, and reads the keystore formats of Java and OpenSSL. Only
+//! the binary crate `ottla` depends on this crate, so other crates' tests and the simulator do not build it.
 mod certificate;
 mod certificate_chain;
 mod certificate_expiry;
@@ -27,7 +26,7 @@ mod settings;
 mod support;
 
 #[cfg(test)]
-extern crate self as tls; // `support` names the crate so.
+extern crate self as tls; // The test module `support` refers to this crate as `tls`.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -84,7 +83,7 @@ impl Tls for Provider {
     }
 }
 
-/// A server or a client, with the configuration for its new connections.
+/// A TLS server or client, with the reloadable configuration that its new connections use.
 struct Endpoint<Config> {
     disk: Arc<dyn Disk>,
     loaded: RwLock<Arc<LoadedConfig<Config>>>,

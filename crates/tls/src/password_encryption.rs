@@ -1,6 +1,6 @@
-//! Decrypts data with a password, by the schemes of PKCS#5 (RFC 8018) and PKCS#12 (RFC 7292, appendix B). Keystores that are
-//! ten years old need the old schemes too. Encrypts nothing. The ciphers and hashes are those of libraries; the crates `pkcs5`
-//! and `pkcs8` are not used, since they lack the schemes of PKCS#12 and would add second implementations of AES and SHA-2.
+//! Password-based decryption by the schemes of PKCS#5 (RFC 8018) and PKCS#12 (RFC 7292, appendix B), including the
+//! legacy ones that old keystores use. The ciphers and hashes come from libraries. The crates `pkcs5` and `pkcs8` are
+//! not used because they lack the PKCS#12 schemes, and would add second implementations of AES and SHA-2.
 use std::num::NonZeroU32;
 
 use aws_lc_rs::cipher::{AES_128, AES_192, AES_256, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
@@ -13,7 +13,7 @@ use crate::der::{self, Malformed, Reader, SEQUENCE};
 #[derive(Debug, Eq, PartialEq)]
 pub enum Error {
     Malformed,
-    /// The identifier of the scheme.
+    /// The encryption scheme with this object identifier is not supported.
     Unknown(String),
     WrongPassword,
 }
@@ -24,17 +24,18 @@ impl From<Malformed> for Error {
     }
 }
 
-/// Most rounds of a key derivation. Nobody needs more, and a file must not delay a start by minutes.
+/// The maximum iteration count of a key derivation, so that a keystore cannot delay startup by minutes.
 const ROUNDS_MAX: u32 = 10_000_000;
 
-/// The empty password as Bouncy Castle encodes it: without the two zero bytes that end every other. Java's notation is the same.
+/// Stands for the empty password as Bouncy Castle encodes it, without the usual two terminating zero bytes. Java uses
+/// the same notation.
 pub const NO_BYTES: &str = "\0";
 
 const PBES2: &str = "1.2.840.113549.1.5.13";
 const PBKDF2: &str = "1.2.840.113549.1.5.12";
 const PBMAC1: &str = "1.2.840.113549.1.5.14";
 
-/// `scheme` is an AlgorithmIdentifier.
+/// Decrypts `data` with a password. `scheme` is the DER-encoded AlgorithmIdentifier of the encryption scheme.
 pub fn decrypt(scheme: &[u8], password: &str, data: &[u8]) -> Result<Vec<u8>, Error> {
     let mut scheme = Reader::new(scheme).inside(SEQUENCE)?;
     let identifier = der::dotted(scheme.content(der::OBJECT_IDENTIFIER)?);
@@ -56,7 +57,7 @@ pub fn decrypt(scheme: &[u8], password: &str, data: &[u8]) -> Result<Vec<u8>, Er
     match key_bytes {
         24 => decrypt_by_triple_des(&key, &iv, data),
         _ => {
-            // RC2 needs to know how many bits of the key count: all of them.
+            // RC2 takes an effective key length in bits, which here is the full length of the key.
             let cipher = rc2::Rc2::new_with_eff_key_len(&key, key_bytes * 8);
             let opener = cbc::Decryptor::inner_iv_slice_init(cipher, &iv).map_err(|_| Error::Malformed)?;
             opener.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Error::WrongPassword)
@@ -96,7 +97,7 @@ fn decrypt_by_triple_des(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, 
     opener.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Error::WrongPassword)
 }
 
-/// The key that PBKDF2 derives from a password with these parameters.
+/// Derives a key from a password by PBKDF2, with the DER-encoded parameters in `derivation`.
 fn pbkdf2_key(derivation: &[u8], password: &str, key_bytes: usize) -> Result<Vec<u8>, Error> {
     let mut derivation = Reader::new(derivation).inside(SEQUENCE)?;
     let identifier = der::dotted(derivation.content(der::OBJECT_IDENTIFIER)?);
@@ -106,7 +107,7 @@ fn pbkdf2_key(derivation: &[u8], password: &str, key_bytes: usize) -> Result<Vec
     let mut parameters = derivation.inside(SEQUENCE)?;
     let salt = parameters.content(der::OCTET_STRING)?;
     let rounds = rounds(parameters.number()?)?;
-    parameters.optional(der::INTEGER)?; // The length of the key, which the cipher fixes too.
+    parameters.optional(der::INTEGER)?; // Skips the key length, which the cipher already determines.
     let hash = match parameters.optional(SEQUENCE)? {
         Some(hash) => der::dotted(Reader::new(hash).content(der::OBJECT_IDENTIFIER)?),
         None => "1.2.840.113549.2.7".to_owned(),
@@ -127,7 +128,7 @@ fn rounds(rounds: u32) -> Result<NonZeroU32, Error> {
     NonZeroU32::new(rounds).filter(|rounds| rounds.get() <= ROUNDS_MAX).ok_or(Error::Malformed)
 }
 
-/// Whether this password has made the seal (`MacData`) of a PKCS#12 file over its content.
+/// Verifies the password-based integrity check (`MacData`) of a PKCS#12 file.
 pub fn verify_mac(mut seal: Reader<'_>, password: &str, content: &[u8]) -> Result<(), Error> {
     let mut sealed = seal.inside(SEQUENCE)?;
     let scheme = sealed.value(SEQUENCE)?.whole;
@@ -167,7 +168,7 @@ enum Purpose {
     Mac = 3,
 }
 
-/// RFC 7292, appendix B.2, with its names in the comments.
+/// Derives key material from a password by the PKCS#12 algorithm (RFC 7292, appendix B.2).
 fn derive(
     hash: &'static digest::Algorithm,
     purpose: Purpose,
@@ -176,7 +177,7 @@ fn derive(
     rounds: NonZeroU32,
     len: usize,
 ) -> Vec<u8> {
-    let block_bytes = hash.block_len(); // v
+    let block_bytes = hash.block_len(); // RFC 7292 calls the block length v.
     let password: Vec<u8> = match password {
         NO_BYTES => Vec::new(),
         _ => password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect(),
@@ -184,11 +185,11 @@ fn derive(
     let filled = |part: &[u8]| -> Vec<u8> {
         part.iter().copied().cycle().take(part.len().next_multiple_of(block_bytes)).collect()
     };
-    let mut state = [filled(salt), filled(&password)].concat(); // I
+    let mut state = [filled(salt), filled(&password)].concat(); // RFC 7292 calls this value I.
     let mut derived = Vec::new();
     loop {
         let begun = [vec![purpose as u8; block_bytes], state.clone()].concat();
-        let mut block = digest::digest(hash, &begun); // A
+        let mut block = digest::digest(hash, &begun); // RFC 7292 calls this hash A.
         for _ in 1..rounds.get() {
             block = digest::digest(hash, block.as_ref());
         }
@@ -197,9 +198,10 @@ fn derive(
             derived.truncate(len);
             return derived;
         }
-        let added: Vec<u8> = block.as_ref().iter().copied().cycle().take(block_bytes).collect(); // B
+        // RFC 7292 calls this value B.
+        let added: Vec<u8> = block.as_ref().iter().copied().cycle().take(block_bytes).collect();
         for part in state.chunks_mut(block_bytes) {
-            // part = part + B + 1
+            // Computes `part + added + 1` on big-endian integers, in place.
             let mut carry = 1;
             for (byte, added) in part.iter_mut().zip(&added).rev() {
                 let sum = u16::from(*byte) + u16::from(*added) + carry;

@@ -1,19 +1,19 @@
-//! Text with keys and certificates in it (RFC 7468). Text before and between the blocks is ignored. Spaces may replace line
-//! breaks, as they do in a configuration file.
+//! Parses keys and certificates in PEM format (RFC 7468). Text outside the blocks is ignored. Spaces may replace line
+//! breaks, as they do when PEM text is inlined in a configuration file.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 pub struct Block<'a> {
-    /// Such as `CERTIFICATE`.
+    /// The label of the BEGIN line, such as `CERTIFICATE`.
     pub label: &'a str,
-    /// `None` if it is encrypted in the way of old OpenSSL, with headers of its own.
+    /// The decoded bytes, or `None` if the block has OpenSSL's legacy encryption headers.
     pub content: Option<Vec<u8>>,
 }
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 
-/// The blocks, or what is wrong with one of them.
+/// Splits PEM text into its blocks. The error describes the first malformed block.
 pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;

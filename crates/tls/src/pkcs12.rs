@@ -1,5 +1,6 @@
-//! Keystores in the format PKCS#12 (RFC 7292), as keytool, OpenSSL and Bouncy Castle write them. No crate reads all that Kafka
-//! takes: `p12-keystore` reads no BER, has no separate password for the key, and lacks PBMAC1; `pkcs12` has only the types.
+//! Reads PKCS#12 keystores (RFC 7292) as keytool, OpenSSL and Bouncy Castle write them. No crate reads all files that
+//! Kafka accepts: `p12-keystore` 0.4 rejects BER (the `bouncy-castle*.p12` test files), has no separate key password
+//! and lacks PBMAC1, and `pkcs12` only defines the types.
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 use crate::certificate::Certificate;
@@ -13,7 +14,7 @@ const KEY_BAG: &str = "1.2.840.113549.1.12.10.1.1";
 const ENCRYPTED_KEY_BAG: &str = "1.2.840.113549.1.12.10.1.2";
 const CERTIFICATE_BAG: &str = "1.2.840.113549.1.12.10.1.3";
 const LOCAL_KEY_ID: &str = "1.2.840.113549.1.9.21";
-/// Java marks trusted certificates with this attribute.
+/// Java marks the trusted certificates of a PKCS#12 file with this attribute.
 const TRUSTED_KEY_USAGE: &str = "2.16.840.1.113894.746875.1.1";
 
 impl From<Malformed> for Error {
@@ -32,12 +33,11 @@ impl From<password_encryption::Error> for Error {
     }
 }
 
-/// A key, and the id of the certificate that it belongs to.
+/// A private key (`None` if it was not decrypted), and the localKeyId that links it to its certificate.
 type KeyBag = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 #[derive(Default)]
 struct Bags {
-    /// Keys, each with the id of its certificate.
     keys: Vec<KeyBag>,
     certificates: Vec<CertificateBag>,
 }
@@ -48,10 +48,10 @@ struct CertificateBag {
     is_trusted: bool,
 }
 
-/// Without a password, only what is not encrypted can be read.
+/// Reads a PKCS#12 file. Without a password, only the unencrypted parts can be read.
 pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Vec<Entry>, Error> {
     let entries = read_once(bytes, password, key_password);
-    // Writers encode an empty password in two ways, and Java tries both.
+    // Tools encode an empty password in two different ways. Like Java, this tries both.
     if entries.is_err()
         && password.is_none_or(str::is_empty)
         && let Ok(entries) = read_once(bytes, Some(password_encryption::NO_BYTES), key_password)
@@ -63,10 +63,11 @@ pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) ->
 
 fn read_once(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Vec<Entry>, Error> {
     let mut file = Reader::new(bytes).inside(SEQUENCE)?;
-    file.number()?; // Its version.
+    file.number()?; // Skips the PKCS#12 version.
     let mut content = file.inside(SEQUENCE)?;
     if der::dotted(content.content(OBJECT_IDENTIFIER)?) != DATA {
-        return Err(Error::Malformed); // Files that a certificate signs, instead of a password, are not in use.
+        // PKCS#12 files that are signed, instead of protected by a password, are not used in practice.
+        return Err(Error::Malformed);
     }
     let safes = content.inside(der::context(0))?.bytes(OCTET_STRING)?;
     if let (Some(password), false) = (password, file.is_empty()) {
@@ -80,7 +81,7 @@ fn read_once(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -
             DATA => bags.read(&safe.inside(der::context(0))?.bytes(OCTET_STRING)?, password, key_password)?,
             ENCRYPTED_DATA => {
                 let mut encrypted = safe.inside(der::context(0))?.inside(SEQUENCE)?;
-                encrypted.number()?; // Its version.
+                encrypted.number()?; // Skips the version of the EncryptedData structure.
                 let mut encrypted = encrypted.inside(SEQUENCE)?;
                 encrypted.content(OBJECT_IDENTIFIER)?;
                 let scheme = encrypted.value(SEQUENCE)?.whole;
@@ -131,7 +132,7 @@ impl Bags {
                         is_trusted,
                     });
                 }
-                _ => {} // Revocation lists and secrets.
+                _ => {} // Bags with revocation lists or secrets are ignored.
             }
         }
         Ok(())
@@ -141,12 +142,14 @@ impl Bags {
         let mut entries: Vec<Entry> = Vec::new();
         for (key, id) in self.keys {
             let own = self.certificates.iter().find(|listed| id.is_some() && listed.local_key_id == id);
-            // A file that was made by hand may have no ids. Then it has one key, and that key's certificate is the first.
+            // A hand-made file may have no localKeyId attributes. It then has one key, whose certificate is the first
+            // in the file.
             let certificates = own.or(self.certificates.first()).map(|own| chain(own, &self.certificates));
             let key = key.map(|key| PrivatePkcs8KeyDer::from(key).into());
             entries.push(Entry::Key { key, certificates: certificates.unwrap_or_default() });
         }
-        // OpenSSL marks no certificates as trusted. Without marks and without keys, all are trusted.
+        // OpenSSL does not mark certificates as trusted, so in a file without such marks and without keys all
+        // certificates are trusted.
         let has_marks = self.certificates.iter().any(|listed| listed.is_trusted);
         let has_keys = !entries.is_empty();
         let trusted = self.certificates.into_iter().filter(|listed| listed.is_trusted || !has_marks && !has_keys);
@@ -155,7 +158,7 @@ impl Bags {
     }
 }
 
-/// Opens an encrypted key of the format PKCS#8.
+/// Decrypts an encrypted PKCS#8 private key.
 pub fn decrypt_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
     let mut closed = Reader::new(closed).inside(SEQUENCE)?;
     let scheme = closed.value(SEQUENCE)?.whole;
@@ -164,12 +167,12 @@ pub fn decrypt_key(closed: &[u8], password: &str) -> Result<Vec<u8>, Error> {
         Error::WrongPassword => Error::WrongKeyPassword,
         other => other,
     })?;
-    // The padding can be right by chance although the password is wrong.
+    // A wrong password can yield valid padding by accident, so the result must also parse as ASN.1.
     Reader::new(&opened).value(SEQUENCE).map_err(|_| Error::WrongKeyPassword)?;
     Ok(opened)
 }
 
-/// A certificate, then that of its issuer, and so on, as far as the file has them.
+/// Builds the certificate chain of `own` by following its issuers through the certificates of the file.
 fn chain(own: &CertificateBag, listed: &[CertificateBag]) -> Vec<CertificateDer<'static>> {
     let mut chain = vec![own.certificate.clone()];
     while let Some(Ok(last)) = chain.last().map(|last| Certificate::parse(last)) {

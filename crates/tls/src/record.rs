@@ -1,27 +1,30 @@
-//! Records of TLS once the handshake is over: a header, and content that is sealed by the keys that rustls has agreed on (RFC 8446,
-//! 5.2; RFC 5246, 6.2.3.3 with RFC 5288 and RFC 7905). Each direction has keys and a count of its own, so both halves of a
-//! connection work without a lock. No number is ever used twice with one key: the count only grows, and ends before its bound.
+//! The TLS record layer after the handshake: it encrypts and decrypts records with the keys that rustls has negotiated
+//! (RFC 8446, 5.2; RFC 5246, 6.2.3.3 with RFC 5288 and RFC 7905). Each direction has its own keys and sequence number,
+//! so neither needs a lock. A nonce is never reused, because the sequence number only grows and keys are retired before
+//! their limit.
+//!
+//! `docs/security.md` has the measurements for which this replaces the record layer of rustls.
 use std::io;
 use std::ops::{Range, RangeInclusive};
 
 use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::{ConnectionTrafficSecrets, ProtocolVersion};
 
-/// The largest content of a record.
+/// The maximum plaintext size of a TLS record.
 pub const CONTENT_BYTES_MAX: usize = 16 * 1024;
 const HEADER_BYTES: usize = 5;
 const TAG_BYTES: usize = 16;
-/// Most bytes that a record has besides its content.
+/// The maximum number of bytes that encryption adds to a record's plaintext.
 pub const OVERHEAD_BYTES_MAX: usize = HEADER_BYTES + SENT_NUMBER_BYTES + TAG_BYTES;
-/// The largest record without its header (RFC 5246, 6.2.3). TLS 1.3 allows less.
+/// The maximum size of an encrypted record without its header (RFC 5246, 6.2.3). TLS 1.3 allows less.
 const RECORD_BYTES_MAX: usize = CONTENT_BYTES_MAX + 2048;
-/// The part of a number that TLS 1.2 sends with each record of AES.
+/// The size of the explicit nonce that TLS 1.2 sends with each AES-GCM record.
 const SENT_NUMBER_BYTES: usize = 8;
-/// Records that AES-GCM may seal with one key; half of what rustls allows itself (`confidentiality_limit`), so that there is time to
-/// agree on the next one.
+/// The number of records after which an AES-GCM key is retired. It is half of the `confidentiality_limit` of rustls,
+/// which leaves a margin for the key update.
 const RECORDS_MAX: u64 = if cfg!(test) { 8 } else { 1 << 23 };
 
-/// A record begins with one of these numbers, which says what it contains.
+/// The valid values of a TLS record's first byte, its content type.
 pub const KINDS: RangeInclusive<u8> = 20..=23;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,7 +38,7 @@ pub enum RecordKind {
 pub struct Keys {
     key: LessSafeKey,
     iv: [u8; NONCE_LEN],
-    /// The number of records so far, which is also the number of the next one.
+    /// The sequence number of the next record.
     count: u64,
     count_max: u64,
     is_tls13: bool,
@@ -63,7 +66,7 @@ impl Keys {
         })
     }
 
-    /// Whether the next record needs other keys.
+    /// Whether the keys have reached their usage limit and must be updated.
     pub fn are_used_up(&self) -> bool {
         self.count >= self.count_max
     }
@@ -72,14 +75,15 @@ impl Keys {
         HEADER_BYTES + if self.sends_number { SENT_NUMBER_BYTES } else { 0 }
     }
 
-    /// Makes room for a header. The content follows, then [`Self::seal`] with what this returns.
+    /// Starts a record by reserving space for its header, and returns its position. The caller appends the plaintext
+    /// and calls [`Self::seal`].
     pub fn begin(&self, out: &mut Vec<u8>) -> usize {
         let at = out.len();
         out.resize(at + self.content_at(), 0);
         at
     }
 
-    /// Makes a record of all that `out` has from `at` on.
+    /// Encrypts in place the record that starts at `at` and extends to the end of `out`, and fills in its header.
     pub fn seal(&mut self, kind: RecordKind, out: &mut Vec<u8>, at: usize) -> io::Result<()> {
         let content_at = at + self.content_at();
         let content_bytes = out.len() - content_at;
@@ -104,7 +108,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Decrypts a whole record in place. Returns its kind, and the range of its content.
+    /// Decrypts a complete record in place, and returns its content type and the range of its plaintext.
     pub fn open(&mut self, record: &mut [u8]) -> io::Result<(RecordKind, Range<usize>)> {
         let content_at = self.content_at();
         let sealed_bytes = record.len().checked_sub(content_at + TAG_BYTES).ok_or_else(malformed)?;
@@ -122,7 +126,7 @@ impl Keys {
         self.count += 1;
         let (kind, content_bytes) = match self.is_tls13 {
             true => {
-                // The kind stands behind the content, and zeros may follow it.
+                // In TLS 1.3 the real content type follows the plaintext, and may be followed by zero padding.
                 let last = opened.iter().rposition(|byte| *byte != 0).ok_or_else(malformed)?;
                 (opened[last], last)
             }
@@ -141,7 +145,7 @@ impl Keys {
         Ok((kind, content_at..content_at + content_bytes))
     }
 
-    /// The nonce of the next record.
+    /// Computes the nonce of the next record from the IV and the sequence number.
     fn number(&self) -> [u8; NONCE_LEN] {
         let mut number = self.iv;
         for (byte, count) in number[NONCE_LEN - 8..].iter_mut().zip(self.count.to_be_bytes()) {
@@ -150,7 +154,7 @@ impl Keys {
         number
     }
 
-    /// The bytes that the seal covers besides the content, and how many of them count.
+    /// Returns a buffer with a record's additional authenticated data (AAD), and the length of that data.
     fn bound(&self, kind: u8, length: [u8; 2], content_bytes: usize) -> ([u8; 13], usize) {
         let mut bound = [0; 13];
         if self.is_tls13 {
@@ -164,7 +168,7 @@ impl Keys {
     }
 }
 
-/// The length of the record that `bytes` begin with; `None` if a part of it is missing.
+/// Returns the length of the TLS record at the start of `bytes`, or `None` if the record is incomplete.
 pub fn len(bytes: &[u8]) -> io::Result<Option<usize>> {
     let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let len = HEADER_BYTES + usize::from(u16::from_be_bytes([header[3], header[4]]));

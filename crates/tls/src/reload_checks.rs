@@ -1,4 +1,4 @@
-//! Decides whether stores that were read again may replace those in force.
+//! Checks whether a reloaded keystore and truststore may replace the ones in use.
 use env::tls::MayDiffer;
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
@@ -7,8 +7,8 @@ use crate::certificate::Certificate;
 use crate::keystore_loader::Identity;
 use crate::settings::Stores;
 
-/// Kafka's rules for a new certificate (`DynamicBrokerConfig`, `SslFactory`): clients that accept the old one, and know its
-/// names, must accept the new one.
+/// Applies Kafka's rules for a renewed certificate (`DynamicBrokerConfig`, `SslFactory`): it must keep the subject and
+/// the alternative names of the old one, so that clients still accept it.
 pub fn check_names(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
     let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };
     if old.entries != new.entries {
@@ -34,11 +34,12 @@ pub fn check_names(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<
     Ok(())
 }
 
-/// The rules for files that have changed by themselves: Kafka's, and that peers can still verify the new certificate.
+/// Checks keystore files that have changed on disk: Kafka's rules apply, and peers must still be able to verify the new
+/// certificate.
 pub fn check_changed_files(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
     check_names(old, new, may_differ)?;
     let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };
-    // An expired certificate that stays as it is must not keep a new truststore out.
+    // An unchanged certificate is not checked, so that its expiry cannot block the reload of a truststore.
     if old.certified.cert == new.certified.cert {
         return Ok(());
     }
@@ -53,15 +54,15 @@ pub fn check_changed_files(old: &Stores, new: &Stores, may_differ: MayDiffer) ->
     Err(format!("the new certificate {problem}"))
 }
 
-/// Whether the chain has the CA that has signed the own certificate, and that CA is no root.
+/// Whether the keystore's chain includes the issuer of its leaf certificate, and that issuer is not a root CA.
 fn has_intermediate(identity: &Identity) -> bool {
     let issuer = identity.own().issuer;
     let mut chain = identity.certified.cert.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
     chain.any(|ca| ca.subject == issuer && ca.issuer != issuer)
 }
 
-/// The nodes of a cluster usually share their CAs. So a node whose truststore stops accepting its own certificate would
-/// most likely lose its connections to the others.
+/// Rejects a truststore that no longer accepts the node's own certificate. Nodes usually share their CAs, so the node
+/// would most likely lose its connections to the others.
 pub fn check_own_trust(old: &Stores, new: &Stores) -> Result<(), String> {
     match old.own_trust.is_ok() && new.own_trust.is_err() {
         true => Err("the truststore would no longer accept this node's own certificate, so the nodes would not trust \
@@ -72,7 +73,8 @@ pub fn check_own_trust(old: &Stores, new: &Stores) -> Result<(), String> {
     }
 }
 
-/// A node shows the certificate of its listener to the other nodes too, as their client.
+/// Rejects a renewed certificate that has lost the clientAuth usage, because a node also presents its listener's
+/// certificate as a client of other nodes.
 pub fn check_client_usage(old: &Stores, new: &Stores) -> Result<(), String> {
     let is_for_clients = |stores: &Stores| {
         stores.identity.as_ref().is_some_and(|identity| {

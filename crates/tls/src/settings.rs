@@ -1,4 +1,4 @@
-//! Turns Kafka's `ssl.*` into configurations of rustls.
+//! Builds rustls client and server configurations from Kafka's `ssl.*` settings.
 use std::sync::Arc;
 
 use env::Disk;
@@ -15,17 +15,17 @@ use crate::certificate_expiry;
 use crate::certificate_verifiers::{ClientVerifier, ServerVerifier, TrustStore};
 use crate::keystore_loader::{self, Identity};
 
-/// The configuration for new connections of a server or a client.
+/// The rustls configuration for new connections of a server or a client, with the stores that it was built from.
 pub struct LoadedConfig<Config> {
     pub config: Arc<Config>,
     pub checks_host: bool,
     pub stores: Stores,
 }
 
-/// What the keystore and the truststore of a configuration held.
+/// The information about a loaded keystore and truststore that reload checks and metrics need.
 pub struct Stores {
     pub identity: Option<Identity>,
-    /// Whether the truststore would accept a server with the certificate of the keystore, and what is wrong with it if not.
+    /// The result of verifying the keystore's certificate, as a server certificate, against the truststore.
     pub own_trust: Result<(), String>,
     pub lifetimes: Vec<CertificateLifetime>,
 }
@@ -53,7 +53,8 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<Se
         .map_err(|_| no_common_cipher())?;
     let shown = Arc::new(SingleCertAndKey::from(identity.certified.clone()));
     let asks = settings.client_auth != ClientAuth::None;
-    // A truststore is read even if it is not needed yet, so that a mistake in its settings shows at once.
+    // A configured truststore is loaded even if it is not needed yet, so that a mistake in its settings is reported at
+    // once.
     let trusted = match settings.truststore.is_some() || asks || settings.is_between_nodes {
         true => Some(trusted(disk, settings.truststore.as_ref())?),
         false => None,
@@ -72,17 +73,19 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<Se
         _ => builder.with_no_client_auth().with_cert_resolver(shown),
     };
     match settings.client_auth {
-        // Tickets spare a returning client the expensive half of the handshake. The client keeps the state for that.
+        // Session tickets let a reconnecting client skip the expensive part of the handshake, and need no state on the
+        // server.
         ClientAuth::None => {
             config.ticketer =
                 aws_lc_rs::Ticketer::new().map_err(|error| format!("no keys for session tickets: {error}"))?;
             config.send_tls13_tickets = 1;
         }
-        // No tickets: they could outlive the trust in a client's certificate.
+        // Session tickets are disabled with client authentication, because they could outlive the trust in a client's
+        // certificate.
         ClientAuth::Requested | ClientAuth::Required => config.send_tls13_tickets = 0,
     }
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.enable_secret_extraction = true; // `connection` needs the secrets.
+    config.enable_secret_extraction = true; // This crate's record layer needs the traffic keys from rustls.
     Ok(LoadedConfig { config: Arc::new(config), checks_host: false, stores })
 }
 
@@ -95,7 +98,7 @@ pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<Cl
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(settings)?)
         .map_err(|_| no_common_cipher())?
-        .dangerous() // It is not dangerous: `ServerVerifier` has the rules of Java.
+        .dangerous() // rustls calls every custom verifier dangerous. `ServerVerifier` applies Java's rules.
         .with_custom_certificate_verifier(Arc::new(servers));
     let mut config = match &stores.identity {
         Some(identity) => {
@@ -103,7 +106,7 @@ pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<Cl
         }
         None => builder.with_no_client_auth(),
     };
-    // Connections between nodes live long, and are few.
+    // Session resumption is not worthwhile for connections between nodes, which are few and long-lived.
     config.resumption = Resumption::disabled();
     config.enable_secret_extraction = true;
     Ok(LoadedConfig { config: Arc::new(config), checks_host: settings.checks_host, stores })
@@ -136,7 +139,8 @@ fn versions(settings: &TlsSettings) -> Result<Vec<&'static SupportedProtocolVers
         match protocol.as_str() {
             "TLSv1.2" => versions.push(&TLS12),
             "TLSv1.3" => versions.push(&TLS13),
-            // Java accepts these names, but does not use the versions either (`jdk.tls.disabledAlgorithms`).
+            // Java accepts the names of these obsolete protocols but disables them (`jdk.tls.disabledAlgorithms`), and
+            // so does Ottla.
             "SSLv2Hello" | "SSLv3" | "TLSv1" | "TLSv1.1" => {}
             _ => {
                 return Err(format!(
@@ -178,7 +182,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, String> {
     Ok(Arc::new(provider))
 }
 
-/// Java's name of a cipher suite. rustls has the same names, except for TLS 1.3.
+/// Returns Java's name of a cipher suite, which differs from the rustls name only for TLS 1.3.
 fn java_name(suite: CipherSuite) -> String {
     format!("{suite:?}").replace("TLS13_", "TLS_")
 }

@@ -1,4 +1,5 @@
-//! Chains and names that Java takes and the web does not, and the forged chains that those rules must not admit.
+//! Tests the certificate chains and host names that Java accepts and webpki rejects, and that these looser rules admit
+//! no forged chain.
 
 use env::Env;
 use env::tls::{Store, TlsSettings};
@@ -38,7 +39,7 @@ fn constrained_ca(name: &str) -> CertificateParams {
     with(TestCertificate::ca_parameters(name), |it| it.name_constraints = Some(constraints))
 }
 
-/// Connects to a server with this keystore, and checks its name if there is a `host`.
+/// Connects to a server that uses the keystore `shown`, with hostname verification if a `host` is given.
 async fn connect(env: &Env, trusted: &Store, shown: &Store, version: &str, host: Option<&str>) -> Result<(), String> {
     let protocols = vec![version.to_owned()];
     let server = TlsSettings { keystore: Some(shown.clone()), protocols, ..TlsSettings::default() };
@@ -46,7 +47,8 @@ async fn connect(env: &Env, trusted: &Store, shown: &Store, version: &str, host:
     handshake(env, &server, &client, host.unwrap_or("localhost")).await.1.map(drop).map_err(|error| error.to_string())
 }
 
-/// Shows each keystore as a client and as a server. The text is a part of the refusal, or empty if there must be none.
+/// Tests each keystore as a client's and as a server's. Each case gives a fragment of the expected error, or an empty
+/// string if the handshake must succeed.
 fn expect(trusted: &Store, cases: &[(Store, &str)]) {
     run(async |env| {
         for (index, (shown, why)) in cases.iter().enumerate() {
@@ -82,7 +84,7 @@ fn chains_that_java_takes_are_taken() {
 
 #[test]
 fn version_1_is_taken_below_an_intermediate_but_signs_nothing_and_sha_1_is_refused() {
-    // The root has signed itself by SHA-1, which does not matter.
+    // The root CA is self-signed with SHA-1, which is allowed for a certificate in the truststore.
     let cases = [
         (store("version-1-below-intermediate.pem"), ""),
         (store("signed-by-version-1.pem"), "signed by a certificate that is not a CA"),
@@ -92,7 +94,7 @@ fn version_1_is_taken_below_an_intermediate_but_signs_nothing_and_sha_1_is_refus
     expect(&store("chain-root.pem"), &cases);
 }
 
-/// Every certificate named `admin` has `CA:TRUE`, so webpki refuses it and the rules of Java decide.
+/// Every certificate named `admin` has `CA:TRUE`, so webpki rejects it and Java's rules decide.
 #[test]
 fn the_rules_of_java_admit_no_forged_chain() {
     let root = TestCertificate::self_signed(TestCertificate::ca_parameters("root"));
@@ -133,7 +135,7 @@ fn the_rules_of_java_admit_no_forged_chain() {
         (below(constrained_ca("ca")), "name constraints"),
     ];
     expect(&root.truststore(), &cases);
-    // A client whose own certificate is trusted is no CA for these rules either.
+    // Under Java's rules too, a client whose own certificate is in the truststore cannot act as a CA.
     let clerk = TestCertificate::self_signed(TestCertificate::parameters("clerk"));
     expect(&clerk.truststore(), &[(clerk.signs(admin()).with_chain(&[&clerk]), "not signed by a trusted CA")]);
 }

@@ -1,4 +1,5 @@
-//! Which certificates of clients a server takes, where a wrong answer would let in somebody under the name of another.
+//! Tests which client certificates a server accepts, in the cases where a mistake would let one client impersonate
+//! another.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -37,7 +38,7 @@ fn a_client_with_an_expired_certificate_is_refused() {
     });
 }
 
-/// As in Java since 2020: who may come in may not make certificates for others.
+/// As in Java since 2020, a trusted client certificate cannot be used to issue certificates for others.
 #[test]
 fn a_client_whose_own_certificate_is_trusted_is_no_ca() {
     let clerk = TestCertificate::self_signed(TestCertificate::parameters("clerk"));
@@ -96,7 +97,7 @@ fn the_owner_of_an_expired_version_1_certificate_cannot_sign_a_new_one() {
     });
 }
 
-/// The certificate of `version-1.pem` with another name in it.
+/// Returns the keystore `version-1.pem` with the subject of its certificate altered, which breaks the signature.
 fn forged() -> Store {
     let written = std::fs::read_to_string(support::path("version-1.pem")).unwrap();
     let (key, certificate) = written.split_at(written.find("-----BEGIN CERTIFICATE").unwrap());

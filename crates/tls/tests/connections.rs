@@ -1,4 +1,5 @@
-//! Tests both sides of a connection against each other: who gets in, who does not and why, and that every byte arrives.
+//! Tests a TLS client and server against each other: which peers are accepted, why others are rejected, and that all
+//! data arrives.
 
 use std::cell::Cell;
 use std::io::IoSlice;
@@ -10,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::{self, client, handshake, plain, provider, renew, run, server, store, with_client_auth};
 
-/// Sends a word and waits for that of the other side. Fails if the connection does.
+/// Sends "hello" and waits for the peer's "hello". Fails if the connection fails.
 async fn talk(connection: &mut Connection) -> std::io::Result<()> {
     connection.sender.write_all(b"hello").await?;
     connection.sender.flush().await?;
@@ -59,7 +60,8 @@ fn an_untrusted_client_is_refused_and_learns_why() {
                 let server = provider().server(&settings).unwrap();
                 let client = provider().client(&client(shown)).unwrap();
                 let (accepted, connected) = tokio::join!(server.accept(accepted), async {
-                    // With TLS 1.3 a client is done before the server has judged it.
+                    // With TLS 1.3 the client completes its handshake before the server has verified the client's
+                    // certificate.
                     let mut connected = client.connect(connected, "localhost").await?;
                     talk(&mut connected).await
                 });
@@ -87,9 +89,10 @@ fn a_server_must_be_the_one_that_was_meant() {
         assert_eq!(outcome("server.pem", "127.0.0.1", true, trusted).await, Ok(()));
         assert_eq!(outcome("other-host.pem", "localhost", false, trusted).await, Ok(()));
         assert_eq!(outcome("other-host.pem", "not a name", false, trusted).await, Ok(()));
-        // As in Java: a common name counts if no host is named beside it.
+        // As in Java, the common name is matched if the certificate has no DNS name in subjectAltName.
         assert_eq!(outcome("only-name.pem", "localhost", true, trusted).await, Ok(()));
-        // As in Java, what stands in the truststore is good, even a CA. Unlike in Java, it expires.
+        // As in Java, a server certificate that is itself in the truststore is accepted, even that of a CA. Unlike in
+        // Java, its expiry is checked.
         assert_eq!(outcome("alone.pem", "localhost", true, "alone.pem").await, Ok(()));
         let error = outcome("expired.p12", "localhost", true, "expired.p12").await.unwrap_err();
         assert!(error.contains("has expired"), "{error}");
@@ -126,7 +129,7 @@ fn every_cipher_carries_every_byte_in_both_directions_at_once() {
             let write = async |mut sender: Box<dyn env::net::Send>| {
                 let mut rest = &letters[..];
                 while !rest.is_empty() {
-                    // Parts of all sizes, empty ones too.
+                    // Each vectored write has a small, an empty and a large slice.
                     let (one, two) = rest.split_at(rest.len().min(9_000));
                     let parts = [IoSlice::new(one), IoSlice::new(&[]), IoSlice::new(&two[..two.len().min(50_000)])];
                     let written = sender.write_vectored(&parts).await.unwrap();
@@ -220,7 +223,7 @@ fn a_changed_byte_ends_the_connection() {
         let (mut far, connected) = plain(&env).await;
         let server = provider().server(&server("server.pem")).unwrap();
         let client = provider().client(&client(None)).unwrap();
-        // A proxy between the two passes everything on, but changes one bit of the last record.
+        // A proxy between client and server forwards everything, but flips one bit of the client's last record.
         let pass = async {
             let to_server = async {
                 let mut bytes = vec![0; 65536];
@@ -246,7 +249,8 @@ fn a_changed_byte_ends_the_connection() {
             },
             async {
                 let mut connected = client.connect(connected, "localhost").await.unwrap();
-                connected.receiver.read_exact(&mut [0; 3]).await.unwrap(); // So that the letter comes alone.
+                // Waiting for the server makes the next write reach the proxy as a separate record.
+                connected.receiver.read_exact(&mut [0; 3]).await.unwrap();
                 connected.sender.write_all(b"letter").await.unwrap();
                 connected
             },
@@ -267,7 +271,7 @@ fn a_new_certificate_is_for_new_connections() {
         let (mut old, mut old_client) = (accepted.unwrap().connection, connected.unwrap());
         renew(&*serving, "renewed.pem", Default::default()).unwrap();
         let (accepted, connected) = plain(&env).await;
-        // The name is only in the new one.
+        // Only the renewed certificate has the host name `more.example`.
         let (accepted, connected) = tokio::join!(serving.accept(accepted), client.connect(connected, "more.example"));
         accepted.unwrap();
         connected.unwrap();
@@ -311,7 +315,7 @@ fn a_thousand_renewals_disturb_nobody() {
     });
 }
 
-/// More bytes than the buffers of a socket take.
+/// This is more than the socket buffers can hold.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Both sides of a failed handshake name its true cause.
+//! Tests that both sides of a failed handshake report its real cause.
 
 use env::tls::{ClientAuth, TlsSettings};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
@@ -59,7 +59,7 @@ fn the_side_that_refuses_a_certificate_and_its_owner_name_the_same_cause() {
                     assert!(error.contains(cause), "{version}: {error} should say {cause}");
                 }
             }
-            // The listener between nodes finds the same fault at the start.
+            // An inter-broker listener reports the same problem at startup.
             let error = provider().server(&TlsSettings { is_between_nodes: true, ..settings(wrong) }).err().unwrap();
             assert!(error.contains("would not trust each other") && error.contains(cause), "{error}");
         }
@@ -94,7 +94,8 @@ fn a_listener_without_tls_is_not_blamed_on_a_certificate() {
     run(async |env| {
         let (mut accepted, connected) = plain(&env).await;
         let client = provider().client(&client(None)).unwrap();
-        // Such a listener takes the first bytes for the size of a request, which is too large.
+        // A plaintext listener reads the first four bytes as a request size, finds it too large, and closes the
+        // connection.
         let (connected, ()) = tokio::join!(client.connect(connected, "localhost"), async move {
             accepted.receiver.read_u32().await.unwrap();
             drop(accepted);

@@ -1,4 +1,4 @@
-//! Which changed files may replace the stores in force, and which lifetimes the stores report.
+//! Tests which changed keystores and truststores may be reloaded, and which certificate validity periods are reported.
 
 use env::tls::{ReloadTrigger, Store, TlsSettings, TlsStores};
 use rcgen::date_time_ymd;
@@ -46,7 +46,7 @@ fn a_changed_file_must_not_break_connections() {
     let error = client.prepare_reload(&other_ca, ReloadTrigger::FileChange).err().unwrap();
     assert!(error.contains("would not trust each other"), "{error}");
     assert!(client.prepare_reload(&other_ca, ReloadTrigger::AlterConfigs).is_ok());
-    // A listener for clients may trust other CAs than its own.
+    // A client-facing listener may have a truststore that does not accept its own certificate.
     assert!(server.prepare_reload(&other_ca, ReloadTrigger::FileChange).is_ok());
 }
 

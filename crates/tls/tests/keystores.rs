@@ -1,4 +1,4 @@
-//! Keystores as Java and OpenSSL write them, good ones and bad ones.
+//! Tests loading valid and invalid keystores in the formats that Java and OpenSSL write.
 
 use env::tls::{MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,12 +27,12 @@ fn every_kind_of_keystore_serves() {
         store("openssl-old.p12"),
         store("keytool.p12"),
         store("keytool-old.p12"),
-        // Bouncy Castle writes BER. It encodes an empty password in another way than OpenSSL.
+        // Bouncy Castle writes BER, and encodes an empty password differently from OpenSSL.
         store("bouncy-castle.p12"),
         Store { password: Some(Secret::new("")), ..store("bouncy-castle-empty.p12") },
         Store { password: Some(Secret::new("")), ..store("openssl-empty.p12") },
         with_key_password("keytool.jks", "keypass"),
-        // As in Java, either type reads either format.
+        // As in Java, a PKCS#12 file is read even if the configured type is JKS.
         Store { kind: StoreKind::Jks, ..store("keytool.p12") },
     ];
     run(async |env| {
@@ -59,7 +59,7 @@ fn every_kind_of_truststore_trusts() {
         store("keytool-trust.jks"),
         store("bouncy-castle-trust.p12"),
         without_password("keytool-trust.jks"),
-        // Who has the key of a certificate is trusted like the certificate: the store has both.
+        // A file with a private key can serve as a truststore: the key's certificate is trusted.
         store("server.pem"),
     ];
     run(async |env| {
@@ -149,7 +149,7 @@ fn a_key_needs_its_own_certificate() {
     assert!(refusal(text(key, other)).contains("belongs to none of its certificates"));
     assert!(refusal(text(key, "")).contains("without a certificate"));
     assert!(refusal(text(&format!("{key}{key}"), own)).contains("several private keys"));
-    // The order of a chain does not matter, as long as its own certificate is there.
+    // The certificates of a keystore may be in any order, as long as one of them matches the private key.
     let mixed = TlsSettings { keystore: Some(text(key, &format!("{other}{own}"))), ..TlsSettings::default() };
     assert!(provider().server(&mixed).is_ok());
 }

@@ -1,10 +1,8 @@
-//! The integration tests of `tls`. They are one program, so that what they share is compiled and linked once.
+//! The integration tests of `tls`, built as one binary so that shared code is compiled and linked once.
 
-// Helpers.
 mod support;
 mod test_certificates;
 
-// Tests.
 mod certificate_chains;
 mod client_certificates;
 mod connections;

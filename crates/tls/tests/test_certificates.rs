@@ -1,9 +1,9 @@
-//! Certificates that a test makes itself.
+//! Generates keys and certificates for tests.
 
 use env::tls::{Secret, Store, StoreKind, StoreSource};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-/// Somebody with a key and a certificate.
+/// A generated certificate with its private key.
 pub struct TestCertificate {
     pub key: KeyPair,
     pub parameters: CertificateParams,
@@ -24,7 +24,6 @@ impl TestCertificate {
         parameters
     }
 
-    /// Signed by itself.
     pub fn self_signed(parameters: CertificateParams) -> TestCertificate {
         let key = KeyPair::generate().unwrap();
         let certificate = parameters.self_signed(&key).unwrap().pem();
@@ -41,7 +40,7 @@ impl TestCertificate {
         text(Some(Secret::new(self.key.serialize_pem())), self.certificate.clone())
     }
 
-    /// A keystore with these certificates behind the own one.
+    /// Returns a keystore whose chain is this certificate followed by `others`.
     pub fn with_chain(&self, others: &[&TestCertificate]) -> Store {
         let chain = [&self].into_iter().chain(others).map(|made| made.certificate.as_str()).collect();
         text(Some(Secret::new(self.key.serialize_pem())), chain)

@@ -1,4 +1,4 @@
-//! Configurations as users write them for Kafka, and what each mistake is told.
+//! Tests parsing of Kafka's OAuth client configs, and the error message for each mistake.
 use std::collections::BTreeMap;
 
 use super::*;

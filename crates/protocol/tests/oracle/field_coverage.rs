@@ -1,5 +1,5 @@
-//! Which shapes the tests have shown to a codec: each nullable field null and not, each array and string empty and
-//! filled, each tagged field set and not. What there is to be shown comes from the schema, so that nothing is forgotten.
+//! Tracks which field shapes the codec tests have covered: nullable fields null and not, arrays and strings empty and
+//! filled, and tagged fields set and not. The required shapes are generated from the schema.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -11,7 +11,7 @@ use protocol::{Message, MessageKind, Records, TaggedField, Uuid};
 pub enum Shape {
     Empty,
     Filled,
-    /// More than a varint of one byte counts.
+    /// The length is too large for a one-byte varint.
     Long,
     Null,
     TagDefault,
@@ -19,7 +19,7 @@ pub enum Shape {
     UnknownTags,
 }
 
-/// A field (or, for unknown tags, a struct) and its shape.
+/// The name of a field (or of a struct, for unknown tags), paired with a shape that its value can have.
 pub type FieldShape = (&'static str, Shape);
 
 pub struct Expected {
@@ -35,7 +35,7 @@ impl ShapeCoverage {
         self.0.len()
     }
 
-    /// What the version can show and has not.
+    /// Returns the field shapes that this version allows and that no test message has had yet.
     pub fn missing(&self, kind: MessageKind, version: i16) -> Vec<FieldShape> {
         let expected = expected(kind).iter().filter(|expected| expected.versions.contains(&version));
         expected.map(|expected| expected.shape).filter(|shape| !self.0.contains(shape)).collect()
@@ -67,7 +67,7 @@ fn walk_through<M: Message + Walk>(version: i16, bytes: &[u8], seen: &mut ShapeC
     M::decode(version, bytes).unwrap_or_else(|error| panic!("{} v{version}: {error}", M::NAME)).walk(seen);
 }
 
-/// Structs look at their fields; all else has none.
+/// Records the shapes of a struct's fields. The default implementation, for types without fields, does nothing.
 trait Walk {
     fn walk(&self, _seen: &mut ShapeCoverage) {}
 }

@@ -1,4 +1,4 @@
-//! Runs `Oracle.java` and speaks with it. See there for the questions.
+//! Runs `Oracle.java` as a child process and exchanges requests with it. That file documents the request format.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, BufWriter, Read, Write};
@@ -12,21 +12,22 @@ use serde_json::Value;
 pub struct TranscodeRequest {
     pub kind: MessageKind,
     pub version: i16,
-    /// The version to write it at again.
+    /// The version at which Java encodes the message again.
     pub to: i16,
     pub bytes: Vec<u8>,
 }
 
-/// What Kafka's class made of bytes.
+/// The result of decoding and re-encoding a message with Kafka's Java class.
 #[derive(Debug)]
-#[allow(dead_code)] // The texts are read when a test fails.
+#[allow(dead_code)] // The error texts are only printed when a test fails.
 pub enum Outcome {
     NotDecoded { error: String },
     NotEncoded { consumed: usize, error: String },
     Transcoded { consumed: usize, encoded: Vec<u8>, json: Value },
 }
 
-/// `None` if there is no Java or no Kafka here. The reason is then printed.
+/// Decodes and re-encodes messages with Kafka's Java classes. Returns `None`, and prints why, if Java or the jars are
+/// unavailable.
 pub fn transcode(questions: &[TranscodeRequest]) -> Option<Vec<Outcome>> {
     let mut asked = Vec::new();
     for TranscodeRequest { kind, version, to, bytes } in questions {
@@ -38,7 +39,8 @@ pub fn transcode(questions: &[TranscodeRequest]) -> Option<Vec<Outcome>> {
     run_oracle(asked, |answers| questions.iter().map(|question| outcome(answers, question.kind)).collect())
 }
 
-/// Whether Kafka's class takes the bytes, and how many of them it reads: for messages too large to be printed.
+/// Returns for each message how many bytes Kafka's Java class consumes, or its error. This suits messages too large to
+/// send back.
 pub fn check_messages(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Result<usize, String>>> {
     let mut asked = Vec::new();
     for (kind, version, bytes) in messages {
@@ -54,7 +56,7 @@ pub fn check_messages(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Re
     run_oracle(asked, |answers| messages.iter().map(|_| checked(answers)).collect())
 }
 
-/// The error codes that Kafka counts in each response, and how often. `None` for a response that no broker would give.
+/// Returns Kafka's `errorCounts` for each response, or `None` for a response that no broker would send.
 pub fn error_counts(responses: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Option<BTreeMap<i16, usize>>>> {
     let mut asked = Vec::new();
     for (kind, version, bytes) in responses {
@@ -69,7 +71,8 @@ pub fn error_counts(responses: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Opt
     run_oracle(asked, |answers| responses.iter().map(|_| counts(answers)).collect())
 }
 
-/// For each message, version and seed: bytes that Kafka's generic serialisation wrote, and what its class made of them.
+/// Has Java generate a random message for each kind, version and seed. Returns its bytes, and the result of transcoding
+/// them with Kafka's class.
 pub fn random_messages(messages: &[(MessageKind, i16, i64)]) -> Option<Vec<(Vec<u8>, Outcome)>> {
     let mut asked = Vec::new();
     for (kind, version, seed) in messages {
@@ -153,15 +156,16 @@ fn run_oracle<T>(asked: Vec<u8>, read: impl FnOnce(&mut dyn Read) -> T) -> Optio
     Some(answer)
 }
 
-/// The folder of Kafka's jars, fetched by maven into `target/cache` when a test asks for the first time. An error says
-/// what is missing on this machine.
+/// Returns the directory of Kafka's jars, which Maven downloads to `target/cache` on first use. The error names the
+/// missing tool.
 fn find_jars() -> Result<PathBuf, String> {
     static JARS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     JARS.get_or_init(|| {
         run(Command::new("java").arg("-version"))?;
         let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracle/pom.xml");
         let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/cache/protocol-oracle");
-        // Two runs of Maven at a time may damage its repository. The client suites take the same lock.
+        // Concurrent Maven runs can corrupt the local repository, so this takes the same file lock as the client test
+        // suites.
         std::fs::create_dir_all(&cache).expect("target/cache can be written");
         let lock = std::fs::File::create(cache.join("../maven.lock")).expect("target/cache can be written");
         lock.lock().expect("a file in target/cache can be locked");
@@ -174,20 +178,20 @@ fn find_jars() -> Result<PathBuf, String> {
     .clone()
 }
 
-/// Whether the folder is whole and made from this pom, whose copy is put there last.
+/// Whether the jar directory is complete and up to date. A copy of the pom, written last, marks it so.
 fn is_made_from(jars: &Path, pom: &Path) -> bool {
     let wanted = std::fs::read(pom).expect("the pom is beside the test");
     std::fs::read(jars.join("pom.xml")).is_ok_and(|made_from| made_from == wanted)
 }
 
-/// Fetches the jars into a folder of this process, which then takes the place of the old one, so that another process
-/// sees all jars or none.
+/// Downloads the jars into a temporary directory and renames it into place, so that other processes never see a partial
+/// download.
 fn fetch_jars(pom: &Path, jars: &Path, fresh: &Path) -> Result<(), String> {
     println!("fetching Kafka's jars to {}", jars.display());
     let output = format!("-DoutputDirectory={}", fresh.display());
     run(Command::new("mvn").args(["-q", "-B", "-f"]).arg(pom).arg("dependency:copy-dependencies").arg(output))?;
     std::fs::copy(pom, fresh.join("pom.xml")).expect("target/cache can be written");
-    let _ = std::fs::remove_dir_all(jars); // May not be there.
+    let _ = std::fs::remove_dir_all(jars); // The old directory may not exist.
     if std::fs::rename(fresh, jars).is_err() {
         assert!(is_made_from(jars, pom), "neither we nor another test could put jars to {}", jars.display());
         std::fs::remove_dir_all(fresh).expect("target/cache can be written");

@@ -1,4 +1,5 @@
-//! The JSON that Kafka's generated `*JsonConverter` classes make of a message: names and values, not only bytes.
+//! Converts messages to the JSON that Kafka's generated `*JsonConverter` classes produce, so that tests compare field
+//! names and values as well as bytes.
 
 use bytes::Bytes;
 use protocol::{Message, MessageKind, Records, Uuid};
@@ -73,7 +74,7 @@ impl MaybeRecords for Option<Records> {
     }
 }
 
-/// Kafka's converters leave the records out and say how many bytes they are.
+/// Kafka's JSON converters replace a records field with its size in bytes.
 fn put_records(object: &mut Map<String, Value>, name: &str, records: &impl MaybeRecords) {
     match records.size_bytes() {
         Some(size) => object.insert(format!("{name}SizeInBytes"), Value::from(size)),

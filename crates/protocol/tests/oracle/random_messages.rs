@@ -1,16 +1,17 @@
-//! Random messages, by a seed. Values are such that every length crosses its boundaries now and then: empty, one,
-//! more than a one-byte varint counts; null where the version allows it; known tags set or not, unknown ones between.
+//! Generates random messages from a seed. They cover the edge cases: empty values, lengths beyond a one-byte varint,
+//! nulls, and known and unknown tagged fields.
 
 use bytes::Bytes;
 use protocol::{Message, MessageKind, Records, TaggedField, Uuid};
 
-/// SplitMix64: the same numbers everywhere and for ever.
+/// A SplitMix64 random number generator, which gives the same sequence on every platform.
 pub struct Rng {
     state: u64,
     depth: u32,
     flexible: bool,
     pub with_unknown_tags: bool,
-    /// Messages of as little as the version allows, but for the array with this number: it has `LONG_ARRAY_ELEMENTS`.
+    /// If set, all values are as small as possible, except that the array with this index gets `LONG_ARRAY_ELEMENTS`
+    /// elements.
     pub minimal: Option<usize>,
     arrays: usize,
 }
@@ -62,12 +63,12 @@ impl Rng {
             _ if self.minimal.is_some() => 0,
             0..6 => 0,
             6..23 => 1 + self.below(20),
-            _ => 120 + self.below(200), // Around and above what one byte of varint counts.
+            _ => 120 + self.below(200), // These lengths lie around and above the limit of a one-byte varint.
         }
     }
 }
 
-/// A random message as bytes.
+/// Generates a random message, checks that it survives a round trip, and returns its encoding.
 fn encoded<M: Message + Random>(rng: &mut Rng, version: i16) -> Vec<u8> {
     (rng.flexible, rng.arrays) = (M::is_flexible(version), 0);
     let message = M::random(rng, version);
@@ -135,7 +136,7 @@ impl Random for Records {
 impl<T: Random> Random for Vec<T> {
     fn random(rng: &mut Rng, version: i16) -> Self {
         rng.depth += 1;
-        // Large arrays only where few other arrays are around, so that a message stays small.
+        // Only top-level arrays may be large, so that messages stay small.
         let large = rng.depth == 1 && rng.one_in(12);
         rng.arrays += 1;
         let length = match rng.minimal {

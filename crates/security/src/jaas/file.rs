@@ -1,5 +1,5 @@
-//! Reads the JAAS file that `-Djava.security.auth.login.config` names: `Section { LoginModule required option="value"; ... };`.
-//! The caller opens the file.
+//! Parses the JAAS file that `-Djava.security.auth.login.config` names, which has the form `Section { LoginModule
+//! required option="value"; ... };`.
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -12,11 +12,11 @@ const PROPERTY: &str = "java.security.auth.login.config";
 pub const CLIENT_SECTION: &str = "KafkaClient";
 const SERVER_SECTION: &str = "KafkaServer";
 
-/// A JAAS file. One that cannot be read has no sections, since a configuration may not need it.
+/// A parsed JAAS file. An unreadable file has no sections and is not fatal, since the configuration may not need it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct JaasFile {
     pub path: String,
-    /// Why the file cannot be used. It completes a sentence about the file, and contains no secret.
+    /// Why the file cannot be used. The text is written to follow the file's name, and contains no secret.
     pub error: Option<String>,
     sections: BTreeMap<String, Vec<Entry>>,
 }
@@ -27,11 +27,11 @@ struct Entry {
     options: BTreeMap<String, Secret>,
 }
 
-/// The system properties that the options of a JVM set.
+/// The Java system properties that `-D` options set.
 type Properties<'t> = BTreeMap<&'t str, &'t str>;
 
 impl JaasFile {
-    /// Returns `None` if these options of a JVM, such as those in `KAFKA_OPTS`, name no JAAS file.
+    /// Reads the JAAS file named in JVM options such as `KAFKA_OPTS`, or returns `None` if they name none.
     pub fn named_in(java_options: &str, read: impl Fn(&Path) -> io::Result<String>) -> Option<JaasFile> {
         let is_quote = |letter: char| letter == '"' || letter == '\'';
         let properties: Properties<'_> = java_options
@@ -39,7 +39,7 @@ impl JaasFile {
             .filter_map(|option| option.trim_matches(is_quote).strip_prefix("-D")?.split_once('='))
             .map(|(name, value)| (name, value.trim_matches(is_quote)))
             .collect();
-        // A second `=` tells Java to read no other file. The name may be a URL.
+        // Java allows a second `=` before the file name (meaning "read no other file"), and a `file:` URL.
         let name = properties.get(PROPERTY)?.trim_start_matches('=');
         let path = name.strip_prefix("file://").or_else(|| name.strip_prefix("file:")).unwrap_or(name);
         let text = read(Path::new(path)).map_err(|error| format!("cannot be read: {error}"));
@@ -50,13 +50,15 @@ impl JaasFile {
         Some(JaasFile { path: path.to_owned(), error, sections })
     }
 
-    /// The name of the section for a listener. Its own section hides the general one completely (`JaasContext`).
+    /// Returns the name of the JAAS section for a listener. A listener-specific section replaces `KafkaServer` entirely
+    /// (`JaasContext`).
     pub fn server_section(&self, listener: &str) -> String {
         let own = format!("{}.{SERVER_SECTION}", listener.to_lowercase());
         if self.sections.contains_key(&own) { own } else { SERVER_SECTION.to_owned() }
     }
 
-    /// The options of a login module in a section. If the module is there twice, the first value of each option counts.
+    /// Returns the options of a login module in a section. If the module is listed twice, the first value of each
+    /// option wins.
     pub fn login(&self, section: &str, module: LoginModule) -> Option<JaasConfig> {
         let mut entries = self.entries(section).iter().filter(|entry| module_named(&entry.class) == Some(module));
         let mut options = entries.next()?.options.clone();
@@ -66,7 +68,7 @@ impl JaasFile {
         Some(JaasConfig { module, options })
     }
 
-    /// The classes of those login modules in a section that are not Kafka's.
+    /// Returns the class names of the login modules in a section that are not Kafka's.
     pub fn unknown_modules(&self, section: &str) -> impl Iterator<Item = &str> {
         self.entries(section).iter().map(|entry| entry.class.as_str()).filter(|class| module_named(class).is_none())
     }
@@ -88,7 +90,8 @@ fn sections(words: &mut Tokenizer<'_>, properties: &Properties<'_>) -> Result<BT
     let mut sections = BTreeMap::new();
     while let Some(name) = words.next()? {
         words.next()?.filter(|word| word.is("{")).ok_or("a section must begin with its name and {")?;
-        // Other programs' sections may use system properties that only a JVM has.
+        // Only Kafka's sections are expanded, because other programs' sections may use system properties that only a
+        // JVM has.
         let is_kafkas = name.text == CLIENT_SECTION || name.text.ends_with(SERVER_SECTION);
         let mut entries = Vec::new();
         while let Some(class) = Some(words.next()?.ok_or("a section must end with };")?).filter(|word| !word.is("}")) {

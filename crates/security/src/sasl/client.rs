@@ -1,5 +1,5 @@
-//! The side that logs in: a node at another node, or a command at a cluster. If the mechanism allows it, this side checks that
-//! the server knows the password too.
+//! The client side of SASL authentication, used between nodes and by the command-line tools. With SCRAM, the client
+//! also verifies that the server knows the password.
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::tls::Secret;
@@ -9,15 +9,15 @@ use super::oauthbearer::ERROR_ACKNOWLEDGEMENT;
 use super::scram::{ITERATIONS_MIN, attribute, escaped};
 use super::{Mechanism, ScramHash};
 
-/// Most iterations that a server may ask for. More would take seconds, and no honest server needs them.
+/// The highest SCRAM iteration count that the client accepts from a server. More would take seconds to compute.
 const ITERATIONS_MAX: u32 = 1_000_000;
 const HEADER: &str = "n,,";
 
-/// One login.
+/// The client's state machine for one SASL authentication.
 pub struct SaslClient {
     mechanism: Mechanism,
     user: String,
-    /// With OAUTHBEARER: the token, and the pairs behind it.
+    /// The password or, with OAUTHBEARER, the token followed by its extensions.
     password: String,
     is_delegated: bool,
     state: ClientState,
@@ -25,22 +25,22 @@ pub struct SaslClient {
 
 enum ClientState {
     First,
-    /// The first message of SCRAM was sent. `bare` is that message without its header.
+    /// The SCRAM client-first message was sent. `bare` is that message without its GS2 header.
     ClientFirstSent {
         bare: String,
         nonce: String,
     },
-    /// The proof was sent, and the server must answer with this signature.
+    /// The SCRAM client proof was sent, and the server must respond with this signature.
     ProofSent {
         signature: Vec<u8>,
     },
-    /// The client has confirmed that its token was refused.
+    /// The client has acknowledged the server's rejection of its OAUTHBEARER token.
     ErrorAcknowledged,
     Over,
 }
 
 impl SaslClient {
-    /// A login by PLAIN or SCRAM.
+    /// Creates a client that authenticates with a password, by PLAIN or SCRAM.
     pub fn new(mechanism: Mechanism, user: &str, password: &str) -> Self {
         Self {
             mechanism,
@@ -51,18 +51,19 @@ impl SaslClient {
         }
     }
 
-    /// A login by SCRAM with a delegation token: its id, and its HMAC in the place of a password.
+    /// Creates a SCRAM client that authenticates with a delegation token, using its id as the user and its HMAC as the
+    /// password.
     pub fn with_delegation_token(mechanism: Mechanism, id: &str, hmac: &str) -> Self {
         Self { is_delegated: true, ..Self::new(mechanism, id, hmac) }
     }
 
-    /// A login by OAUTHBEARER. `extensions` are pairs that the server gets with the token.
+    /// Creates an OAUTHBEARER client that sends the token together with these SASL extensions.
     pub fn with_token(token: &str, extensions: &[(String, Secret)]) -> Self {
         let more: String = extensions.iter().map(|(name, value)| format!("\u{1}{name}={}", value.reveal())).collect();
         Self::new(Mechanism::OAuthBearer, "", &format!("{token}{more}"))
     }
 
-    /// The first message. `random` is for the nonce.
+    /// Returns the client's first SASL message. `random` becomes the SCRAM nonce.
     pub fn begin(&mut self, random: [u8; 24]) -> Vec<u8> {
         let Self { user, password, .. } = self;
         let (message, state) = match self.mechanism {
@@ -79,7 +80,7 @@ impl SaslClient {
         message.into_bytes()
     }
 
-    /// The next message, or `None` if the login is complete. An error is a sentence about the server.
+    /// Processes the server's response, and returns the client's next message, or `None` if authentication is complete.
     pub fn next(&mut self, response: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match (std::mem::replace(&mut self.state, ClientState::Over), self.mechanism) {
             (ClientState::ClientFirstSent { bare, nonce }, Mechanism::Scram(hash)) => {
@@ -100,7 +101,8 @@ impl SaslClient {
                 Err("the server refused the token, and then did not fail the authentication".to_owned())
             }
             _ if response.is_empty() => Ok(None),
-            // The server says why in its next answer.
+            // A non-empty OAUTHBEARER response is a rejection. The server reports the reason once the client has
+            // acknowledged it.
             (_, Mechanism::OAuthBearer) => {
                 self.state = ClientState::ErrorAcknowledged;
                 Ok(Some(ERROR_ACKNOWLEDGEMENT.to_vec()))
@@ -109,7 +111,7 @@ impl SaslClient {
         }
     }
 
-    /// The last message, and the signature with which the server must answer it.
+    /// Returns the SCRAM client-final message, and the server signature that the client expects in response.
     fn prove(&self, hash: ScramHash, bare: &str, nonce: &str, response: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         let response = std::str::from_utf8(response).ok()?;
         let combined =

@@ -1,5 +1,5 @@
-//! Logins by SASL, with the mechanisms of Kafka. Each login is a state machine that answers one message after the other. A
-//! [`CredentialProvider`] knows the users, their passwords and tokens.
+//! SASL authentication with Kafka's mechanisms. Each authentication is a state machine that processes one message at a
+//! time. A [`CredentialProvider`] supplies the users, passwords and tokens.
 mod client;
 mod oauthbearer;
 mod plain;
@@ -47,46 +47,46 @@ impl fmt::Display for Mechanism {
 impl FromStr for Mechanism {
     type Err = ();
 
-    /// Names must be in upper case, as in Kafka.
+    /// Parses a SASL mechanism name, which must be in upper case, as in Kafka.
     fn from_str(name: &str) -> Result<Self, ()> {
         Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name).ok_or(())
     }
 }
 
-/// Decides who is let in, and provides random bytes.
+/// Gives a SASL server access to credentials, token validation and random bytes.
 pub trait CredentialProvider {
-    /// Whether PLAIN lets this user in.
+    /// Whether the PLAIN mechanism accepts this user and password.
     fn check_password(&self, user: &str, password: &str) -> bool;
     fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential>;
-    /// The owner and the credential of a delegation token, by its id.
+    /// Looks up the owner and the SCRAM credential of a delegation token by its id.
     fn delegation_token(&self, hash: ScramHash, id: &str) -> Option<TokenCredential>;
-    /// Checks a JSON web token. The error is for the log of this side only.
+    /// Validates a JSON web token. The error is for the server's log, and is not sent to the client.
     fn bearer_token(&self, token: &str) -> Result<Authenticated, String>;
-    /// Fills `bytes` with ones that nobody can guess.
+    /// Fills `bytes` with cryptographically secure random data.
     fn random(&self, bytes: &mut [u8]);
-    /// The user that a JSON web token names, whether the token is valid or not.
+    /// Returns the user name in a JSON web token, whether or not the token is valid.
     fn claimed_user(&self, token: &str) -> Option<String>;
-    /// The challenge for a SCRAM user, or the id of a delegation token, if there is no such credential.
+    /// Returns the fake salt and iteration count with which an unknown SCRAM user or delegation token is challenged.
     fn decoy(&self, hash: ScramHash, user: &str, is_token_authenticated: bool) -> DecoyCredential;
 }
 
-/// The public part of a made-up SCRAM credential, with which an unknown user looks like a known one.
+/// The salt and iteration count of a fake SCRAM credential, which make an unknown user look like an existing one.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DecoyCredential {
     pub salt: Vec<u8>,
     pub iterations: u32,
 }
 
-/// What logs may say about an authentication that does not succeed. The client is told nothing of it.
+/// Details of a failed authentication for the server's log. They are never sent to the client.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct AuthenticationAttempt {
-    /// The user that the client has named, or the id of its delegation token. It is the client's text, and unverified.
+    /// The user name or delegation token id that the client has sent. It is unverified input.
     pub user: Option<String>,
     /// Why the client's JSON web token was refused.
     pub token_error: Option<String>,
 }
 
-/// A delegation token as SCRAM knows it.
+/// The owner, SCRAM credential and expiry of a delegation token.
 #[derive(Clone, Debug)]
 pub struct TokenCredential {
     pub owner: Principal,
@@ -94,7 +94,7 @@ pub struct TokenCredential {
     pub expires_ms: i64,
 }
 
-/// Who has logged in.
+/// The result of a successful authentication.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Authenticated {
     pub principal: Principal,
@@ -103,20 +103,20 @@ pub struct Authenticated {
     pub expires_ms: Option<i64>,
 }
 
-/// The answer to a message of the client.
+/// The outcome of processing one SASL message from the client.
 #[derive(Debug)]
 pub enum SaslStep {
-    /// The client must send another message.
+    /// The server sends this challenge, and the client must reply with another message.
     Challenge(Vec<u8>),
     Authenticated {
         response: Vec<u8>,
         authenticated: Authenticated,
     },
-    /// The login has failed, with this text for the client.
+    /// Authentication has failed, with this error message for the client.
     Failed(String),
 }
 
-/// One login, on the side of the server.
+/// The server's state machine for one SASL authentication.
 pub struct SaslServer {
     mechanism: Mechanism,
     state: ServerState,
@@ -126,7 +126,7 @@ pub struct SaslServer {
 enum ServerState {
     First,
     Scram(Box<scram::ScramSession>),
-    /// A token was refused, and the client has not confirmed that yet.
+    /// An OAUTHBEARER token was rejected, and the client has not acknowledged that yet.
     Refused,
     Over,
 }
@@ -168,7 +168,8 @@ impl SaslServer {
                 Some((response, authenticated)) => SaslStep::Authenticated { response, authenticated },
                 None => self.invalid(),
             },
-            // Instead of the confirmation, a client may also send another token.
+            // The client either acknowledges the rejection of its token, which ends authentication, or tries another
+            // token (next arm).
             (ServerState::Refused, _) if message == oauthbearer::ERROR_ACKNOWLEDGEMENT => {
                 SaslStep::Failed(oauthbearer::INVALID_TOKEN.to_owned())
             }
@@ -186,7 +187,7 @@ impl SaslServer {
         }
     }
 
-    /// Kafka has the same text for all other errors in a login.
+    /// Fails with Kafka's generic error message for invalid credentials.
     fn invalid(&self) -> SaslStep {
         let mechanism = self.mechanism;
         SaslStep::Failed(format!(

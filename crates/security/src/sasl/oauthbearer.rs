@@ -1,12 +1,12 @@
-//! OAUTHBEARER (RFC 7628), by the rules of Kafka's `OAuthBearerSaslServer`: a token in one message, and a second message to end a
-//! login that has failed.
+//! The server side of SASL/OAUTHBEARER (RFC 7628), following Kafka's `OAuthBearerSaslServer`. The client sends its
+//! token in one message, and a second message only to acknowledge a failure.
 use super::{Authenticated, AuthenticationAttempt, CredentialProvider};
 
-/// With this message the client confirms that its token was refused.
+/// The message with which a client acknowledges that its token was rejected.
 pub(super) const ERROR_ACKNOWLEDGEMENT: &[u8] = &[1];
 pub(super) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 const SEPARATOR: char = '\u{1}';
-/// The name of the pair with the token. No extension may have it.
+/// The key under which the client sends its token. No SASL extension may use it.
 const AUTH: &str = "auth";
 
 #[derive(Debug)]
@@ -34,7 +34,8 @@ pub(super) fn check(
     Ok(authenticated)
 }
 
-/// Reads `n,a=NAME,` or `n,,`, then pairs between separators, with two separators at the end. Returns the name and the token.
+/// Parses the client's initial response: `n,a=NAME,` or `n,,`, then key-value pairs delimited by 0x01, with two
+/// delimiters at the end. Returns the authorization id and the token.
 fn parse(text: &str) -> Option<(&str, &str)> {
     let (header, pairs) = text.split_once(SEPARATOR)?;
     let authorized = header.strip_prefix("n,")?.strip_suffix(',')?;
@@ -49,7 +50,7 @@ fn parse(text: &str) -> Option<(&str, &str)> {
                 token = scheme.eq_ignore_ascii_case("bearer").then(|| value.trim());
                 token?;
             }
-            // Kafka takes every extension, and uses none.
+            // Like Kafka, the server accepts every SASL extension and ignores it.
             _ if is_name && key != AUTH => {}
             _ => return None,
         }

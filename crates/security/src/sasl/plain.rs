@@ -1,8 +1,9 @@
-//! PLAIN (RFC 4616), by the rules of Kafka's `PlainSaslServer`: a name and a password in one message.
+//! The server side of SASL/PLAIN (RFC 4616), following Kafka's `PlainSaslServer`. The client sends user name and
+//! password in one message.
 use super::{Authenticated, CredentialProvider};
 use crate::Principal;
 
-/// An error has a text for the client, or none if the message cannot be read.
+/// Authenticates a PLAIN message. The error is the text for the client, or `None` if the message is malformed.
 pub(super) fn check(message: &[u8], provider: &dyn CredentialProvider) -> Result<Authenticated, Option<&'static str>> {
     let [authorized, user, password] = parse(message).ok_or(None)?;
     if user.is_empty() {
@@ -22,7 +23,7 @@ pub(super) fn check(message: &[u8], provider: &dyn CredentialProvider) -> Result
     Ok(Authenticated { principal: Principal::user(user), is_token_authenticated: false, expires_ms: None })
 }
 
-/// A malformed message names nobody: any of its parts could be the password.
+/// Returns the user name for logging, or `None` for a malformed message, in which any part could be the password.
 pub(super) fn user(message: &[u8]) -> Option<String> {
     parse(message).map(|[_, user, _]| user.to_owned())
 }

@@ -1,5 +1,5 @@
-//! SCRAM (RFC 5802, RFC 7677), by the rules of Kafka's `ScramSaslServer`: a client proves its password without sending it. A
-//! delegation token can log in too, with its id as the name.
+//! SASL/SCRAM (RFC 5802, RFC 7677), following Kafka's `ScramSaslServer`: a client proves that it knows its password
+//! without sending it. Delegation tokens also authenticate by SCRAM, with the token id as the user name.
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::digest::KeyInit;
@@ -16,7 +16,8 @@ pub enum ScramHash {
     Sha512,
 }
 
-/// What a server keeps to check a password. Neither the password nor a client's proof can be computed from it.
+/// The data that a server stores to verify a SCRAM password. Neither the password nor a client's proof can be computed
+/// from it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ScramCredential {
     pub salt: Vec<u8>,
@@ -25,11 +26,11 @@ pub struct ScramCredential {
     pub iterations: u32,
 }
 
-/// `ScramMechanism.minIterations`
+/// The lowest iteration count that Kafka allows (`ScramMechanism.minIterations`).
 pub const ITERATIONS_MIN: u32 = 4096;
 /// The size of the server's random part of a nonce.
 const NONCE_BYTES: usize = 24;
-/// A first message must begin like this, which means no channel binding. Kafka takes no other.
+/// The prefix of a client-first message without channel binding, which is the only kind that Kafka accepts.
 const NO_BINDING: &str = "n,";
 const TOKEN_EXTENSION: &str = "tokenauth=true";
 
@@ -41,7 +42,7 @@ impl ScramHash {
         }
     }
 
-    /// The size of a hash.
+    /// The output size of the hash function, in bytes.
     fn bytes(self) -> usize {
         match self {
             ScramHash::Sha256 => 32,
@@ -56,7 +57,7 @@ impl ScramHash {
         }
     }
 
-    /// Hashes a password with its salt, slowly on purpose.
+    /// Computes SCRAM's SaltedPassword by PBKDF2, which is deliberately slow.
     pub fn salted(self, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
         match self {
             ScramHash::Sha256 => pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password, salt, iterations).to_vec(),
@@ -64,12 +65,12 @@ impl ScramHash {
         }
     }
 
-    /// The two keys that a server keeps instead of a password (RFC 5802, section 3).
+    /// Derives StoredKey and ServerKey, which a server keeps instead of the password (RFC 5802, section 3).
     pub fn stored_and_server_key(self, salted: &[u8]) -> (Vec<u8>, Vec<u8>) {
         (self.hash(&self.hmac(salted, b"Client Key")), self.hmac(salted, b"Server Key"))
     }
 
-    /// A client's proof that it knows the password, and the signature of a server that knows it too.
+    /// Computes SCRAM's ClientProof and ServerSignature, by which each side proves that it knows the password.
     pub(super) fn proof(self, salted: &[u8], exchanged: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let client_key = self.hmac(salted, b"Client Key");
         let signature = self.hmac(&self.hash(&client_key), exchanged);
@@ -96,22 +97,24 @@ impl ScramCredential {
     }
 }
 
-/// A login that has got its challenge, with all that is needed to check its last message.
+/// The server's state between sending its SCRAM challenge and verifying the client-final message.
 pub(super) struct ScramSession {
     hash: ScramHash,
-    /// `None` if there is no such user. The client learns that no earlier than it would learn of a wrong password.
+    /// The result if the client's proof is valid, or `None` for an unknown user, who then fails at the same step as a
+    /// wrong password.
     authenticated: Option<Authenticated>,
     credential: ScramCredential,
     nonce: String,
-    /// The header of the first message, which the last message must repeat.
+    /// The base64-encoded GS2 header of the client-first message, which the client-final message must repeat.
     binding: String,
-    /// The first message without its header, a comma, and the answer to it.
+    /// The start of SCRAM's AuthMessage: the client-first message without its header, a comma, and the server-first
+    /// message.
     exchanged: String,
 }
 
-/// The client's first message. Its attributes must have the order of the RFC.
+/// A parsed SCRAM client-first message. Its attributes must be in the order that RFC 5802 prescribes.
 struct ClientFirstMessage<'m> {
-    /// The part before the name.
+    /// The GS2 header, which precedes the user name.
     header: &'m str,
     bare: &'m str,
     user: String,
@@ -142,7 +145,7 @@ pub(super) fn challenge(
     provider: &dyn CredentialProvider,
 ) -> Option<(Vec<u8>, ScramSession)> {
     let ClientFirstMessage { header, bare, user, nonce, is_token_authenticated } = ClientFirstMessage::parse(message)?;
-    // Made for known users too, so that the time of the answer does not tell them from others.
+    // The decoy is computed for existing users too, so that response times do not reveal which users exist.
     let DecoyCredential { salt, iterations } = provider.decoy(hash, &user, is_token_authenticated);
     let found = match is_token_authenticated {
         true => provider.delegation_token(hash, &user).map(|token| {
@@ -172,7 +175,7 @@ pub(super) fn challenge(
     Some((response.into_bytes(), ScramSession { hash, authenticated, credential, nonce, binding, exchanged }))
 }
 
-/// The user that a client's first message names.
+/// Returns the user name in a SCRAM client-first message.
 pub(super) fn user(message: &[u8]) -> Option<String> {
     ClientFirstMessage::parse(message).map(|first| first.user)
 }
@@ -183,7 +186,8 @@ impl ScramSession {
         let text = std::str::from_utf8(message).ok()?;
         let (without_proof, proof) = text.rsplit_once(",p=")?;
         let proof = BASE64.decode(proof).ok()?;
-        // librdkafka before 2.6.1 puts its own nonce in front once more. The proof still covers the server's.
+        // librdkafka before 2.6.1 sends its own nonce a second time, in front of the combined nonce. This is safe to
+        // accept, since the proof still covers the server's nonce.
         let repeats_nonce = |sent: &str| sent.strip_suffix(&nonce).is_some_and(|front| nonce.starts_with(front));
         let is_answer = attribute(without_proof, "c=") == Some(&*binding)
             && attribute(without_proof, "r=").is_some_and(repeats_nonce);
@@ -200,7 +204,7 @@ impl ScramSession {
     }
 }
 
-/// The value of an attribute such as `r=`.
+/// Returns the value of the attribute with the given prefix, such as `r=`, in a SCRAM message.
 pub(super) fn attribute<'m>(message: &'m str, name: &str) -> Option<&'m str> {
     message.split(',').find_map(|attribute| attribute.strip_prefix(name))
 }

@@ -1,4 +1,4 @@
-//! Tests both sides of each login, and that wrong logins are refused.
+//! Tests the client and the server of each SASL mechanism, with valid and invalid credentials.
 use super::*;
 
 struct Users;
@@ -77,7 +77,7 @@ fn the_right_password_authenticates_by_every_mechanism() {
     assert_eq!(authenticate(Mechanism::OAuthBearer, "", "good").unwrap().expires_ms, Some(9));
 }
 
-/// RFC 7677, section 3.
+/// Checks the SCRAM-SHA-256 test vector of RFC 7677, section 3.
 #[test]
 fn proofs_are_those_of_the_rfc() {
     use base64::Engine;
@@ -154,7 +154,7 @@ fn the_last_message_belongs_to_its_challenge() {
         let [challenge, failed] = &texts(SCRAM, &[first, last])[..] else { panic!("two messages have two responses") };
         assert!(challenge.starts_with("r=abcBwcH") && failed == INVALID, "{last}: {challenge}, {failed}");
     }
-    // A proof does not count with the nonce of another login, or a second time.
+    // A client proof is rejected in a session with another nonce, and when it is replayed.
     let (mut client, mut server) = (SaslClient::new(SCRAM, "alice", "a-secret"), SaslServer::new(SCRAM));
     let SaslStep::Challenge(response) = server.evaluate(&client.begin([9; 24]), &Users) else {
         panic!("a challenge is due")

@@ -1,4 +1,4 @@
-//! Two sides that shake hands on the loopback interface, with the keystores that `stores/make.sh` has made.
+//! Test helpers that run TLS handshakes over loopback, with the keystores that `stores/make.sh` has generated.
 #![allow(dead_code, reason = "each test uses a part of it")]
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub fn provider() -> Arc<dyn Tls> {
     tls::provider(Arc::new(env::real::Disk))
 }
 
-/// A file of the stores; its ending says what it is.
+/// Returns the settings for a file in `tests/stores`. The file extension determines the keystore type.
 pub fn store(name: &str) -> Store {
     let (kind, password) = match name.rsplit_once('.') {
         Some((_, "pem")) => (StoreKind::Pem, None),
@@ -45,19 +45,19 @@ pub fn client(keystore: Option<&str>) -> TlsSettings {
     }
 }
 
-/// Gives a server another keystore, as AlterConfigs does.
+/// Reloads a server with another keystore, as an AlterConfigs request does.
 pub fn renew(serving: &dyn TlsStores, keystore: &str, may_differ: MayDiffer) -> Result<(), String> {
     let settings = TlsSettings { may_differ, ..server(keystore) };
     serving.prepare_reload(&settings, ReloadTrigger::AlterConfigs).map(|reload| reload())
 }
 
-/// Runs a test in the real world.
+/// Runs an async test with the real clock, disk and network.
 pub fn run<T>(test: impl AsyncFnOnce(Env) -> T) -> T {
     let runtime = Runtime::new(2).unwrap();
     runtime.block_on(test(runtime.env()))
 }
 
-/// Both ends of a connection without TLS; the first has been accepted.
+/// Opens a plaintext connection over loopback, and returns its server end and its client end.
 pub async fn plain(env: &Env) -> (Connection, Connection) {
     let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(1)).unwrap();
     let address = listener.local_address();
@@ -77,7 +77,8 @@ pub async fn handshake(
     tokio::join!(server.accept(accepted), client.connect(connected, host))
 }
 
-/// The name under which a client with this certificate comes in, or why it stays out.
+/// Connects with the client keystore `shown`, and returns the subject that the server has authenticated, or the
+/// server's error.
 pub async fn authenticated_subject(
     env: &Env,
     truststore: &Store,
@@ -91,7 +92,8 @@ pub async fn authenticated_subject(
     let client = provider().client(&TlsSettings { keystore: Some(shown), ..client(None) }).unwrap();
     let (accepted, connected) = plain(env).await;
     let (accepted, ()) = tokio::join!(server.accept(accepted), async {
-        drop(client.connect(connected, "localhost").await); // With TLS 1.3 it learns of a refusal only later.
+        // The client's result is ignored, because with TLS 1.3 it learns of a rejection only after the handshake.
+        drop(client.connect(connected, "localhost").await);
     });
     accepted.map(|accepted| accepted.subject.expect("it is required")).map_err(|error| error.to_string())
 }
