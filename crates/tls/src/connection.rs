@@ -12,12 +12,12 @@ use rustls::kernel::KernelConnection;
 use rustls::{ConnectionTrafficSecrets, ExtractedSecrets, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-use crate::record::{self, CONTENT_BYTES_MAX, Keys, RecordKind, invalid};
+use crate::record::{self, CONTENT_BYTES_MAX, ContentType, TrafficKeys, invalid};
 
 /// The maximum size of one read from the socket. It covers several TLS records, to save system calls.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
 /// The maximum plaintext of one write to the socket. It covers several TLS records, to save system calls.
-const GATHERED_BYTES_MAX: usize = 4 * CONTENT_BYTES_MAX;
+const WRITTEN_BYTES_MAX: usize = 4 * CONTENT_BYTES_MAX;
 
 const CLOSE_NOTIFY: [u8; 2] = [1, 0];
 const HELLO_REQUEST: u8 = 0;
@@ -25,12 +25,12 @@ const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
 
 /// Derives the next traffic keys for a TLS 1.3 key update.
-pub trait Rekey: Send {
+pub trait KeySchedule: Send {
     fn sending(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
     fn receiving(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
 }
 
-impl<Endpoint: Send> Rekey for KernelConnection<Endpoint> {
+impl<Endpoint: Send> KeySchedule for KernelConnection<Endpoint> {
     fn sending(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error> {
         self.update_tx_secret().map(|(_, secrets)| secrets)
     }
@@ -41,21 +41,21 @@ impl<Endpoint: Send> Rekey for KernelConnection<Endpoint> {
 }
 
 /// The key update state that both halves of a connection share. TLS 1.2 has no key updates.
-struct Shared {
+struct KeyUpdates {
     version: ProtocolVersion,
-    keys: Mutex<Option<Box<dyn Rekey>>>,
+    keys: Mutex<Option<Box<dyn KeySchedule>>>,
     /// Whether the peer has requested a key update that this side has not sent yet.
-    owes_keys: AtomicBool,
+    is_requested: AtomicBool,
 }
 
-impl Shared {
+impl KeyUpdates {
     fn next(
         &self,
-        next: impl FnOnce(&mut dyn Rekey) -> Result<ConnectionTrafficSecrets, rustls::Error>,
-    ) -> io::Result<Keys> {
+        next: impl FnOnce(&mut dyn KeySchedule) -> Result<ConnectionTrafficSecrets, rustls::Error>,
+    ) -> io::Result<TrafficKeys> {
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
         let source = keys.as_deref_mut().ok_or_else(|| invalid("TLS 1.2 does not support key updates"))?;
-        Keys::new(self.version, 0, &next(source).map_err(io::Error::other)?)
+        TrafficKeys::new(self.version, 0, &next(source).map_err(io::Error::other)?)
     }
 }
 
@@ -66,13 +66,13 @@ pub fn encrypted(
     received: BytesMut,
     version: ProtocolVersion,
     secrets: &ExtractedSecrets,
-    keys: Box<dyn Rekey>,
+    keys: Box<dyn KeySchedule>,
 ) -> io::Result<Connection> {
     let keys = (version == ProtocolVersion::TLSv1_3).then_some(keys);
-    let shared = Arc::new(Shared { version, keys: Mutex::new(keys), owes_keys: AtomicBool::new(false) });
+    let shared = Arc::new(KeyUpdates { version, keys: Mutex::new(keys), is_requested: AtomicBool::new(false) });
     let receiver = Receiver {
         raw: raw.receiver,
-        keys: Keys::new(version, secrets.rx.0, &secrets.rx.1)?,
+        keys: TrafficKeys::new(version, secrets.rx.0, &secrets.rx.1)?,
         received,
         record_bytes: 0,
         unread: 0..0,
@@ -82,7 +82,7 @@ pub fn encrypted(
     };
     let sender = Sender {
         raw: raw.sender,
-        keys: Keys::new(version, secrets.tx.0, &secrets.tx.1)?,
+        keys: TrafficKeys::new(version, secrets.tx.0, &secrets.tx.1)?,
         sealed: Vec::new(),
         sent_bytes: 0,
         has_ended: false,
@@ -93,7 +93,7 @@ pub fn encrypted(
 
 struct Receiver {
     raw: Box<dyn env::net::Receive>,
-    keys: Keys,
+    keys: TrafficKeys,
     received: BytesMut,
     /// The size of the decrypted record at the start of `received`, or 0 if there is none.
     record_bytes: usize,
@@ -102,7 +102,7 @@ struct Receiver {
     /// The remaining length of an ignored handshake message that continues in the next record.
     skipped_bytes: usize,
     has_ended: bool,
-    shared: Arc<Shared>,
+    shared: Arc<KeyUpdates>,
 }
 
 impl Receiver {
@@ -113,8 +113,8 @@ impl Receiver {
         let (kind, content) = self.keys.open(&mut self.received[..len])?;
         self.record_bytes = len;
         match kind {
-            RecordKind::Data => self.unread = content,
-            RecordKind::Alert => match self.received[content] {
+            ContentType::Data => self.unread = content,
+            ContentType::Alert => match self.received[content] {
                 [_, 0] => self.has_ended = true,
                 // With TLS 1.3, this alert is how a client learns that its certificate was rejected.
                 [_, alert] => {
@@ -124,8 +124,8 @@ impl Receiver {
                 }
                 _ => return Err(invalid("received a malformed TLS alert")),
             },
-            RecordKind::Handshake => self.take_messages(content)?,
-            RecordKind::ChangeCipherSpec => {
+            ContentType::Handshake => self.handle_post_handshake(content)?,
+            ContentType::ChangeCipherSpec => {
                 return Err(invalid("received ChangeCipherSpec after the handshake"));
             }
         }
@@ -133,7 +133,7 @@ impl Receiver {
     }
 
     /// Handles the post-handshake messages in a record, such as KeyUpdate.
-    fn take_messages(&mut self, content: std::ops::Range<usize>) -> io::Result<()> {
+    fn handle_post_handshake(&mut self, content: std::ops::Range<usize>) -> io::Result<()> {
         let mut rest = &self.received[content];
         let skipped = self.skipped_bytes.min(rest.len());
         self.skipped_bytes -= skipped;
@@ -143,7 +143,7 @@ impl Receiver {
             match kind {
                 KEY_UPDATE if self.shared.version == ProtocolVersion::TLSv1_3 && len == 1 && after.len() == 1 => {
                     if after[0] == 1 {
-                        self.shared.owes_keys.store(true, Ordering::Release);
+                        self.shared.is_requested.store(true, Ordering::Release);
                     }
                     self.keys = self.shared.next(|keys| keys.receiving())?;
                     return Ok(());
@@ -206,12 +206,12 @@ impl AsyncRead for Receiver {
 
 struct Sender {
     raw: Box<dyn env::net::Send>,
-    keys: Keys,
+    keys: TrafficKeys,
     /// Encrypted records that have not been written to the socket yet.
     sealed: Vec<u8>,
     sent_bytes: usize,
     has_ended: bool,
-    shared: Arc<Shared>,
+    shared: Arc<KeyUpdates>,
 }
 
 impl Sender {
@@ -229,7 +229,7 @@ impl Sender {
         Poll::Ready(Ok(()))
     }
 
-    fn seal(&mut self, kind: RecordKind, content: &[u8]) -> io::Result<()> {
+    fn seal(&mut self, kind: ContentType, content: &[u8]) -> io::Result<()> {
         let at = self.keys.begin(&mut self.sealed);
         self.sealed.extend_from_slice(content);
         self.keys.seal(kind, &mut self.sealed, at)
@@ -237,8 +237,8 @@ impl Sender {
 
     /// Sends a KeyUpdate and switches keys if the current keys have reached their usage limit or the peer has requested
     /// it.
-    fn renew_keys(&mut self) -> io::Result<()> {
-        if !self.keys.are_used_up() && !self.shared.owes_keys.load(Ordering::Acquire) {
+    fn update_keys(&mut self) -> io::Result<()> {
+        if !self.keys.are_exhausted() && !self.shared.is_requested.load(Ordering::Acquire) {
             return Ok(());
         }
         if self.shared.version != ProtocolVersion::TLSv1_3 {
@@ -249,15 +249,15 @@ impl Sender {
                 "the TLS 1.2 connection has reached the usage limit of its keys",
             ));
         }
-        self.shared.owes_keys.store(false, Ordering::Release);
-        self.seal(RecordKind::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
+        self.shared.is_requested.store(false, Ordering::Release);
+        self.seal(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
         self.keys = self.shared.next(|keys| keys.sending())?;
         Ok(())
     }
 
     /// Starts sending, and reports `bytes` of plaintext as written. Records that the socket does not accept now go out
     /// with the next write or flush.
-    fn taken(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<io::Result<usize>> {
+    fn start_sending(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<io::Result<usize>> {
         match self.poll_send(context) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(bytes)),
@@ -267,7 +267,7 @@ impl Sender {
     fn end(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.has_ended, true) {
             true => Ok(()),
-            false => self.seal(RecordKind::Alert, &CLOSE_NOTIFY),
+            false => self.seal(ContentType::Alert, &CLOSE_NOTIFY),
         }
     }
 }
@@ -283,12 +283,12 @@ impl AsyncWrite for Sender {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(context))?;
-        let mut left = parts.iter().map(|part| part.len()).sum::<usize>().min(GATHERED_BYTES_MAX);
+        let mut left = parts.iter().map(|part| part.len()).sum::<usize>().min(WRITTEN_BYTES_MAX);
         let taken = left;
         if taken == 0 {
             return Poll::Ready(Ok(0));
         }
-        self.renew_keys()?;
+        self.update_keys()?;
         let sender = &mut *self;
         sender.sealed.reserve(taken + taken.div_ceil(CONTENT_BYTES_MAX) * record::OVERHEAD_BYTES_MAX);
         let mut parts = parts.iter().map(|part| &**part);
@@ -307,9 +307,9 @@ impl AsyncWrite for Sender {
                 room -= now.len();
                 part = later;
             }
-            sender.keys.seal(RecordKind::Data, &mut sender.sealed, at)?;
+            sender.keys.seal(ContentType::Data, &mut sender.sealed, at)?;
         }
-        sender.taken(context, taken)
+        sender.start_sending(context, taken)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -337,9 +337,9 @@ impl env::net::Send for Sender {
         len: usize,
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(context))?;
-        self.renew_keys()?;
+        self.update_keys()?;
         let sender = &mut *self;
-        let len = len.min(GATHERED_BYTES_MAX);
+        let len = len.min(WRITTEN_BYTES_MAX);
         sender.sealed.reserve(len + len.div_ceil(CONTENT_BYTES_MAX) * record::OVERHEAD_BYTES_MAX);
         let mut taken = 0;
         while taken < len {
@@ -353,10 +353,10 @@ impl env::net::Send for Sender {
                 break; // The end of the file is reached.
             }
             sender.sealed.truncate(content_at + read);
-            sender.keys.seal(RecordKind::Data, &mut sender.sealed, record_at)?;
+            sender.keys.seal(ContentType::Data, &mut sender.sealed, record_at)?;
             taken += read;
         }
-        sender.taken(context, taken)
+        sender.start_sending(context, taken)
     }
 }
 
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_of_tls_1_2_ends_before_its_keys_are_worn_out() {
+    fn a_tls_1_2_connection_ends_before_its_keys_are_exhausted() {
         run(async |env| {
             let settings = TlsSettings { protocols: vec!["TLSv1.2".to_owned()], ..server("server.pem") };
             let (accepted, _connected) = handshake(&env, &settings, &client(None), "localhost").await;

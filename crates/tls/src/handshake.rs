@@ -19,7 +19,7 @@ const LAST_RECORDS_MAX: usize = 8;
 const IGNORED_BYTES_MAX: usize = 64 * 1024;
 
 /// The next action that a rustls handshake needs.
-pub enum Step {
+pub enum HandshakeStep {
     /// Call [`Session::step`] again, without any I/O.
     Again,
     Send,
@@ -29,12 +29,12 @@ pub enum Step {
 pub trait Session {
     /// Lets rustls process `received`, and appends its output to `sent`. Returns the number of bytes consumed and the
     /// next action.
-    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>);
+    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>);
     fn state(&self) -> &CommonState;
 }
 
 impl Session for UnbufferedServerConnection {
-    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>) {
         step(self.process_tls_records(received), sent)
     }
 
@@ -44,7 +44,7 @@ impl Session for UnbufferedServerConnection {
 }
 
 impl Session for UnbufferedClientConnection {
-    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+    fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>) {
         step(self.process_tls_records(received), sent)
     }
 
@@ -53,7 +53,10 @@ impl Session for UnbufferedClientConnection {
     }
 }
 
-fn step<Endpoint>(status: UnbufferedStatus<'_, '_, Endpoint>, sent: &mut Vec<u8>) -> (usize, Result<Step, Error>) {
+fn step<Endpoint>(
+    status: UnbufferedStatus<'_, '_, Endpoint>,
+    sent: &mut Vec<u8>,
+) -> (usize, Result<HandshakeStep, Error>) {
     let step = status.state.map(|state| match state {
         ConnectionState::EncodeTlsData(mut message) => {
             if let Err(EncodeError::InsufficientSize(needed)) = message.encode(&mut []) {
@@ -61,13 +64,13 @@ fn step<Endpoint>(status: UnbufferedStatus<'_, '_, Endpoint>, sent: &mut Vec<u8>
                 sent.resize(at + needed.required_size, 0);
                 message.encode(&mut sent[at..]).expect("the buffer has the size that rustls requires");
             }
-            Step::Again
+            HandshakeStep::Again
         }
         ConnectionState::TransmitTlsData(message) => {
             message.done();
-            Step::Send
+            HandshakeStep::Send
         }
-        _ => Step::Receive,
+        _ => HandshakeStep::Receive,
     });
     (status.discard, step)
 }
@@ -88,14 +91,14 @@ pub async fn handshake(
         received.advance(taken);
         shown -= taken;
         match step {
-            Ok(Step::Again) => {}
-            Ok(Step::Send) => {
+            Ok(HandshakeStep::Again) => {}
+            Ok(HandshakeStep::Send) => {
                 connection.sender.write_all(&sent).await?;
                 connection.sender.flush().await?;
                 sent.clear();
             }
-            Ok(Step::Receive) if !session.state().is_handshaking() => return Ok(received),
-            Ok(Step::Receive) => {
+            Ok(HandshakeStep::Receive) if !session.state().is_handshaking() => return Ok(received),
+            Ok(HandshakeStep::Receive) => {
                 let Some(len) = next_record(&mut received, shown, connection).await? else {
                     let reason = error_messages::closed(role, has_received || !received.is_empty());
                     return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
@@ -115,7 +118,7 @@ pub async fn handshake(
 /// closed the connection.
 async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Connection) -> io::Result<Option<usize>> {
     loop {
-        if received.first().is_some_and(|first| !record::KINDS.contains(first)) {
+        if received.first().is_some_and(|first| !record::CONTENT_TYPES.contains(first)) {
             // No alert is sent, because a plaintext client would misread it as the size of a huge response.
             return Err(invalid("the peer does not speak TLS: compare security.protocol of both sides"));
         }
