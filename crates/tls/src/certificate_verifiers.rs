@@ -32,12 +32,11 @@ impl TrustStore {
     pub fn new(listed: Vec<CertificateDer<'static>>, place: &str) -> Result<Self, String> {
         let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
         let (good, _) = all.add_parsable_certificates(listed.iter().cloned());
+        let parsed = listed.iter().filter_map(|bytes| Some((bytes.clone(), Certificate::parse(bytes).ok()?)));
         // Only CA certificates become roots. Otherwise a client whose own certificate is trusted could issue one for
         // any name.
-        let is_ca = |listed: &&CertificateDer<'_>| Certificate::parse(listed).is_ok_and(|it| it.is_ca);
-        roots.add_parsable_certificates(listed.iter().filter(is_ca).cloned());
-        let parsed = listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
-        let cas: Vec<_> = parsed.filter(|certificate| certificate.is_ca).collect();
+        let (encoded_cas, cas): (Vec<_>, Vec<_>) = parsed.filter(|(_, certificate)| certificate.is_ca).unzip();
+        roots.add_parsable_certificates(encoded_cas);
         let expiry_of = |subject: &[u8]| cas.iter().filter(|ca| ca.subject == subject).map(|ca| ca.expires_ms).max();
         let version_1_cas = cas.iter().filter(|ca| ca.is_before_v3);
         let version_1_cas =
@@ -52,10 +51,9 @@ impl TrustStore {
     /// Logs a warning for each version 1 certificate that counts as a CA: if it belongs to a client, that client can
     /// issue certificates for any name.
     pub fn warn_of_version_1_cas(&self) {
-        let parsed = self.listed.iter().filter_map(|certificate| Certificate::parse(certificate).ok());
-        for ca in parsed.filter(|certificate| certificate.is_before_v3 && certificate.is_ca) {
+        for (subject, _) in &self.version_1_cas {
             tracing::warn!(
-                common_name = ?distinguished_name::common_name(ca.subject),
+                common_name = ?distinguished_name::common_name(subject),
                 "the truststore has a self-signed version 1 certificate, which counts as a CA: its owner can sign for any \
                  name. If it is not a CA, replace it with a version 3 certificate"
             );
