@@ -168,8 +168,7 @@ impl SaslServer {
                 Some((response, authenticated)) => SaslStep::Authenticated { response, authenticated },
                 None => self.invalid(),
             },
-            // The client either acknowledges the rejection of its token, which ends authentication, or tries another
-            // token (next arm).
+            // After a rejection the client sends either this acknowledgement or another token.
             (ServerState::Refused, _) if message == oauthbearer::ERROR_ACKNOWLEDGEMENT => {
                 SaslStep::Failed(oauthbearer::INVALID_TOKEN.to_owned())
             }
