@@ -347,7 +347,9 @@ impl env::net::Send for Sender {
             let record_at = sender.keys.begin(&mut sender.sealed);
             let content_at = sender.sealed.len();
             sender.sealed.resize(content_at + wanted, 0);
-            let read = file.read_at(&mut sender.sealed[content_at..], at + taken as u64)?;
+            let read = file.read_at(&mut sender.sealed[content_at..], at + taken as u64);
+            // A record that stays unencrypted must never reach the socket.
+            let read = read.inspect_err(|_| sender.sealed.truncate(record_at))?;
             if read == 0 {
                 sender.sealed.truncate(record_at);
                 break; // The end of the file is reached.

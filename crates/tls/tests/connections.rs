@@ -52,7 +52,7 @@ fn an_untrusted_client_is_refused_and_learns_why() {
         for version in ["TLSv1.2", "TLSv1.3"] {
             for (shown, server_says, client_hears) in [
                 (None, "ssl.client.auth=required", "it wants a certificate"),
-                (Some("foreign.pem"), "import the CA's certificate", "does not trust the certificate"),
+                (Some("foreign.pem"), "import the CA's certificate", "does not trust the presented certificate"),
             ] {
                 let settings =
                     TlsSettings { protocols: vec![version.to_owned()], ..with_client_auth(ClientAuth::Required) };
@@ -167,6 +167,19 @@ fn a_range_of_a_file_is_sent_and_its_end_is_reported() {
         let mut read = Vec::new();
         connected.receiver.read_to_end(&mut read).await.unwrap();
         assert_eq!(read, bytes[100..]);
+    });
+}
+
+#[test]
+fn a_failed_read_of_a_file_sends_nothing() {
+    run(async |env| {
+        // Reading this file at offset 0 always fails with EIO.
+        let unreadable = env.disk.open("/proc/self/mem".as_ref(), OpenOptions::READ).unwrap();
+        let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
+        let (mut accepted, mut connected) = (accepted.unwrap().connection, connected.unwrap());
+        accepted.sender.send_file(&*unreadable, 0, 100).await.unwrap_err();
+        accepted.sender.shutdown().await.unwrap();
+        assert_eq!(connected.receiver.read(&mut [0]).await.unwrap(), 0);
     });
 }
 
