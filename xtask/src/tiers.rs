@@ -108,7 +108,7 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 40 --share-groups --group-bug ReleaseForgetsDelivery"),
         FindBug("clusters --count 40 --streams-groups --group-bug TargetFreesTasks"),
     ]),
-    Step("fuzz", "half a minute for each parser of files", &[
+    Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
         LongerRustTests(&[" fuzz::", "metadata image::"], ("OTTLA_FUZZ_SECONDS", "30")),
     ]),
     Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),

@@ -9,6 +9,8 @@ mod connection;
 mod der;
 mod distinguished_name;
 mod error_messages;
+#[cfg(test)]
+mod fuzz;
 mod handshake;
 mod hostname_verification;
 mod jks;
