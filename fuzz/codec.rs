@@ -25,8 +25,7 @@ fn frame(data: &[u8]) {
     }
 }
 
-/// Checks that a message which decodes can be re-encoded, and that re-encoding it again gives the same bytes. Returns
-/// false if it does not decode.
+/// Checks that a message that decodes has a stable re-encoding. Returns false if it does not decode.
 pub fn message(kind: MessageKind, version: i16, other: i16, bytes: &[u8]) -> bool {
     let context = || format!("{} v{version}: {bytes:02x?}", kind.name());
     let Ok(rest) = kind.check(version, bytes) else { return false };

@@ -10,8 +10,7 @@ const INPUTS: u64 = 2000;
 const TIME: Duration = Duration::from_secs(1);
 const BYTES_MAX: usize = 32 << 10;
 
-/// A function that repairs checksums after a mutation, so that the input reaches the code behind the checksum
-/// validation.
+/// A function that repairs checksums after a mutation, so that the input passes checksum validation.
 pub type Repair = fn(&mut [u8]);
 
 /// Runs `check` on the corpus of `target` and then on mutated inputs. Returns the number of mutated inputs.

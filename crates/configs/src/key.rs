@@ -1,5 +1,4 @@
-//! The definition of a config key. Its name, type, default, validator and update mode are Kafka's; its effect says how
-//! Ottla treats it.
+//! The definition of a config key: Kafka's name, type, default, validator and update mode, and its effect in Ottla.
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -12,8 +11,7 @@ pub struct ConfigKey {
     pub update_mode: UpdateMode,
     /// Whether Ottla applies a change of this key only at startup, although Kafka applies it dynamically.
     pub at_start: bool,
-    /// Whether Kafka knows the key only as a dynamic config: it ignores the key in a file, and describes it only if it
-    /// is set.
+    /// Whether the key is only a dynamic config, which Kafka ignores in a file and describes only if it is set.
     pub runtime_only: bool,
     /// Whether this is an internal config, which Kafka describes only if it is set.
     pub internal: bool,
@@ -97,8 +95,7 @@ impl ConfigKey {
         self.kind == ConfigType::Password
     }
 
-    /// Infers the unit from the key's name. For example, `*.buffer.size` is in bytes, while `group.max.size` is a plain
-    /// count.
+    /// Infers the unit from the key's name: `*.buffer.size` is in bytes, while `group.max.size` is a count.
     pub fn unit(&self) -> Unit {
         let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| self.name.ends_with(suffix));
         match self.kind {

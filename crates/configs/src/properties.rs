@@ -63,8 +63,7 @@ fn is_blank(letter: char) -> bool {
     matches!(letter, ' ' | '\t' | '\x0c')
 }
 
-/// Returns the logical lines with their line numbers: blank lines and comments are dropped, and continuation lines are
-/// joined.
+/// Returns the numbered logical lines: blank lines and comments are dropped, and continuations are joined.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = Vec::new();
@@ -87,8 +86,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// Splits a line into key and value at the first unescaped `=`, `:` or whitespace. Whitespace around the separator is
-/// dropped.
+/// Splits a line into key and value at the first unescaped `=`, `:` or whitespace.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|letter: char| {

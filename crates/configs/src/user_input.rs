@@ -143,8 +143,7 @@ fn suggestion(text: &str, names: &[&str]) -> String {
     }
 }
 
-/// Converts a number with a suffix, such as `1.5GiB`, to `unit`. Returns `None` if the text is malformed or the result
-/// is not an integer.
+/// Converts a value such as `1.5GiB` to `unit`. Returns `None` if it is malformed or the result is fractional.
 fn with_suffix(text: &str, unit: Unit) -> Option<i64> {
     let (units, base): (&[(&str, u64)], u64) = match unit {
         Unit::Count => return None,

@@ -36,8 +36,7 @@ fn sign(env: &Env, settings: &AssertionSettings) -> Result<Secret, String> {
     Ok(Secret::new(format!("{content}.{}", BASE64.encode(signature))))
 }
 
-/// Builds the JWT header and claims. As in Kafka, the template file overrides configured claims, and the timestamps
-/// override both.
+/// Builds the JWT header and claims. As in Kafka, the template overrides the configs, and timestamps override both.
 fn parts(env: &Env, settings: &AssertionSettings) -> Result<(JsonObject, JsonObject), String> {
     let mut header = Map::new();
     let mut claims: JsonObject =

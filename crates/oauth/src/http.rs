@@ -72,8 +72,7 @@ async fn send_with_fallback(env: &Env, request: &HttpRequest<'_>, url: &Url) -> 
         None => return send_with_timeout(env, request, url, None).await,
         Some(Err(wrong)) => wrong.clone(),
         Some(Ok(proxy)) => match send_with_timeout(env, request, url, Some(proxy)).await {
-            // For plain HTTP there is no tunnel, so the proxy reports its own refusals and failures with these
-            // statuses.
+            // Without a tunnel, the proxy reports its own refusals and failures with these statuses.
             Ok(HttpResponse { status: status @ (403 | 407 | 500..), .. }) if !url.is_https => {
                 format!("the proxy {} responds with the status {status}", proxy.address)
             }
@@ -130,8 +129,7 @@ async fn exchange(
     if proxy.is_some() && !url.is_https {
         outgoing = outgoing.uri(url.to_string());
     }
-    // Kubernetes serves its keys only as `application/jwk-set+json`, and web firewalls reject requests without a user
-    // agent.
+    // Kubernetes serves its keys only as `jwk-set+json`, and web firewalls require a user agent.
     outgoing = outgoing.header(ACCEPT, "application/json, application/jwk-set+json");
     outgoing = outgoing.header(USER_AGENT, AGENT).header(CACHE_CONTROL, "no-cache").header(CONNECTION, "close");
     for (name, value) in request.headers {

@@ -67,8 +67,7 @@ impl Rule {
             Ok(port) => Ok(Proxy { address: Address::new(host.trim_matches(['[', ']']), port), authorization: None }),
             Err(_) => Err(format!("-D{scheme}.proxyPort in KAFKA_OPTS must be the number of a port")),
         };
-        // Java uses `http.nonProxyHosts` for both HTTP and HTTPS, and proxies loopback addresses only if that list is
-        // set to empty.
+        // Java uses `http.nonProxyHosts` for HTTPS too, and proxies loopback only if the list is set to empty.
         let exceptions = match property("http.nonProxyHosts") {
             Some("") => Vec::new(),
             listed => listed.unwrap_or_default().split('|').chain(LOOPBACK).map(str::to_lowercase).collect(),

@@ -58,8 +58,7 @@ pub enum Grant {
     ClientSecret {
         id: String,
         secret: Secret,
-        /// Whether the client id and secret are URL-encoded before they go into the Authorization header (RFC 6749,
-        /// 2.3.1).
+        /// Whether the client id and secret are URL-encoded in the Authorization header (RFC 6749, 2.3.1).
         is_encoded: bool,
     },
     /// The client authenticates with a JWT assertion instead of a client secret (RFC 7523, 2.2).
@@ -167,8 +166,7 @@ pub fn file_of_url(url: &str) -> Option<PathBuf> {
     url.strip_prefix("file:").map(|path| PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
 }
 
-/// Returns the TLS settings for connections to the identity provider. As in Kafka, they come only from the JAAS
-/// options.
+/// Returns the TLS settings for the identity provider. As in Kafka, they come only from the JAAS options.
 pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
     tls_settings(&|key| match login.and_then(|login| login.option(key)) {
         Some(value) => Some(value.reveal().to_owned()),

@@ -56,8 +56,7 @@ impl TokenRefresher {
         own
     }
 
-    /// Returns the current token, waiting for the first fetch if necessary. Fails if there is no unexpired token and
-    /// the last refresh failed.
+    /// Returns the current token, waiting for the first fetch. Fails if no token is valid and refreshing failed.
     pub async fn get(&self) -> Result<Secret, String> {
         loop {
             let changed = self.shared.changed.notified();
@@ -143,8 +142,7 @@ impl TokenRefresher {
 }
 
 impl Token {
-    /// Reads a token's issue and expiry times. As in Kafka's `ClientJwtValidator`, verifying the signature is left to
-    /// the server.
+    /// Reads a token's issue and expiry times. Like Kafka's `ClientJwtValidator`, it verifies no signature.
     fn read(text: Secret, now_ms: i64) -> Result<Self, String> {
         let claims =
             text.reveal().split('.').nth(1).and_then(|claims| BASE64.decode(claims.trim_end_matches('=')).ok());
@@ -165,8 +163,7 @@ impl RefreshSettings {
         let part = self.factor + self.jitter * random_fraction;
         let after = |begin_ms: i64| begin_ms + ((token.expires_ms - begin_ms) as f64 * part) as i64;
         if now_ms + 1000 * (self.min_period_s + self.buffer_s) > token.expires_ms {
-            // The token expires too soon to honour both the minimum refresh period and the buffer before expiry, so
-            // both are ignored.
+            // The token expires too soon to honour the minimum refresh period and the buffer, so both are ignored.
             return after(now_ms);
         }
         let due_ms = after(token.issued_ms.unwrap_or(now_ms));

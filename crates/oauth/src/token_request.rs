@@ -59,8 +59,7 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
     Ok(Secret::new(token.ok_or_else(|| wrong("its response has neither access_token nor id_token"))?))
 }
 
-/// Extracts the error code and description from a token endpoint's error response (RFC 6749, 5.2). They contain no
-/// secrets.
+/// Extracts the error code and description, which are not secret, from an error response (RFC 6749, 5.2).
 fn error_description(body: &Value) -> String {
     let pairs = [("error", "error_description"), ("errorCode", "errorSummary")];
     let found =

@@ -47,8 +47,7 @@ impl Url {
         })
     }
 
-    /// Whether a redirect to `target` is allowed: it must stay on the same server, or upgrade the same host from HTTP
-    /// to HTTPS.
+    /// Whether a redirect to `target` stays on the same server, or upgrades the same host from HTTP to HTTPS.
     pub fn may_redirect_to(&self, target: &Url) -> bool {
         match (self.is_https, target.is_https) {
             (true, false) => false,

@@ -1,5 +1,4 @@
-//! Tests token retrieval against a simulated identity provider: the content and timing of token requests, and the
-//! handling of failures.
+//! Tests the content, timing and failures of token requests against a simulated identity provider.
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -19,8 +18,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The HTTP requests that the simulated identity provider has received.
 type Requests = Arc<Mutex<Vec<String>>>;
 
-/// Starts a simulated identity provider. `answer` builds each HTTP response from the request's number and the current
-/// time.
+/// Starts a simulated identity provider. `answer` builds each response from the request number and the time.
 fn provide(machine: &Machine, answer: fn(usize, i64) -> String) -> Requests {
     let (requests, env) = (Requests::default(), machine.env());
     let address = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 80);

@@ -96,8 +96,7 @@ impl FieldSpec {
         }
     }
 
-    /// Generates the expression that reads a regular (untagged) field. Versions in `among` that lack the field get its
-    /// default.
+    /// Generates the expression that reads an untagged field. Versions in `among` that lack it get its default.
     pub fn read_in_place(&self, among: Versions) -> String {
         let in_place = self.in_place();
         if in_place.and(among).is_empty() {

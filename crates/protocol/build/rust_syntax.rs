@@ -2,8 +2,7 @@
 
 use crate::schema::Versions;
 
-/// Converts a schema field name to snake case, such as `ClusterId` to `cluster_id`. Rust keywords become raw
-/// identifiers.
+/// Converts a field name such as `ClusterId` to `cluster_id`. Rust keywords become raw identifiers.
 pub fn field_name(name: &str) -> String {
     let snake = snake_case(name);
     match snake.as_str() {

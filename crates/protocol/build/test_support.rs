@@ -59,8 +59,7 @@ pub fn shapes(messages: &[MessageSpec]) -> String {
     out
 }
 
-/// Lists the shapes (null, empty, long and so on) that each field of a message can have, with the versions that allow
-/// them.
+/// Lists the shapes (null, empty, long and so on) that each field can have, and in which versions.
 fn expected(message: &MessageSpec) -> BTreeMap<(String, &'static str), Vec<i16>> {
     let mut found = BTreeMap::new();
     for version in message.versions.low..=message.versions.high {

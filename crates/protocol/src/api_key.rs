@@ -10,8 +10,7 @@ include!(concat!(env!("OUT_DIR"), "/api_keys.rs"));
 pub struct ApiSpec {
     pub name: &'static str,
     pub versions: RangeInclusive<i16>,
-    /// The first flexible version (KIP-482). It is `i16::MAX` if no version is flexible, and `i16::MIN` if all are,
-    /// including unknown ones.
+    /// The first flexible version (KIP-482): `i16::MAX` if none is, `i16::MIN` if all are, even unknown ones.
     pub flexible_from: i16,
     /// Whether the latest version is unreleased, so that Kafka supports it only with `unstable.api.versions.enable`.
     pub latest_version_unstable: bool,
@@ -49,8 +48,7 @@ impl ApiKey {
         version >= self.spec().flexible_from
     }
 
-    /// Returns the request header version, even for unknown API versions, because ApiVersions must get a response at
-    /// any version.
+    /// Returns the request header version. Unknown versions have one too, since ApiVersions accepts any.
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }

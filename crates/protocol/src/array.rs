@@ -1,13 +1,11 @@
-//! A zero-copy view of an array in a message. Its elements are validated once when the message is decoded, and parsed
-//! again on each iteration.
+//! A zero-copy view of an array in a message. It is validated on decoding, and parsed again on each iteration.
 
 use std::fmt;
 use std::marker::PhantomData;
 
 use crate::{Reader, Uuid};
 
-/// A validated array of `T`, borrowed from a frame. Each iteration parses the elements again, so keep an element rather
-/// than its index.
+/// A validated array of `T`, borrowed from a frame. Each iteration parses the elements again.
 pub struct Array<'a, T> {
     elements: &'a [u8],
     length: u32,

@@ -1,5 +1,4 @@
-//! Encodes and decodes request and response frames: a four-byte length, a header and a message body. The server
-//! enforces the size limit.
+//! Encodes and decodes request and response frames: a four-byte length, a header and a message body.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -124,8 +123,7 @@ fn response_header(api_key: ApiKey, version: i16, correlation_id: i32) -> Result
     Ok(frame)
 }
 
-/// Starts a frame with a placeholder for its length. The capacity fits most responses, since growing a vector costs
-/// more than encoding.
+/// Starts a frame with a placeholder for its length, and with enough capacity for most responses.
 fn new_frame() -> Vec<u8> {
     let mut frame = Vec::with_capacity(FRAME_CAPACITY);
     frame.extend_from_slice(&[0; 4]);
@@ -156,8 +154,7 @@ mod tests {
 
     #[test]
     fn api_versions_of_the_future_gets_a_version_0_response_with_the_oldest_header() {
-        // The header has API key 18, version 99, correlation id 7, no client id and no tagged fields. An unknown body
-        // follows.
+        // The header has API key 18, version 99, correlation id 7, no client id and no tagged fields.
         let bytes = [0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 0xde, 0xad];
         let frame = RequestFrame::parse(&bytes).expect("its header is flexible like that of the newest version");
         assert_eq!((frame.api_version, frame.correlation_id, frame.body), (99, 7, &[0xde, 0xad][..]));

@@ -1,13 +1,11 @@
-//! Reproduces the iteration order of Java's `HashMap`, because some Kafka responses list keys in that order or report
-//! only the first.
+//! Reproduces the iteration order of Java's `HashMap`, on which some of Kafka's responses depend.
 
 /// Computes Java's `String.hashCode`.
 pub fn hash_code(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// The iteration order of a Java `HashMap` with a given number of buckets. Keys in the same bucket keep their insertion
-/// order, so use a stable sort.
+/// The iteration order of a Java `HashMap`. Keys in one bucket keep their insertion order, so use a stable sort.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct HashOrder {
     buckets: usize,

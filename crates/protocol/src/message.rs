@@ -31,8 +31,7 @@ pub trait Message: Clone + Debug + Default + PartialEq {
         encode_into(self, version, out, None)
     }
 
-    /// Decodes into an owned message, including unknown tagged fields. Servers should use [`View::decode`], which does
-    /// not allocate.
+    /// Decodes into an owned message with its unknown tagged fields. Servers should use [`View::decode`].
     fn decode(version: i16, bytes: &[u8]) -> Result<Self, DecodeError> {
         Ok(Self::View::decode(version, bytes)?.to_message())
     }
@@ -67,8 +66,7 @@ pub trait View<'a>: Element<'a> {
     }
 }
 
-/// Encodes a two-byte version followed by the message. The records of internal topics and the consumer protocol use
-/// this format.
+/// Encodes a two-byte version and then the message, as internal topics and the consumer protocol do.
 pub fn encode_with_version<M: Message>(message: &M, version: i16) -> Result<Vec<u8>, EncodeError> {
     let mut out = version.to_be_bytes().to_vec();
     message.encode(version, &mut out)?;

@@ -65,8 +65,7 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
-    /// Returns the bytes after the message, or the first error. Values that were read are valid only if this returns
-    /// `Ok`.
+    /// Returns the bytes after the message, or the first error, which invalidates all values read.
     pub fn finish(&self) -> Result<&'a [u8], DecodeError> {
         self.error.map_or(Ok(self.rest), Err)
     }
@@ -114,8 +113,7 @@ impl<'a> Reader<'a> {
         Uuid(self.take())
     }
 
-    /// Reads a varint like Kafka's `ByteUtils.readUnsignedVarint`: it has at most five bytes, and bits beyond the 32nd
-    /// are dropped.
+    /// Reads a varint of up to five bytes. Like Kafka's `ByteUtils.readUnsignedVarint`, it drops excess bits.
     pub fn unsigned_varint(&mut self) -> u32 {
         if let [byte, rest @ ..] = self.rest
             && *byte < 0x80
@@ -148,8 +146,7 @@ impl<'a> Reader<'a> {
         self.string_of(length)
     }
 
-    /// Reads a string that has a two-byte length even in flexible versions, such as the client id in the request
-    /// header.
+    /// Reads a string that has a two-byte length even in flexible versions: the request header's client id.
     pub fn nullable_old_string(&mut self) -> Option<&'a str> {
         let length = i32::from(self.i16());
         self.string_of(length)
@@ -207,8 +204,7 @@ impl<'a> Reader<'a> {
         TagSection::new(self.rest, count)
     }
 
-    /// Reads the next tag, after which the caller reads its value. Also checks that the previous value had its declared
-    /// size.
+    /// Reads the next tag, and checks that the previous tag's value had its declared size.
     pub fn next_tag(&mut self, section: &mut TagSection<'a>) -> Option<u32> {
         if section.is_inside_value() && self.rest.len() != section.rest_after_value() {
             self.fail(DecodeErrorKind::TagSize);

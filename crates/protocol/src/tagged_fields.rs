@@ -1,5 +1,4 @@
-//! Tagged fields (KIP-482): optional fields at the end of a struct. Each has a tag and a size, so that readers can skip
-//! those that they do not know.
+//! Tagged fields (KIP-482): optional fields at the end of a struct, each with a size so that readers can skip it.
 
 use bytes::Bytes;
 

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use crate::records::Hole;
 use crate::{Records, STRING_BYTES_MAX, TaggedField, Uuid};
 
-/// Extra capacity reserved after a bytes field, so that the few fields that follow do not reallocate and copy the
-/// buffer.
+/// Extra capacity reserved after a bytes field, so that the following fields do not reallocate the buffer.
 const TRAILING_BYTES: usize = 64;
 
 /// Encodes a message of a given version by appending to a buffer.
@@ -140,8 +139,7 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// Writes a string that has a two-byte length even in flexible versions, such as the client id in the request
-    /// header.
+    /// Writes a string that has a two-byte length even in flexible versions: the request header's client id.
     pub fn nullable_old_string(&mut self, value: Option<&str>) {
         let flexible = std::mem::replace(&mut self.flexible, false);
         self.nullable_string(value);
@@ -295,8 +293,7 @@ impl<'o> Writer<'o> {
         let (bytes, length) = varint(value as u32);
         self.out[at] = bytes[0];
         if length > 1 {
-            // Shifting is safe for the positions of external records, because the generator allows no records in tagged
-            // fields.
+            // Shifting moves no external records, because the generator allows none in tagged fields.
             self.out.splice(at + 1..at + 1, bytes[1..length].iter().copied());
         }
     }

@@ -160,8 +160,7 @@ fn java_and_we_agree_on_what_another_version_can_hold() {
     assert!(held > 1000 && not_held > 1000, "the random messages no longer reach both");
 }
 
-/// The error codes that metrics count for a response must match Kafka's `errorCounts`. Unknown codes count as
-/// UNKNOWN_SERVER_ERROR.
+/// A response's error counts must match Kafka's `errorCounts`. Unknown codes count as UNKNOWN_SERVER_ERROR.
 #[test]
 fn java_and_we_count_the_same_errors() {
     let mut rng = Rng::new(4);
@@ -279,8 +278,7 @@ fn api_keys_have_kafkas_names_versions_and_header_versions() {
     for key in ApiKey::ALL {
         let (versions, stable) = (key.versions(), key.stable_versions());
         let mut line = format!("{} {key} {} {} {}", key.code(), versions.start(), versions.end(), stable.end());
-        // Header versions are compared for unknown API versions too, because ApiVersions gets a response at any
-        // version.
+        // Unknown API versions are compared too, because ApiVersions gets a response at any version.
         for version in -1..=versions.end() + 2 {
             line += &format!(" {}/{}", key.request_header_version(version), key.response_header_version(version));
         }

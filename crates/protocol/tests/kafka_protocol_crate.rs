@@ -16,8 +16,7 @@ fn kind(name: &str) -> MessageKind {
 #[test]
 fn the_kafka_protocol_crate_decodes_what_we_encode_and_encodes_what_we_decode() {
     let mut rng = Rng::new(4);
-    // The `kafka-protocol` crate writes unknown tagged fields out of order, so those are compared only with Kafka's
-    // Java classes.
+    // The `kafka-protocol` crate writes unknown tagged fields out of order, so they are left out here.
     rng.with_unknown_tags = false;
     let (mut judged, mut unknown, mut apis_unknown) = (0, 0, Vec::new());
     for &api_key in ApiKey::ALL {
@@ -46,8 +45,7 @@ fn the_kafka_protocol_crate_decodes_what_we_encode_and_encodes_what_we_decode() 
     assert!(judged > 3000 && unknown < judged / 20);
 }
 
-/// Round-trips a random message through the `kafka-protocol` crate. Returns false if the crate does not support the
-/// version.
+/// Round-trips a random message through `kafka-protocol`. Returns false if that crate lacks the version.
 fn judge<E: std::fmt::Debug>(
     kind: MessageKind,
     version: i16,

@@ -33,8 +33,7 @@ pub struct Providers<'a> {
 #[derive(Debug, Eq, PartialEq)]
 pub struct Resolved {
     pub text: String,
-    /// A warning, written to follow the key's name, if the value still contains something that looks like a
-    /// placeholder.
+    /// A warning, written to follow the key's name, if the value still contains an apparent placeholder.
     pub warning: Option<&'static str>,
 }
 
@@ -53,8 +52,7 @@ struct Placeholder<'t> {
 }
 
 impl<'a> Providers<'a> {
-    /// Collects the provider declarations from all entries of a configuration. If a key occurs twice, the later entry
-    /// wins.
+    /// Collects the provider declarations from a configuration. If a key occurs twice, the later entry wins.
     pub fn new<'e>(host: Host<'a>, entries: impl IntoIterator<Item = (&'e str, &'e str)>) -> Self {
         let own = entries.into_iter().filter(|(name, _)| *name == LIST || is_provider_key(name));
         Self { host, values: own.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect() }
@@ -79,8 +77,7 @@ impl<'a> Providers<'a> {
         while let Some((before, placeholder, after)) = next_placeholder(rest) {
             resolved.text.push_str(before);
             if self.names().any(|name| name == placeholder.provider) {
-                // The error hides everything after `:-`, which in shell syntax is a default value and may be a
-                // password.
+                // The error hides a shell-style default value after `:-`, which may be a password.
                 let shown = placeholder
                     .whole
                     .split_once(":-")

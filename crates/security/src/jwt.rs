@@ -41,8 +41,7 @@ struct JsonWebKey {
 /// A function that verifies a signature, given the algorithm, the public key, the message and the signature.
 pub type IsSigned<'v> = dyn Fn(&str, &PublicKey, &[u8], &[u8]) -> bool + 'v;
 
-/// Only public-key algorithms are accepted, because with a shared secret everybody who can validate tokens could also
-/// forge them.
+/// Only public-key algorithms are accepted, because whoever validates with a shared secret can also forge tokens.
 const ALGORITHMS: [&str; 10] =
     ["ES256", "ES384", "ES512", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
@@ -114,8 +113,7 @@ impl JwtValidator {
         if !is_for_us && !self.audiences.is_empty() {
             return Err(format!("it is not for {}", self.audiences.join(" or ")));
         }
-        // Only an array with non-string elements is an invalid scope, because Kafka ignores a scope of any other JSON
-        // type.
+        // Only a scope that is an array is validated, because Kafka ignores other JSON types.
         if claims[&self.scope_claim].as_array().is_some_and(|scopes| !scopes.iter().all(Value::is_string)) {
             return Err(format!("its claim {} is neither a string nor a list of strings", self.scope_claim));
         }
@@ -142,8 +140,7 @@ impl JsonWebKeySet {
         if keys.is_empty() { Err("it has no RSA, EC or Ed25519 key".to_owned()) } else { Ok(Self(keys)) }
     }
 
-    /// Finds the key with a token's key id. A token without a key id matches only if exactly one key fits its
-    /// algorithm.
+    /// Finds a token's signing key by its id. Without an id, exactly one key must fit the algorithm.
     fn find(&self, id: Option<&str>, algorithm: &str) -> Option<&PublicKey> {
         let mut fitting = self.0.iter().filter(|key| key.algorithm.as_deref().is_none_or(|only| only == algorithm));
         match id {

@@ -43,8 +43,7 @@ enum Case {
 }
 
 impl MappingRules {
-    /// Parses a comma-separated list of `RULE:pattern/replacement/[L|U]` and `DEFAULT`. The error names the invalid
-    /// rule.
+    /// Parses a comma-separated list of `RULE:pattern/replacement/[L|U]` and `DEFAULT`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         let mut rest = text.trim_start_matches([',', ' ', '\t']);
@@ -154,8 +153,7 @@ impl ReplaceRule {
     }
 }
 
-/// Translates a Java regex to Rust's syntax. Classes such as `\w` become ASCII-only, and possessive quantifiers such as
-/// `a*+` are rejected.
+/// Translates a Java regex: classes such as `\w` become ASCII-only, and possessive quantifiers are rejected.
 fn translated(pattern: &str) -> Result<String, String> {
     let mut translated = String::with_capacity(pattern.len());
     let mut letters = pattern.chars().peekable();

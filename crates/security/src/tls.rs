@@ -1,5 +1,4 @@
-//! Reads and cross-validates Kafka's `ssl.*` configs for brokers and clients, as `DefaultSslEngineFactory` does. No
-//! file is opened here.
+//! Reads and cross-validates the `ssl.*` configs of brokers and clients, like Kafka's `DefaultSslEngineFactory`.
 use env::tls::{ClientAuth, MayDiffer, Secret, Store, StoreKind, StoreSource, TlsSettings};
 
 /// A config error: the key, the rule that its value breaks, and the remedy.

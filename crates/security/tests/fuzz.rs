@@ -1,5 +1,4 @@
-//! Feeds mutated input to every SASL mechanism, and to the parsers of JAAS configs, JWKS and principal mapping rules.
-//! Nothing may panic.
+//! Fuzzes every SASL mechanism, and the parsers of JAAS configs, JWKS and principal mapping rules.
 #[path = "../../../fuzz/mutate.rs"]
 mod mutate;
 

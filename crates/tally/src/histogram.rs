@@ -98,8 +98,7 @@ impl Distribution {
         difference
     }
 
-    /// Estimates the quantile `share` (0.0 to 1.0) by linear interpolation within its bucket. Returns `None` if the
-    /// distribution is empty.
+    /// Estimates the quantile `share` (0.0 to 1.0) by linear interpolation. Returns `None` if there is no data.
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let count = self.count();
         if count == 0 {

@@ -68,8 +68,7 @@ fn ms(nanos: u64) -> f64 {
     nanos as f64 / 1e6
 }
 
-/// Returns the bucket index of a latency. Below `2 * PARTS` ns, buckets are 1 ns wide; the width doubles with each
-/// further power of two.
+/// Returns a latency's bucket. Buckets are 1 ns wide below `2 * PARTS` ns, and double with each power of two.
 fn bucket(nanos: u64) -> usize {
     let shift = (u64::BITS - nanos.leading_zeros()).saturating_sub(PARTS_BITS + 1);
     (u64::from(shift) * PARTS + (nanos >> shift)) as usize

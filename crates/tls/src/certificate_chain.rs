@@ -19,12 +19,10 @@ use x509_parser::oid_registry::{
 use crate::certificate::Certificate;
 use crate::der::{Reader, SEQUENCE};
 
-/// The maximum number of certificates considered besides the leaf. Each is used once, so this also bounds a chain's
-/// length.
+/// The maximum number of certificates considered besides the leaf, which also bounds a chain's length.
 const OTHERS_MAX: usize = 8;
 
-/// The extensions that may be marked critical. Like Java, Ottla requires no particular policy and reads no revocation
-/// lists.
+/// The extensions that may be critical. Like Java, Ottla checks neither policies nor revocation lists.
 const KNOWN_EXTENSIONS: [Oid<'static>; 6] = [
     OID_X509_EXT_BASIC_CONSTRAINTS,
     OID_X509_EXT_CERTIFICATE_POLICIES,

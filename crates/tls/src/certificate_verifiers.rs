@@ -27,14 +27,12 @@ pub struct TrustStore {
 }
 
 impl TrustStore {
-    /// Skips certificates that cannot be parsed, and fails if none is left. `place` names their source in the error
-    /// message.
+    /// Skips unparsable certificates, and fails if none is left. `place` names their source in the error.
     pub fn new(listed: Vec<CertificateDer<'static>>, place: &str) -> Result<Self, String> {
         let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
         let (good, _) = all.add_parsable_certificates(listed.iter().cloned());
         let parsed = listed.iter().filter_map(|bytes| Some((bytes.clone(), Certificate::parse(bytes).ok()?)));
-        // Only CA certificates become roots. Otherwise a client whose own certificate is trusted could issue one for
-        // any name.
+        // Only CAs become roots, or a directly trusted client could issue certificates for any name.
         let (encoded_cas, cas): (Vec<_>, Vec<_>) = parsed.filter(|(_, certificate)| certificate.is_ca).unzip();
         roots.add_parsable_certificates(encoded_cas);
         let expiry_of = |subject: &[u8]| cas.iter().filter(|ca| ca.subject == subject).map(|ca| ca.expires_ms).max();

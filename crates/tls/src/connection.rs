@@ -59,8 +59,7 @@ impl KeyUpdates {
     }
 }
 
-/// Wraps a socket in the TLS record layer after the handshake. `received` holds the bytes already read beyond the
-/// handshake.
+/// Wraps a socket in the TLS record layer. `received` holds the bytes already read beyond the handshake.
 pub fn encrypted(
     raw: Connection,
     received: BytesMut,
@@ -192,8 +191,7 @@ impl AsyncRead for Receiver {
                 return Poll::Ready(Ok(()));
             }
             if ready!(receiver.poll_receive(context))? == 0 {
-                // A missing close_notify is not an error: Kafka clients send none, and Kafka's framing detects
-                // truncation.
+                // Kafka clients send no close_notify, and Kafka's framing detects truncation.
                 receiver.has_ended = true;
                 return match receiver.received.is_empty() {
                     true => Poll::Ready(Ok(())),
@@ -235,15 +233,13 @@ impl Sender {
         self.keys.seal(kind, &mut self.sealed, at)
     }
 
-    /// Sends a KeyUpdate and switches keys if the current keys have reached their usage limit or the peer has requested
-    /// it.
+    /// Sends a KeyUpdate and switches keys if the keys are exhausted or the peer has requested it.
     fn update_keys(&mut self) -> io::Result<()> {
         if !self.keys.are_exhausted() && !self.shared.is_requested.load(Ordering::Acquire) {
             return Ok(());
         }
         if self.shared.version != ProtocolVersion::TLSv1_3 {
-            // TLS 1.2 cannot update its keys, so the connection is closed, as rustls would do. The client then
-            // reconnects.
+            // TLS 1.2 cannot update its keys, so the connection ends and the client reconnects.
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the TLS 1.2 connection has reached the usage limit of its keys",
@@ -255,8 +251,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Starts sending, and reports `bytes` of plaintext as written. Records that the socket does not accept now go out
-    /// with the next write or flush.
+    /// Starts sending, and reports `bytes` as written. Unsent records go out with the next write or flush.
     fn start_sending(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<io::Result<usize>> {
         match self.poll_send(context) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),

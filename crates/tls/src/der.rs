@@ -105,8 +105,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Formats an object identifier in dotted notation, such as `1.2.840`. `asn1-rs` gets identifiers from `2.40` upward
-/// wrong.
+/// Formats an object identifier with dots, such as `1.2.840`. `asn1-rs` gets those from `2.40` upward wrong.
 pub fn dotted(identifier: &[u8]) -> String {
     let mut numbers = Vec::new();
     let mut number = 0_u64;

@@ -9,8 +9,7 @@ use crate::keystore_loader::Identity;
 
 /// The maximum number of a certificate's host names that an error message lists.
 const HOSTS_MAX: usize = 10;
-/// The object identifiers of the insecure signature algorithms: MD5 with RSA, and SHA-1 with RSA (twice), DSA and
-/// ECDSA.
+/// The OIDs of insecure signature algorithms: MD5 with RSA, and SHA-1 with RSA (twice), DSA and ECDSA.
 const BROKEN_SIGNATURES: [&str; 5] =
     ["1.2.840.113549.1.1.4", "1.2.840.113549.1.1.5", "1.3.14.3.2.29", "1.2.840.10040.4.3", "1.2.840.10045.4.1"];
 
@@ -170,8 +169,7 @@ fn client_alert(description: AlertDescription, own: &Identity) -> String {
     format!("{what} (TLS alert {description:?})")
 }
 
-/// Explains a fatal alert from the peer. Where clients and servers use an alert differently, the peer is assumed to be
-/// a server.
+/// Explains a fatal alert from the peer. An ambiguous alert is explained as a server would mean it.
 pub fn alert(alert: AlertDescription) -> String {
     let what = match alert {
         AlertDescription::UnknownCA => {

@@ -27,8 +27,7 @@ pub enum HandshakeStep {
 }
 
 pub trait Session {
-    /// Lets rustls process `received`, and appends its output to `sent`. Returns the number of bytes consumed and the
-    /// next action.
+    /// Lets rustls process `received` and append to `sent`. Returns the bytes consumed and the next action.
     fn step(&mut self, received: &mut [u8], sent: &mut Vec<u8>) -> (usize, Result<HandshakeStep, Error>);
     fn state(&self) -> &CommonState;
 }
@@ -114,8 +113,7 @@ pub async fn handshake(
     }
 }
 
-/// Reads until a complete record follows the first `shown` bytes, and returns its length, or `None` if the peer has
-/// closed the connection.
+/// Reads the record after the first `shown` bytes and returns its length, or `None` at the end of the stream.
 async fn next_record(received: &mut BytesMut, shown: usize, connection: &mut Connection) -> io::Result<Option<usize>> {
     loop {
         if received.first().is_some_and(|first| !record::CONTENT_TYPES.contains(first)) {

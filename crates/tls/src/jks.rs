@@ -18,8 +18,7 @@ pub fn is_jks(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
-/// Reads a JKS file. Without a password the hash is not checked and keys are not decrypted, which suffices for a
-/// truststore.
+/// Reads a JKS file. Without a password the hash is not checked and keys stay encrypted.
 pub fn read(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Vec<Entry>, Error> {
     let (content, hash) = bytes.split_at_checked(bytes.len().saturating_sub(HASH_BYTES)).ok_or(Error::Malformed)?;
     if let Some(password) = password {

@@ -27,8 +27,7 @@ impl From<Malformed> for Error {
 /// The maximum iteration count of a key derivation, so that a keystore cannot delay startup by minutes.
 const ROUNDS_MAX: u32 = 10_000_000;
 
-/// Stands for the empty password as Bouncy Castle encodes it, without the usual two terminating zero bytes. Java uses
-/// the same notation.
+/// Java's notation for an empty password without the two terminating zero bytes, as Bouncy Castle encodes it.
 pub const NO_BYTES: &str = "\0";
 
 const PBES2: &str = "1.2.840.113549.1.5.13";

@@ -142,14 +142,12 @@ impl Bags {
         let mut entries: Vec<Entry> = Vec::new();
         for (key, id) in self.keys {
             let own = self.certificates.iter().find(|listed| id.is_some() && listed.local_key_id == id);
-            // A hand-made file may have no localKeyId attributes. It then has one key, whose certificate is the first
-            // in the file.
+            // Without localKeyId attributes, the key's certificate is taken to be the first in the file.
             let certificates = own.or(self.certificates.first()).map(|own| chain(own, &self.certificates));
             let key = key.map(|key| PrivatePkcs8KeyDer::from(key).into());
             entries.push(Entry::Key { key, certificates: certificates.unwrap_or_default() });
         }
-        // OpenSSL does not mark certificates as trusted, so in a file without such marks and without keys all
-        // certificates are trusted.
+        // OpenSSL marks no certificate as trusted, so all are trusted in a file without marks and keys.
         let has_marks = self.certificates.iter().any(|listed| listed.is_trusted);
         let has_keys = !entries.is_empty();
         let trusted = self.certificates.into_iter().filter(|listed| listed.is_trusted || !has_marks && !has_keys);

@@ -75,8 +75,7 @@ impl TrafficKeys {
         HEADER_BYTES + if self.has_explicit_nonce { EXPLICIT_NONCE_BYTES } else { 0 }
     }
 
-    /// Starts a record by reserving space for its header, and returns its position. The caller appends the plaintext
-    /// and calls [`Self::seal`].
+    /// Reserves a record header and returns its position. Append the plaintext, then call [`Self::seal`].
     pub fn begin(&self, out: &mut Vec<u8>) -> usize {
         let at = out.len();
         out.resize(at + self.content_at(), 0);

@@ -34,8 +34,7 @@ pub fn check_names(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<
     Ok(())
 }
 
-/// Checks keystore files that have changed on disk: Kafka's rules apply, and peers must still be able to verify the new
-/// certificate.
+/// Checks a keystore that changed on disk: Kafka's rules apply, and peers must be able to verify its certificate.
 pub fn check_changed_files(old: &Stores, new: &Stores, may_differ: MayDiffer) -> Result<(), String> {
     check_names(old, new, may_differ)?;
     let (Some(old), Some(new)) = (&old.identity, &new.identity) else { return Ok(()) };

@@ -53,8 +53,7 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<Se
         .map_err(|_| no_common_cipher())?;
     let shown = Arc::new(SingleCertAndKey::from(identity.certified.clone()));
     let asks = settings.client_auth != ClientAuth::None;
-    // A configured truststore is loaded even if it is not needed yet, so that a mistake in its settings is reported at
-    // once.
+    // A configured truststore is loaded even if unused, so that mistakes are reported at once.
     let trusted = match settings.truststore.is_some() || asks || settings.is_between_nodes {
         true => Some(trusted(disk, settings.truststore.as_ref())?),
         false => None,
@@ -73,15 +72,13 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<Se
         _ => builder.with_no_client_auth().with_cert_resolver(shown),
     };
     match settings.client_auth {
-        // Session tickets let a reconnecting client skip the expensive part of the handshake, and need no state on the
-        // server.
+        // Stateless session tickets let a reconnecting client skip the expensive part of the handshake.
         ClientAuth::None => {
             config.ticketer =
                 aws_lc_rs::Ticketer::new().map_err(|error| format!("no keys for session tickets: {error}"))?;
             config.send_tls13_tickets = 1;
         }
-        // Session tickets are disabled with client authentication, because they could outlive the trust in a client's
-        // certificate.
+        // With client authentication, session tickets could outlive the trust in the client's certificate.
         ClientAuth::Requested | ClientAuth::Required => config.send_tls13_tickets = 0,
     }
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -139,8 +136,7 @@ fn versions(settings: &TlsSettings) -> Result<Vec<&'static SupportedProtocolVers
         match protocol.as_str() {
             "TLSv1.2" => versions.push(&TLS12),
             "TLSv1.3" => versions.push(&TLS13),
-            // Java accepts the names of these obsolete protocols but disables them (`jdk.tls.disabledAlgorithms`), and
-            // so does Ottla.
+            // As in Java, these obsolete protocols are accepted but disabled (`jdk.tls.disabledAlgorithms`).
             "SSLv2Hello" | "SSLv3" | "TLSv1" | "TLSv1.1" => {}
             _ => {
                 return Err(format!(

@@ -1,5 +1,4 @@
-//! Tests the certificate chains and host names that Java accepts and webpki rejects, and that these looser rules admit
-//! no forged chain.
+//! Tests the chains and host names that Java accepts and webpki rejects, and that no forged chain is accepted.
 
 use env::Env;
 use env::tls::{Store, TlsSettings};

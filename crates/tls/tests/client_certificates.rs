@@ -1,5 +1,4 @@
-//! Tests which client certificates a server accepts, in the cases where a mistake would let one client impersonate
-//! another.
+//! Tests that a server rejects client certificates that would let one client impersonate another.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;

@@ -1,5 +1,4 @@
-//! Tests a TLS client and server against each other: which peers are accepted, why others are rejected, and that all
-//! data arrives.
+//! Tests a TLS client and server against each other: acceptance, rejection and data transfer.
 
 use std::cell::Cell;
 use std::io::IoSlice;
@@ -60,8 +59,7 @@ fn an_untrusted_client_is_refused_and_learns_why() {
                 let server = provider().server(&settings).unwrap();
                 let client = provider().client(&client(shown)).unwrap();
                 let (accepted, connected) = tokio::join!(server.accept(accepted), async {
-                    // With TLS 1.3 the client completes its handshake before the server has verified the client's
-                    // certificate.
+                    // A TLS 1.3 client finishes its handshake before its certificate is verified.
                     let mut connected = client.connect(connected, "localhost").await?;
                     talk(&mut connected).await
                 });
@@ -91,8 +89,7 @@ fn a_server_must_be_the_one_that_was_meant() {
         assert_eq!(outcome("other-host.pem", "not a name", false, trusted).await, Ok(()));
         // As in Java, the common name is matched if the certificate has no DNS name in subjectAltName.
         assert_eq!(outcome("only-name.pem", "localhost", true, trusted).await, Ok(()));
-        // As in Java, a server certificate that is itself in the truststore is accepted, even that of a CA. Unlike in
-        // Java, its expiry is checked.
+        // As in Java, a server may present a certificate from the truststore. Unlike in Java, it can expire.
         assert_eq!(outcome("alone.pem", "localhost", true, "alone.pem").await, Ok(()));
         let error = outcome("expired.p12", "localhost", true, "expired.p12").await.unwrap_err();
         assert!(error.contains("has expired"), "{error}");

@@ -94,8 +94,7 @@ fn a_listener_without_tls_is_not_blamed_on_a_certificate() {
     run(async |env| {
         let (mut accepted, connected) = plain(&env).await;
         let client = provider().client(&client(None)).unwrap();
-        // A plaintext listener reads the first four bytes as a request size, finds it too large, and closes the
-        // connection.
+        // A plaintext listener misreads the first four bytes as a huge request size, and disconnects.
         let (connected, ()) = tokio::join!(client.connect(connected, "localhost"), async move {
             accepted.receiver.read_u32().await.unwrap();
             drop(accepted);

@@ -26,8 +26,7 @@ pub enum Outcome {
     Transcoded { consumed: usize, encoded: Vec<u8>, json: Value },
 }
 
-/// Decodes and re-encodes messages with Kafka's Java classes. Returns `None`, and prints why, if Java or the jars are
-/// unavailable.
+/// Decodes and re-encodes messages with Kafka's Java classes. Returns `None` if Java or the jars are missing.
 pub fn transcode(questions: &[TranscodeRequest]) -> Option<Vec<Outcome>> {
     let mut asked = Vec::new();
     for TranscodeRequest { kind, version, to, bytes } in questions {
@@ -39,8 +38,7 @@ pub fn transcode(questions: &[TranscodeRequest]) -> Option<Vec<Outcome>> {
     run_oracle(asked, |answers| questions.iter().map(|question| outcome(answers, question.kind)).collect())
 }
 
-/// Returns for each message how many bytes Kafka's Java class consumes, or its error. This suits messages too large to
-/// send back.
+/// Returns only how many bytes of each message Kafka's Java class consumes, or its error.
 pub fn check_messages(messages: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Result<usize, String>>> {
     let mut asked = Vec::new();
     for (kind, version, bytes) in messages {
@@ -71,8 +69,7 @@ pub fn error_counts(responses: &[(MessageKind, i16, Vec<u8>)]) -> Option<Vec<Opt
     run_oracle(asked, |answers| responses.iter().map(|_| counts(answers)).collect())
 }
 
-/// Has Java generate a random message for each kind, version and seed. Returns its bytes, and the result of transcoding
-/// them with Kafka's class.
+/// Has Java generate a random message for each kind, version and seed, and transcode it with Kafka's class.
 pub fn random_messages(messages: &[(MessageKind, i16, i64)]) -> Option<Vec<(Vec<u8>, Outcome)>> {
     let mut asked = Vec::new();
     for (kind, version, seed) in messages {
@@ -156,16 +153,14 @@ fn run_oracle<T>(asked: Vec<u8>, read: impl FnOnce(&mut dyn Read) -> T) -> Optio
     Some(answer)
 }
 
-/// Returns the directory of Kafka's jars, which Maven downloads to `target/cache` on first use. The error names the
-/// missing tool.
+/// Returns the directory of Kafka's jars, which Maven downloads to `target/cache` on first use.
 fn find_jars() -> Result<PathBuf, String> {
     static JARS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     JARS.get_or_init(|| {
         run(Command::new("java").arg("-version"))?;
         let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracle/pom.xml");
         let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/cache/protocol-oracle");
-        // Concurrent Maven runs can corrupt the local repository, so this takes the same file lock as the client test
-        // suites.
+        // Concurrent Maven runs can corrupt its repository, so this takes the client test suites' lock.
         std::fs::create_dir_all(&cache).expect("target/cache can be written");
         let lock = std::fs::File::create(cache.join("../maven.lock")).expect("target/cache can be written");
         lock.lock().expect("a file in target/cache can be locked");
@@ -184,8 +179,7 @@ fn is_made_from(jars: &Path, pom: &Path) -> bool {
     std::fs::read(jars.join("pom.xml")).is_ok_and(|made_from| made_from == wanted)
 }
 
-/// Downloads the jars into a temporary directory and renames it into place, so that other processes never see a partial
-/// download.
+/// Downloads the jars and then renames their directory into place, so that no process sees a partial download.
 fn fetch_jars(pom: &Path, jars: &Path, fresh: &Path) -> Result<(), String> {
     println!("fetching Kafka's jars to {}", jars.display());
     let output = format!("-DoutputDirectory={}", fresh.display());

@@ -10,8 +10,7 @@ pub struct Rng {
     depth: u32,
     flexible: bool,
     pub with_unknown_tags: bool,
-    /// If set, all values are as small as possible, except that the array with this index gets `LONG_ARRAY_ELEMENTS`
-    /// elements.
+    /// If set, all values are minimal, except that the array with this index is very long.
     pub minimal: Option<usize>,
     arrays: usize,
 }

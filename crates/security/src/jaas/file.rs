@@ -50,15 +50,13 @@ impl JaasFile {
         Some(JaasFile { path: path.to_owned(), error, sections })
     }
 
-    /// Returns the name of the JAAS section for a listener. A listener-specific section replaces `KafkaServer` entirely
-    /// (`JaasContext`).
+    /// Returns a listener's JAAS section name. Its own section replaces `KafkaServer` entirely (`JaasContext`).
     pub fn server_section(&self, listener: &str) -> String {
         let own = format!("{}.{SERVER_SECTION}", listener.to_lowercase());
         if self.sections.contains_key(&own) { own } else { SERVER_SECTION.to_owned() }
     }
 
-    /// Returns the options of a login module in a section. If the module is listed twice, the first value of each
-    /// option wins.
+    /// Returns the options of a login module in a section. If an option is repeated, its first value wins.
     pub fn login(&self, section: &str, module: LoginModule) -> Option<JaasConfig> {
         let mut entries = self.entries(section).iter().filter(|entry| module_named(&entry.class) == Some(module));
         let mut options = entries.next()?.options.clone();
@@ -90,8 +88,7 @@ fn sections(words: &mut Tokenizer<'_>, properties: &Properties<'_>) -> Result<BT
     let mut sections = BTreeMap::new();
     while let Some(name) = words.next()? {
         words.next()?.filter(|word| word.is("{")).ok_or("a section must begin with its name and {")?;
-        // Only Kafka's sections are expanded, because other programs' sections may use system properties that only a
-        // JVM has.
+        // Only Kafka's sections are expanded; others may use system properties that only a JVM has.
         let is_kafkas = name.text == CLIENT_SECTION || name.text.ends_with(SERVER_SECTION);
         let mut entries = Vec::new();
         while let Some(class) = Some(words.next()?.ok_or("a section must end with };")?).filter(|word| !word.is("}")) {

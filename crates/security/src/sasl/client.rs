@@ -51,8 +51,7 @@ impl SaslClient {
         }
     }
 
-    /// Creates a SCRAM client that authenticates with a delegation token, using its id as the user and its HMAC as the
-    /// password.
+    /// Creates a SCRAM client for a delegation token, with its id as the user and its HMAC as the password.
     pub fn with_delegation_token(mechanism: Mechanism, id: &str, hmac: &str) -> Self {
         Self { is_delegated: true, ..Self::new(mechanism, id, hmac) }
     }
@@ -101,8 +100,7 @@ impl SaslClient {
                 Err("the server refused the token, and then did not fail the authentication".to_owned())
             }
             _ if response.is_empty() => Ok(None),
-            // A non-empty OAUTHBEARER response is a rejection. The server reports the reason once the client has
-            // acknowledged it.
+            // A non-empty OAUTHBEARER response is a rejection, which the client must acknowledge.
             (_, Mechanism::OAuthBearer) => {
                 self.state = ClientState::ErrorAcknowledged;
                 Ok(Some(ERROR_ACKNOWLEDGEMENT.to_vec()))

@@ -1,5 +1,4 @@
-//! The server side of SASL/PLAIN (RFC 4616), following Kafka's `PlainSaslServer`. The client sends user name and
-//! password in one message.
+//! The server side of SASL/PLAIN (RFC 4616), following Kafka's `PlainSaslServer`.
 use super::{Authenticated, CredentialProvider};
 use crate::Principal;
 

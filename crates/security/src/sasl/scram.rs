@@ -16,8 +16,7 @@ pub enum ScramHash {
     Sha512,
 }
 
-/// The data that a server stores to verify a SCRAM password. Neither the password nor a client's proof can be computed
-/// from it.
+/// The data that a server stores to verify a SCRAM password. It reveals neither the password nor a client proof.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ScramCredential {
     pub salt: Vec<u8>,
@@ -100,15 +99,13 @@ impl ScramCredential {
 /// The server's state between sending its SCRAM challenge and verifying the client-final message.
 pub(super) struct ScramSession {
     hash: ScramHash,
-    /// The result if the client's proof is valid, or `None` for an unknown user, who then fails at the same step as a
-    /// wrong password.
+    /// The result of a valid proof. It is `None` for an unknown user, who fails just like a wrong password.
     authenticated: Option<Authenticated>,
     credential: ScramCredential,
     nonce: String,
     /// The base64-encoded GS2 header of the client-first message, which the client-final message must repeat.
     binding: String,
-    /// The start of SCRAM's AuthMessage: the client-first message without its header, a comma, and the server-first
-    /// message.
+    /// The start of SCRAM's AuthMessage: the bare client-first message, a comma, and the server-first message.
     exchanged: String,
 }
 

@@ -77,8 +77,7 @@ pub async fn handshake(
     tokio::join!(server.accept(accepted), client.connect(connected, host))
 }
 
-/// Connects with the client keystore `shown`, and returns the subject that the server has authenticated, or the
-/// server's error.
+/// Connects with the client keystore `shown`. Returns the authenticated subject, or the server's error.
 pub async fn authenticated_subject(
     env: &Env,
     truststore: &Store,
