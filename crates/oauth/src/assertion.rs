@@ -1,4 +1,4 @@
-//! Assertions (RFC 7523): signed statements by which this side proves to a provider who it is.
+//! JWT assertions (RFC 7523): signed tokens with which an OAuth client proves its identity to the identity provider.
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use env::Env;
@@ -11,7 +11,7 @@ use crate::settings::{AssertionSettings, AssertionSource};
 
 type JsonObject = Map<String, Value>;
 
-/// Files are read again each time, so that a new key or a new assertion counts at once.
+/// Reads or signs an assertion. Files are read on every call, so that a rotated key or assertion takes effect at once.
 pub fn assertion(env: &Env, source: &AssertionSource) -> Result<Secret, String> {
     match source {
         AssertionSource::File(path) => Ok(Secret::new(read_text(env, path)?.trim())),
@@ -22,7 +22,7 @@ pub fn assertion(env: &Env, source: &AssertionSource) -> Result<Secret, String> 
 pub fn read_text(env: &Env, path: &std::path::Path) -> Result<String, String> {
     let wrong = |why: String| format!("{} cannot be read: {why}", path.display());
     let bytes = read_file(&*env.disk, path, BYTES_MAX as u64).map_err(|error| wrong(error.to_string()))?;
-    String::from_utf8(bytes).map_err(|_| wrong("it is no text".to_owned()))
+    String::from_utf8(bytes).map_err(|_| wrong("it is not UTF-8".to_owned()))
 }
 
 fn sign(env: &Env, settings: &AssertionSettings) -> Result<Secret, String> {
@@ -36,19 +36,19 @@ fn sign(env: &Env, settings: &AssertionSettings) -> Result<Secret, String> {
     Ok(Secret::new(format!("{content}.{}", BASE64.encode(signature))))
 }
 
-/// The header and the claims. What the file has goes before what the configuration has, and times go before both, as in Kafka.
+/// Builds the JWT header and claims. As in Kafka, the template overrides the configs, and timestamps override both.
 fn parts(env: &Env, settings: &AssertionSettings) -> Result<(JsonObject, JsonObject), String> {
     let mut header = Map::new();
     let mut claims: JsonObject =
         settings.claims.iter().map(|(name, value)| ((*name).to_owned(), json!(value))).collect();
     if let Some(path) = &settings.template {
-        let wrong = |why: String| format!("{} is no template of an assertion: {why}", path.display());
+        let wrong = |why: String| format!("{} is not an assertion template: {why}", path.display());
         let template: Value = serde_json::from_str(&read_text(env, path)?).map_err(|error| wrong(error.to_string()))?;
         for (name, part) in [("header", &mut header), ("payload", &mut claims)] {
             match &template[name] {
                 Value::Null => {}
                 Value::Object(more) => part.extend(more.clone()),
-                _ => return Err(wrong(format!("its {name} is no object"))),
+                _ => return Err(wrong(format!("its {name} is not an object"))),
             }
         }
     }
@@ -102,7 +102,7 @@ mod tests {
             assert_eq!(claims.remove("jti").and_then(|id| Some(id.as_str()?.len())), Some(22));
             let times = json!({"iss": "broker", "aud": "other", "iat": now_s, "exp": now_s + 300, "nbf": now_s - 60});
             assert_eq!(Value::Object(claims), times);
-            for (path, why) in [("/bad", "its payload is no object"), ("/none", "/none cannot be read")] {
+            for (path, why) in [("/bad", "its payload is not an object"), ("/none", "/none cannot be read")] {
                 let error = parts(&env, &settings(Some(path))).unwrap_err();
                 assert!(error.contains(why), "{error}");
             }

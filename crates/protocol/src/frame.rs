@@ -1,4 +1,4 @@
-//! Frames: four bytes of length, a header, a message. How long a frame may be is for the server to say.
+//! Encodes and decodes request and response frames: a four-byte length, a header and a message body.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -10,19 +10,19 @@ use crate::{ApiKey, DecodeError, EncodeError, Message, Request, Segments, View};
 
 const FRAME_CAPACITY: usize = 256;
 
-/// A request as it came: its header read, its body not yet. Whether the version is served is not checked here, since
-/// ApiVersions is answered at any version.
+/// A request with its header parsed and its body still encoded. The API version is not checked here, because
+/// ApiVersions must get a response at any version.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestFrame<'a> {
     pub api_key: ApiKey,
     pub api_version: i16,
     pub correlation_id: i32,
     pub client_id: Option<&'a str>,
-    /// What is behind the header: `View::decode(api_version, body)`.
+    /// The encoded request after the header, to be decoded by `View::decode(api_version, body)`.
     pub body: &'a [u8],
 }
 
-/// Why a frame is not a request. Kafka closes the connection on either.
+/// Why a request header cannot be parsed. Kafka closes the connection in both cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     Header(DecodeError),
@@ -30,7 +30,7 @@ pub enum FrameError {
 }
 
 impl<'a> RequestFrame<'a> {
-    /// Reads the header of a frame, which is given without its four bytes of length.
+    /// Parses the header of a request frame, which must not include the four-byte length prefix.
     pub fn parse(frame: &'a [u8]) -> Result<Self, FrameError> {
         let truncated = DecodeError { kind: crate::DecodeErrorKind::Truncated, at: frame.len() };
         let Some((&[key_high, key_low, version_high, version_low], _)) = frame.split_first_chunk() else {
@@ -47,10 +47,10 @@ impl<'a> RequestFrame<'a> {
 }
 
 impl RequestFrame<'_> {
-    /// The version to answer at, of those that are served: the one that was asked for. ApiVersions at a version that is
-    /// not served is answered at version 0 with UNSUPPORTED_VERSION, its body unread (KIP-511); on all else Kafka closes
-    /// the connection, which is `None`.
-    pub fn answered_at(&self, served: &RangeInclusive<i16>) -> Option<i16> {
+    /// Returns the version of the response, which is that of the request if it is supported. An unsupported ApiVersions
+    /// request gets a version 0 response with UNSUPPORTED_VERSION (KIP-511). For other unsupported versions the result
+    /// is `None`, and Kafka closes the connection.
+    pub fn response_version(&self, served: &RangeInclusive<i16>) -> Option<i16> {
         match served.contains(&self.api_version) {
             true => Some(self.api_version),
             false => (self.api_key == ApiKey::ApiVersions).then_some(0),
@@ -58,14 +58,14 @@ impl RequestFrame<'_> {
     }
 }
 
-/// The whole frame of a request, its length included.
+/// Encodes a complete request frame, including its length prefix.
 pub fn encode_request<R: Request>(
     request: &R,
     version: i16,
     correlation_id: i32,
     client_id: Option<&str>,
 ) -> Result<Vec<u8>, EncodeError> {
-    let mut frame = frame_begun();
+    let mut frame = new_frame();
     let header = RequestHeader {
         request_api_key: R::KEY.code(),
         request_api_version: version,
@@ -79,7 +79,7 @@ pub fn encode_request<R: Request>(
     put_length(frame, length)
 }
 
-/// The whole frame of a response to a request of `api_key` at `version`, its length included.
+/// Encodes a complete response frame for `api_key` at `version`, including its length prefix.
 pub fn encode_response<M: Message>(
     response: &M,
     api_key: ApiKey,
@@ -92,8 +92,8 @@ pub fn encode_response<M: Message>(
     put_length(frame, length)
 }
 
-/// As [`encode_response`], but records may be [`Records::Elsewhere`](crate::Records::Elsewhere): the frame comes in
-/// segments between which the caller writes them, with `writev` or `sendfile`. Nothing of the records is copied.
+/// Like [`encode_response`], but allows [`Records::External`](crate::Records::External). The frame is returned in
+/// segments, between which the caller sends the records without copying them, by `writev` or `sendfile`.
 pub fn encode_response_in_segments<M: Message>(
     response: &M,
     api_key: ApiKey,
@@ -109,7 +109,7 @@ pub fn encode_response_in_segments<M: Message>(
     Ok(segments)
 }
 
-/// Reads the header of a response to a request of `api_key` at `version`: its correlation id, and the message behind it.
+/// Decodes the header of a response for `api_key` at `version`, and returns the correlation id and the encoded body.
 pub fn decode_response_header(api_key: ApiKey, version: i16, frame: &[u8]) -> Result<(i32, &[u8]), DecodeError> {
     let header_version = api_key.response_header_version(version);
     let (header, body) = ResponseHeaderView::decode_prefix(header_version, frame)?;
@@ -117,14 +117,14 @@ pub fn decode_response_header(api_key: ApiKey, version: i16, frame: &[u8]) -> Re
 }
 
 fn response_header(api_key: ApiKey, version: i16, correlation_id: i32) -> Result<Vec<u8>, EncodeError> {
-    let mut frame = frame_begun();
+    let mut frame = new_frame();
     let header = ResponseHeader { correlation_id, ..Default::default() };
     header.encode(api_key.response_header_version(version), &mut frame)?;
     Ok(frame)
 }
 
-/// Room for the length, and for most responses: a vector that grows from nothing costs more than the encoding.
-fn frame_begun() -> Vec<u8> {
+/// Starts a frame with a placeholder for its length, and with enough capacity for most responses.
+fn new_frame() -> Vec<u8> {
     let mut frame = Vec::with_capacity(FRAME_CAPACITY);
     frame.extend_from_slice(&[0; 4]);
     frame
@@ -153,12 +153,12 @@ mod tests {
     use crate::api_versions_response::{ApiVersionsResponse, ApiVersionsResponseView};
 
     #[test]
-    fn api_versions_of_the_future_is_answered_at_version_0_with_the_oldest_header() {
-        // Key 18, version 99, correlation id 7, no client id, no tagged fields; then a body that nobody knows.
+    fn api_versions_of_the_future_gets_a_version_0_response_with_the_oldest_header() {
+        // The header has API key 18, version 99, correlation id 7, no client id and no tagged fields.
         let bytes = [0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 0xde, 0xad];
         let frame = RequestFrame::parse(&bytes).expect("its header is flexible like that of the newest version");
         assert_eq!((frame.api_version, frame.correlation_id, frame.body), (99, 7, &[0xde, 0xad][..]));
-        let version = frame.answered_at(&(0..=5)).expect("ApiVersions is always answered");
+        let version = frame.response_version(&(0..=5)).expect("ApiVersions always gets a response");
         let response = ApiVersionsResponse { error_code: 35, ..Default::default() };
         let response = encode_response(&response, frame.api_key, version, frame.correlation_id).expect("it fits");
         assert_eq!(response, [0, 0, 0, 10, 0, 0, 0, 7, 0, 35, 0, 0, 0, 0]);
@@ -167,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn any_other_api_is_answered_at_versions_that_are_served_only() {
+    fn any_other_api_gets_a_response_only_at_supported_versions() {
         let bytes = [0, 3, 0, 14, 0, 0, 0, 7, 0xff, 0xff, 0];
         let frame = RequestFrame::parse(&bytes).expect("a header");
-        assert_eq!(frame.answered_at(&(0..=13)), None);
-        assert_eq!(frame.answered_at(&(0..=14)), Some(14));
+        assert_eq!(frame.response_version(&(0..=13)), None);
+        assert_eq!(frame.response_version(&(0..=14)), Some(14));
     }
 
     #[test]

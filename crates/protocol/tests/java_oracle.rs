@@ -1,23 +1,24 @@
-//! Kafka's own generated Java classes as the judge: every message at every version, both ways, values and refusals.
+//! Compares this codec with Kafka's generated Java classes, for every message and version, in both directions and on
+//! invalid input.
 //!
-//! Needs a JDK and maven, which fetches Kafka's jars to `target/cache/protocol-oracle` at the first run. Without them
-//! the tests print `not run: reason`, and fail if `OTTLA_TEST_COMPLETE` is 1.
+//! The tests need a JDK, and Maven to download Kafka's jars to `target/cache/protocol-oracle`. Without them they print
+//! `not run: reason`, or fail if `OTTLA_TEST_COMPLETE` is 1.
 
-#[path = "oracle/java.rs"]
-mod java;
+#[path = "oracle/field_coverage.rs"]
+mod field_coverage;
+#[path = "oracle/java_process.rs"]
+mod java_process;
 #[path = "oracle/json.rs"]
 mod json;
-#[path = "oracle/shapes.rs"]
-mod shapes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use java::{Outcome, Question, ask_text, ask_transcode};
+use field_coverage::{ShapeCoverage, expected, record_shapes};
+use java_process::{Outcome, TranscodeRequest, query_text, transcode};
 use json::json_of_message;
 use protocol::{ARRAY_ELEMENTS_MAX, ApiKey, DecodeErrorKind, ErrorCode, MessageKind, TAGGED_FIELDS_MAX};
-use shapes::{Seen, expected, look_at};
 
-use crate::random::{Rng, random_message};
+use crate::random_messages::{Rng, random_message};
 
 const MESSAGES_PER_VERSION_MIN: usize = 8;
 const MESSAGES_PER_VERSION_MAX: usize = 20_000;
@@ -27,15 +28,15 @@ fn every_version() -> impl Iterator<Item = (MessageKind, i16)> {
     MessageKind::ALL.iter().flat_map(|&kind| kind.versions().map(move |version| (kind, version)))
 }
 
-/// Random messages that together show all that the schema allows in this version.
+/// Generates random messages until they cover every field shape (null, empty, long and so on) that this version allows.
 fn messages_of_every_shape(kind: MessageKind, version: i16, rng: &mut Rng) -> Vec<Vec<u8>> {
-    let (mut seen, mut messages) = (Seen::default(), Vec::new());
+    let (mut seen, mut messages) = (ShapeCoverage::default(), Vec::new());
     for drawn in 0..MESSAGES_PER_VERSION_MAX {
         if drawn >= MESSAGES_PER_VERSION_MIN && seen.missing(kind, version).is_empty() {
             return messages;
         }
         let (bytes, seen_before) = (random_message(kind, rng, version), seen.len());
-        look_at(kind, version, &bytes, &mut seen);
+        record_shapes(kind, version, &bytes, &mut seen);
         if drawn < MESSAGES_PER_VERSION_MIN || seen.len() > seen_before {
             messages.push(bytes);
         }
@@ -56,12 +57,12 @@ fn java_reads_what_we_write_and_writes_the_same_bytes() {
     let mut questions = Vec::new();
     for (kind, version) in every_version() {
         for bytes in messages_of_every_shape(kind, version, &mut rng) {
-            questions.push(Question { kind, version, to: version, bytes });
+            questions.push(TranscodeRequest { kind, version, to: version, bytes });
         }
     }
     println!("{} messages: {}", questions.len(), what_they_cover());
-    let Some(outcomes) = ask_transcode(&questions) else { return };
-    for (Question { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
+    let Some(outcomes) = transcode(&questions) else { return };
+    for (TranscodeRequest { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
         let context = || format!("{} v{version}: {bytes:02x?}", kind.name());
         let Outcome::Transcoded { consumed, encoded, json } = outcome else { panic!("{outcome:?} {}", context()) };
         assert_eq!(consumed, bytes.len(), "{}", context());
@@ -75,19 +76,20 @@ fn java_reads_what_we_write_and_writes_the_same_bytes() {
 fn we_read_what_java_writes_and_write_the_same_bytes() {
     let pairs: Vec<(MessageKind, i16, i64)> =
         every_version().flat_map(|(kind, version)| (0..8).map(move |seed| (kind, version, seed))).collect();
-    let Some(answers) = java::ask_random(&pairs) else { return };
-    let mut seen: BTreeMap<(&str, i16), Seen> = BTreeMap::new();
+    let Some(answers) = java_process::random_messages(&pairs) else { return };
+    let mut seen: BTreeMap<(&str, i16), ShapeCoverage> = BTreeMap::new();
     for ((kind, version, _), (by_schema, outcome)) in pairs.iter().zip(answers) {
         let context = || format!("{} v{version}: {by_schema:02x?}", kind.name());
         let Outcome::Transcoded { consumed, encoded, json } = outcome else { panic!("{outcome:?} {}", context()) };
         assert_eq!(consumed, by_schema.len(), "{}", context());
-        // Two spellings: Kafka's generic serialisation, which also writes defaults in tagged fields, and its classes'.
+        // Both Java encodings must decode: that of the generic `Struct` serialiser, which also writes tagged fields
+        // with default values, and that of the generated class.
         for bytes in [&by_schema, &encoded] {
             assert_eq!(kind.check(*version, bytes), Ok(&[][..]), "{}", context());
             assert_eq!(kind.reencode(*version, *version, bytes), Ok(Ok(encoded.clone())), "{}", context());
         }
         assert_eq!(json, json_of_message(*kind, *version, &encoded), "{}", context());
-        look_at(*kind, *version, &encoded, seen.entry((kind.name(), *version)).or_default());
+        record_shapes(*kind, *version, &encoded, seen.entry((kind.name(), *version)).or_default());
     }
     let missing = |(kind, version): (MessageKind, i16)| seen[&(kind.name(), version)].missing(kind, version).len();
     let missing: usize = every_version().map(missing).sum();
@@ -95,8 +97,8 @@ fn we_read_what_java_writes_and_write_the_same_bytes() {
     assert!(missing < 1200, "Java's messages no longer show what they did");
 }
 
-/// Bytes that are nearly a message: both sides take them for the same message, or refuse them. We refuse two things
-/// more: strings that are not UTF-8 (Java replaces what it cannot read) and tagged fields that lie about their size.
+/// Both codecs must decode a mutated message identically, or both reject it. Ottla additionally rejects strings that
+/// are not UTF-8 (Java substitutes characters) and tagged fields with a wrong size.
 #[test]
 fn java_and_we_agree_on_what_is_no_message() {
     let mut rng = Rng::new(2);
@@ -105,12 +107,12 @@ fn java_and_we_agree_on_what_is_no_message() {
         for _ in 0..MUTANTS_PER_VERSION {
             let mut bytes = random_message(kind, &mut rng, version);
             mutate(&mut bytes, &mut rng);
-            questions.push(Question { kind, version, to: version, bytes });
+            questions.push(TranscodeRequest { kind, version, to: version, bytes });
         }
     }
-    let Some(outcomes) = ask_transcode(&questions) else { return };
+    let Some(outcomes) = transcode(&questions) else { return };
     let (mut taken, mut refused, mut stricter) = (0, 0, 0);
-    for (Question { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
+    for (TranscodeRequest { kind, version, bytes, .. }, outcome) in questions.iter().zip(outcomes) {
         let context = || format!("{} v{version}: {bytes:02x?}", kind.name());
         let ours = kind.check(*version, bytes).map(|rest| bytes.len() - rest.len());
         match (ours, &outcome) {
@@ -132,7 +134,7 @@ fn java_and_we_agree_on_what_is_no_message() {
     assert!(taken > 1000 && refused > 1000 && stricter > 100, "the mutations no longer reach all of this");
 }
 
-/// A message of one version written at another: fields are dropped, or the version cannot hold what is set.
+/// When a message is re-encoded at another version, both codecs must drop the same fields or both fail.
 #[test]
 fn java_and_we_agree_on_what_another_version_can_hold() {
     let mut rng = Rng::new(3);
@@ -140,13 +142,13 @@ fn java_and_we_agree_on_what_another_version_can_hold() {
     for (kind, version) in every_version() {
         for to in kind.versions().filter(|to| *to != version) {
             for _ in 0..3 {
-                questions.push(Question { kind, version, to, bytes: random_message(kind, &mut rng, version) });
+                questions.push(TranscodeRequest { kind, version, to, bytes: random_message(kind, &mut rng, version) });
             }
         }
     }
-    let Some(outcomes) = ask_transcode(&questions) else { return };
+    let Some(outcomes) = transcode(&questions) else { return };
     let (mut held, mut not_held) = (0, 0);
-    for (Question { kind, version, to, bytes }, outcome) in questions.iter().zip(outcomes) {
+    for (TranscodeRequest { kind, version, to, bytes }, outcome) in questions.iter().zip(outcomes) {
         let ours = kind.reencode(*version, *to, bytes).expect("what we wrote ourselves");
         match (ours, &outcome) {
             (Ok(ours), Outcome::Transcoded { encoded, .. }) if ours == *encoded => held += 1,
@@ -158,12 +160,12 @@ fn java_and_we_agree_on_what_another_version_can_hold() {
     assert!(held > 1000 && not_held > 1000, "the random messages no longer reach both");
 }
 
-/// What metrics count as the errors of an answer. A code that Kafka does not know is its UNKNOWN_SERVER_ERROR.
+/// A response's error counts must match Kafka's `errorCounts`. Unknown codes count as UNKNOWN_SERVER_ERROR.
 #[test]
 fn java_and_we_count_the_same_errors() {
     let mut rng = Rng::new(4);
     let mut responses = Vec::new();
-    // Kafka counts the errors of these in ways of their own, which `each_error_code` does not follow.
+    // Kafka counts the errors of these APIs in special ways, which `each_error_code` does not reproduce.
     let later = ["AddPartitionsToTxn", "AssignReplicasToDirs", "DescribeShareGroupOffsets", "FetchSnapshot"];
     let api = |kind: &MessageKind| kind.name().strip_suffix("Response").filter(|api| !later.contains(api));
     for (kind, version) in every_version().filter(|(kind, _)| api(kind).is_some()) {
@@ -171,7 +173,7 @@ fn java_and_we_count_the_same_errors() {
             responses.push((kind, version, random_message(kind, &mut rng, version)));
         }
     }
-    let Some(answers) = java::ask_error_counts(&responses) else { return };
+    let Some(answers) = java_process::error_counts(&responses) else { return };
     let (mut counted, mut wrong) = (0, BTreeMap::new());
     for ((kind, version, bytes), theirs) in responses.iter().zip(answers) {
         let Some(theirs) = theirs else { continue };
@@ -189,13 +191,13 @@ fn java_and_we_count_the_same_errors() {
     assert!(counted > 1000);
 }
 
-/// Kafka 4.4 refuses more than a million elements and more than 10,000 tagged fields, and so do we, to the element.
+/// Both codecs accept exactly a million array elements and 10,000 tagged fields, and reject one more.
 #[test]
 fn java_and_we_agree_on_how_much_is_too_much() {
     let kind = |name: &str| *MessageKind::ALL.iter().find(|kind| kind.name() == name).expect("a message");
     let mut asked = Vec::new();
     for count in [ARRAY_ELEMENTS_MAX, ARRAY_ELEMENTS_MAX + 1] {
-        // Arrays of strings, structs and numbers, the last also inside a struct; lengths of four bytes and varints.
+        // The cases cover arrays of strings, structs and numbers, a nested array, and both regular and compact lengths.
         let (plain, compact) = ((count as u32).to_be_bytes().to_vec(), varint(count + 1));
         let one_topic = [0, 0, 0, 0, 1, 0, 1, b'a'].to_vec();
         asked.push((kind("DeleteTopicsRequest"), 1, [plain.clone(), vec![0; 2 * count + 4]].concat()));
@@ -209,7 +211,7 @@ fn java_and_we_agree_on_how_much_is_too_much() {
         asked.push((kind("ResponseHeader"), 1, [vec![0; 4], tags.clone()].concat()));
         asked.push((kind("ApiVersionsResponse"), 3, [vec![0; 2], vec![1], vec![0; 4], tags].concat()));
     }
-    let Some(answers) = java::ask_check(&asked) else { return };
+    let Some(answers) = java_process::check_messages(&asked) else { return };
     let mut verdicts = Vec::new();
     for ((kind, version, bytes), theirs) in asked.iter().zip(answers) {
         let ours = kind.check(*version, bytes).map(|rest| bytes.len() - rest.len());
@@ -247,7 +249,7 @@ fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
 
 #[test]
 fn there_is_every_message_of_kafka_at_each_of_its_versions() {
-    let Some(theirs) = ask_text(b'M') else { return };
+    let Some(theirs) = query_text(b'M') else { return };
     let line = |kind: &MessageKind| format!("{} {} {}", kind.name(), kind.versions().start(), kind.versions().end());
     let ours: BTreeSet<String> = MessageKind::ALL.iter().map(line).collect();
     let theirs: BTreeSet<String> = theirs.lines().map(str::to_owned).collect();
@@ -257,7 +259,7 @@ fn there_is_every_message_of_kafka_at_each_of_its_versions() {
 
 #[test]
 fn error_codes_are_kafkas() {
-    let Some(theirs) = ask_text(b'E') else { return };
+    let Some(theirs) = query_text(b'E') else { return };
     let mut ours: Vec<String> = Vec::new();
     for error in ErrorCode::ALL {
         let retriable = if error.is_retriable() { " retriable" } else { "" };
@@ -271,12 +273,12 @@ fn error_codes_are_kafkas() {
 
 #[test]
 fn api_keys_have_kafkas_names_versions_and_header_versions() {
-    let Some(theirs) = ask_text(b'K') else { return };
+    let Some(theirs) = query_text(b'K') else { return };
     let mut ours: Vec<String> = Vec::new();
     for key in ApiKey::ALL {
         let (versions, stable) = (key.versions(), key.stable_versions());
         let mut line = format!("{} {key} {} {} {}", key.code(), versions.start(), versions.end(), stable.end());
-        // Unknown versions count too: ApiVersions is answered at any.
+        // Unknown API versions are compared too, because ApiVersions gets a response at any version.
         for version in -1..=versions.end() + 2 {
             line += &format!(" {}/{}", key.request_header_version(version), key.response_header_version(version));
         }

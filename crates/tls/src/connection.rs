@@ -1,5 +1,5 @@
-//! An encrypted connection that is used like all others. Its halves share only the source of new keys, which is asked once in
-//! 128 GiB. While nothing is sent or received, neither half has a buffer.
+//! A TLS connection after its handshake, as independent receiving and sending halves. They share only the state for TLS
+//! 1.3 key updates. An idle connection holds no buffers.
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,25 +12,25 @@ use rustls::kernel::KernelConnection;
 use rustls::{ConnectionTrafficSecrets, ExtractedSecrets, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-use crate::record::{self, CONTENT_BYTES_MAX, Keys, RecordKind, invalid};
+use crate::record::{self, CONTENT_BYTES_MAX, ContentType, TrafficKeys, invalid};
 
-/// Most bytes that one call reads from the socket: several records, so that system calls are few.
+/// The maximum size of one read from the socket. It covers several TLS records, to save system calls.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
-/// Most bytes that one call writes to the socket: several records, so that system calls are few.
-const GATHERED_BYTES_MAX: usize = 4 * CONTENT_BYTES_MAX;
+/// The maximum plaintext of one write to the socket. It covers several TLS records, to save system calls.
+const WRITTEN_BYTES_MAX: usize = 4 * CONTENT_BYTES_MAX;
 
 const CLOSE_NOTIFY: [u8; 2] = [1, 0];
 const HELLO_REQUEST: u8 = 0;
 const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
 
-/// The source of new keys, when the first ones have sealed many records.
-pub trait Rekey: Send {
+/// Derives the next traffic keys for a TLS 1.3 key update.
+pub trait KeySchedule: Send {
     fn sending(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
     fn receiving(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error>;
 }
 
-impl<Side: Send> Rekey for KernelConnection<Side> {
+impl<Endpoint: Send> KeySchedule for KernelConnection<Endpoint> {
     fn sending(&mut self) -> Result<ConnectionTrafficSecrets, rustls::Error> {
         self.update_tx_secret().map(|(_, secrets)| secrets)
     }
@@ -40,38 +40,38 @@ impl<Side: Send> Rekey for KernelConnection<Side> {
     }
 }
 
-/// What both halves share. With TLS 1.2 there are no new keys.
-struct Shared {
+/// The key update state that both halves of a connection share. TLS 1.2 has no key updates.
+struct KeyUpdates {
     version: ProtocolVersion,
-    keys: Mutex<Option<Box<dyn Rekey>>>,
-    /// Whether the peer wants new keys from this side as well.
-    owes_keys: AtomicBool,
+    keys: Mutex<Option<Box<dyn KeySchedule>>>,
+    /// Whether the peer has requested a key update that this side has not sent yet.
+    is_requested: AtomicBool,
 }
 
-impl Shared {
+impl KeyUpdates {
     fn next(
         &self,
-        next: impl FnOnce(&mut dyn Rekey) -> Result<ConnectionTrafficSecrets, rustls::Error>,
-    ) -> io::Result<Keys> {
+        next: impl FnOnce(&mut dyn KeySchedule) -> Result<ConnectionTrafficSecrets, rustls::Error>,
+    ) -> io::Result<TrafficKeys> {
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
-        let source = keys.as_deref_mut().ok_or_else(|| invalid("TLS 1.2 has no new keys for an old connection"))?;
-        Keys::new(self.version, 0, &next(source).map_err(io::Error::other)?)
+        let source = keys.as_deref_mut().ok_or_else(|| invalid("TLS 1.2 does not support key updates"))?;
+        TrafficKeys::new(self.version, 0, &next(source).map_err(io::Error::other)?)
     }
 }
 
-/// Makes an encrypted connection after the handshake. `received` has the bytes that came behind it.
+/// Wraps a socket in the TLS record layer. `received` holds the bytes already read beyond the handshake.
 pub fn encrypted(
     raw: Connection,
     received: BytesMut,
     version: ProtocolVersion,
     secrets: &ExtractedSecrets,
-    keys: Box<dyn Rekey>,
+    keys: Box<dyn KeySchedule>,
 ) -> io::Result<Connection> {
     let keys = (version == ProtocolVersion::TLSv1_3).then_some(keys);
-    let shared = Arc::new(Shared { version, keys: Mutex::new(keys), owes_keys: AtomicBool::new(false) });
+    let shared = Arc::new(KeyUpdates { version, keys: Mutex::new(keys), is_requested: AtomicBool::new(false) });
     let receiver = Receiver {
         raw: raw.receiver,
-        keys: Keys::new(version, secrets.rx.0, &secrets.rx.1)?,
+        keys: TrafficKeys::new(version, secrets.rx.0, &secrets.rx.1)?,
         received,
         record_bytes: 0,
         unread: 0..0,
@@ -81,7 +81,7 @@ pub fn encrypted(
     };
     let sender = Sender {
         raw: raw.sender,
-        keys: Keys::new(version, secrets.tx.0, &secrets.tx.1)?,
+        keys: TrafficKeys::new(version, secrets.tx.0, &secrets.tx.1)?,
         sealed: Vec::new(),
         sent_bytes: 0,
         has_ended: false,
@@ -92,46 +92,47 @@ pub fn encrypted(
 
 struct Receiver {
     raw: Box<dyn env::net::Receive>,
-    keys: Keys,
+    keys: TrafficKeys,
     received: BytesMut,
-    /// The size of the open record at the start of `received`; 0 if there is none.
+    /// The size of the decrypted record at the start of `received`, or 0 if there is none.
     record_bytes: usize,
-    /// The part of the open record's content that nobody has read yet.
+    /// The range of the decrypted record's plaintext that the caller has not read yet.
     unread: std::ops::Range<usize>,
-    /// How many bytes to skip in the next record, of a message that is ignored.
+    /// The remaining length of an ignored handshake message that continues in the next record.
     skipped_bytes: usize,
     has_ended: bool,
-    shared: Arc<Shared>,
+    shared: Arc<KeyUpdates>,
 }
 
 impl Receiver {
-    /// Opens the next record. `false` if more bytes must be received first.
+    /// Decrypts and handles the next record. Returns `false` if the record has not fully arrived.
     fn open_next(&mut self) -> io::Result<bool> {
         self.received.advance(std::mem::take(&mut self.record_bytes));
         let Some(len) = record::len(&self.received)? else { return Ok(false) };
         let (kind, content) = self.keys.open(&mut self.received[..len])?;
         self.record_bytes = len;
         match kind {
-            RecordKind::Data => self.unread = content,
-            RecordKind::Alert => match self.received[content] {
+            ContentType::Data => self.unread = content,
+            ContentType::Alert => match self.received[content] {
                 [_, 0] => self.has_ended = true,
-                // With TLS 1.3, a client learns only here that its certificate is refused.
+                // With TLS 1.3, this alert is how a client learns that its certificate was rejected.
                 [_, alert] => {
-                    let reason = format!("the peer has ended the connection: {}", crate::explain::alert(alert.into()));
+                    let reason =
+                        format!("the peer has ended the connection: {}", crate::error_messages::alert(alert.into()));
                     return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
                 }
-                _ => return Err(invalid("an alert is broken")),
+                _ => return Err(invalid("received a malformed TLS alert")),
             },
-            RecordKind::Handshake => self.take_messages(content)?,
-            RecordKind::ChangeCipherSpec => {
-                return Err(invalid("the peer changes ciphers in the middle of a connection"));
+            ContentType::Handshake => self.handle_post_handshake(content)?,
+            ContentType::ChangeCipherSpec => {
+                return Err(invalid("received ChangeCipherSpec after the handshake"));
             }
         }
         Ok(true)
     }
 
-    /// Handles messages of the peer's TLS that come after the handshake.
-    fn take_messages(&mut self, content: std::ops::Range<usize>) -> io::Result<()> {
+    /// Handles the post-handshake messages in a record, such as KeyUpdate.
+    fn handle_post_handshake(&mut self, content: std::ops::Range<usize>) -> io::Result<()> {
         let mut rest = &self.received[content];
         let skipped = self.skipped_bytes.min(rest.len());
         self.skipped_bytes -= skipped;
@@ -141,28 +142,29 @@ impl Receiver {
             match kind {
                 KEY_UPDATE if self.shared.version == ProtocolVersion::TLSv1_3 && len == 1 && after.len() == 1 => {
                     if after[0] == 1 {
-                        self.shared.owes_keys.store(true, Ordering::Release);
+                        self.shared.is_requested.store(true, Ordering::Release);
                     }
                     self.keys = self.shared.next(|keys| keys.receiving())?;
                     return Ok(());
                 }
-                // These are offers to shake hands faster the next time, or once more. They may be ignored.
+                // Session tickets and renegotiation requests may be ignored.
                 NEW_SESSION_TICKET | HELLO_REQUEST => {}
-                _ => return Err(invalid("the peer begins a second handshake, which no connection has")),
+                _ => return Err(invalid("received an unexpected handshake message; renegotiation is not supported")),
             }
             self.skipped_bytes = len.saturating_sub(after.len());
             rest = &after[len.min(after.len())..];
         }
-        if rest.is_empty() { Ok(()) } else { Err(invalid("a message is cut short")) }
+        if rest.is_empty() { Ok(()) } else { Err(invalid("received a truncated handshake message")) }
     }
 
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.received.capacity() - self.received.len() < CONTENT_BYTES_MAX {
-            self.received.reserve(RECEIVED_BYTES_MAX - self.received.len()); // `received` has at most a part of one record.
+            // `received` holds less than one record here.
+            self.received.reserve(RECEIVED_BYTES_MAX - self.received.len());
         }
         let received = pin!(self.raw.read_buf(&mut self.received)).poll(context);
         if self.received.is_empty() {
-            self.received = BytesMut::new(); // Most connections wait most of the time, and need no buffer then.
+            self.received = BytesMut::new(); // The buffer is freed, because most connections are idle most of the time.
         }
         received
     }
@@ -189,7 +191,8 @@ impl AsyncRead for Receiver {
                 return Poll::Ready(Ok(()));
             }
             if ready!(receiver.poll_receive(context))? == 0 {
-                receiver.has_ended = true; // Kafka's clients send no last alert, and frames show whether they are whole.
+                // Kafka clients send no close_notify, and Kafka's framing detects truncation.
+                receiver.has_ended = true;
                 return match receiver.received.is_empty() {
                     true => Poll::Ready(Ok(())),
                     false => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
@@ -201,16 +204,16 @@ impl AsyncRead for Receiver {
 
 struct Sender {
     raw: Box<dyn env::net::Send>,
-    keys: Keys,
-    /// Sealed records that the socket has not taken yet.
+    keys: TrafficKeys,
+    /// Encrypted records that have not been written to the socket yet.
     sealed: Vec<u8>,
     sent_bytes: usize,
     has_ended: bool,
-    shared: Arc<Shared>,
+    shared: Arc<KeyUpdates>,
 }
 
 impl Sender {
-    /// Completes when the socket has taken all records.
+    /// Writes the pending encrypted records, and completes when the socket has accepted them all.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent_bytes < self.sealed.len() {
             let sent = ready!(Pin::new(&mut self.raw).poll_write(context, &self.sealed[self.sent_bytes..]))?;
@@ -224,32 +227,32 @@ impl Sender {
         Poll::Ready(Ok(()))
     }
 
-    fn seal(&mut self, kind: RecordKind, content: &[u8]) -> io::Result<()> {
+    fn seal(&mut self, kind: ContentType, content: &[u8]) -> io::Result<()> {
         let at = self.keys.begin(&mut self.sealed);
         self.sealed.extend_from_slice(content);
         self.keys.seal(kind, &mut self.sealed, at)
     }
 
-    /// Takes new keys before content is sealed, if the old ones are used up or the peer has asked for it.
-    fn renew_keys(&mut self) -> io::Result<()> {
-        if !self.keys.are_used_up() && !self.shared.owes_keys.load(Ordering::Acquire) {
+    /// Sends a KeyUpdate and switches keys if the keys are exhausted or the peer has requested it.
+    fn update_keys(&mut self) -> io::Result<()> {
+        if !self.keys.are_exhausted() && !self.shared.is_requested.load(Ordering::Acquire) {
             return Ok(());
         }
         if self.shared.version != ProtocolVersion::TLSv1_3 {
-            // rustls ends such a connection too. The client connects again.
+            // TLS 1.2 cannot update its keys, so the connection ends and the client reconnects.
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "a connection of TLS 1.2 has sent all that its keys are good for",
+                "the TLS 1.2 connection has reached the usage limit of its keys",
             ));
         }
-        self.shared.owes_keys.store(false, Ordering::Release);
-        self.seal(RecordKind::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
+        self.shared.is_requested.store(false, Ordering::Release);
+        self.seal(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0])?;
         self.keys = self.shared.next(|keys| keys.sending())?;
         Ok(())
     }
 
-    /// Tries to send at once. What the socket does not take now leaves with the next write or flush.
-    fn taken(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<io::Result<usize>> {
+    /// Starts sending, and reports `bytes` as written. Unsent records go out with the next write or flush.
+    fn start_sending(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<io::Result<usize>> {
         match self.poll_send(context) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(bytes)),
@@ -259,7 +262,7 @@ impl Sender {
     fn end(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.has_ended, true) {
             true => Ok(()),
-            false => self.seal(RecordKind::Alert, &CLOSE_NOTIFY),
+            false => self.seal(ContentType::Alert, &CLOSE_NOTIFY),
         }
     }
 }
@@ -275,12 +278,12 @@ impl AsyncWrite for Sender {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(context))?;
-        let mut left = parts.iter().map(|part| part.len()).sum::<usize>().min(GATHERED_BYTES_MAX);
+        let mut left = parts.iter().map(|part| part.len()).sum::<usize>().min(WRITTEN_BYTES_MAX);
         let taken = left;
         if taken == 0 {
             return Poll::Ready(Ok(0));
         }
-        self.renew_keys()?;
+        self.update_keys()?;
         let sender = &mut *self;
         sender.sealed.reserve(taken + taken.div_ceil(CONTENT_BYTES_MAX) * record::OVERHEAD_BYTES_MAX);
         let mut parts = parts.iter().map(|part| &**part);
@@ -299,9 +302,9 @@ impl AsyncWrite for Sender {
                 room -= now.len();
                 part = later;
             }
-            sender.keys.seal(RecordKind::Data, &mut sender.sealed, at)?;
+            sender.keys.seal(ContentType::Data, &mut sender.sealed, at)?;
         }
-        sender.taken(context, taken)
+        sender.start_sending(context, taken)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -329,9 +332,9 @@ impl env::net::Send for Sender {
         len: usize,
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(context))?;
-        self.renew_keys()?;
+        self.update_keys()?;
         let sender = &mut *self;
-        let len = len.min(GATHERED_BYTES_MAX);
+        let len = len.min(WRITTEN_BYTES_MAX);
         sender.sealed.reserve(len + len.div_ceil(CONTENT_BYTES_MAX) * record::OVERHEAD_BYTES_MAX);
         let mut taken = 0;
         while taken < len {
@@ -339,21 +342,23 @@ impl env::net::Send for Sender {
             let record_at = sender.keys.begin(&mut sender.sealed);
             let content_at = sender.sealed.len();
             sender.sealed.resize(content_at + wanted, 0);
-            let read = file.read_at(&mut sender.sealed[content_at..], at + taken as u64)?;
+            let read = file.read_at(&mut sender.sealed[content_at..], at + taken as u64);
+            // A record that stays unencrypted must never reach the socket.
+            let read = read.inspect_err(|_| sender.sealed.truncate(record_at))?;
             if read == 0 {
                 sender.sealed.truncate(record_at);
-                break; // The file has ended.
+                break; // The end of the file is reached.
             }
             sender.sealed.truncate(content_at + read);
-            sender.keys.seal(RecordKind::Data, &mut sender.sealed, record_at)?;
+            sender.keys.seal(ContentType::Data, &mut sender.sealed, record_at)?;
             taken += read;
         }
-        sender.taken(context, taken)
+        sender.start_sending(context, taken)
     }
 }
 
 impl Drop for Sender {
-    /// Sends the last alert if the socket takes it at once. Most peers need only the end of the stream.
+    /// Sends close_notify if the socket accepts it without blocking. Most peers only need the end of the stream.
     fn drop(&mut self) {
         if !self.has_ended && self.sealed.is_empty() && self.end().is_ok() {
             let _ = self.poll_send(&mut Context::from_waker(Waker::noop()));
@@ -367,15 +372,15 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::support::{client, run, server, shake};
+    use crate::support::{client, handshake, run, server};
 
-    /// Many times the number of records that one key may seal in tests.
+    /// This is many times the limit of records per key, which tests lower to 8.
     const RECORDS: usize = 100;
 
     #[test]
     fn keys_are_renewed_in_both_directions_while_records_flow() {
         run(async |env| {
-            let (accepted, connected) = shake(&env, &server("server.pem"), &client(None), "localhost").await;
+            let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
             let talk = async |connection: Connection| {
                 let Connection { mut receiver, mut sender, .. } = connection;
                 let write = async {
@@ -394,10 +399,10 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_of_tls_1_2_ends_before_its_keys_are_worn_out() {
+    fn a_tls_1_2_connection_ends_before_its_keys_are_exhausted() {
         run(async |env| {
             let settings = TlsSettings { protocols: vec!["TLSv1.2".to_owned()], ..server("server.pem") };
-            let (accepted, _connected) = shake(&env, &settings, &client(None), "localhost").await;
+            let (accepted, _connected) = handshake(&env, &settings, &client(None), "localhost").await;
             let mut sender = accepted.unwrap().connection.sender;
             let mut written = 0;
             let error = loop {
@@ -405,7 +410,7 @@ mod tests {
                     Ok(()) => written += 1,
                     Err(error) => break error,
                 }
-                assert!(written < RECORDS, "it goes on with the same keys");
+                assert!(written < RECORDS, "the keys are used beyond their limit");
             };
             assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
         });

@@ -1,33 +1,34 @@
-//! TLS for the binary: rustls with the cryptography of AWS-LC behind the traits of `env::tls`, and the files that Java and OpenSSL
-//! keep keys in. Knows no Kafka but the meaning of its `ssl.*`. Only the crate `ottla` depends on it: no test and no simulation
-//! builds it.
+//! Implements the traits of `env::tls` with rustls and AWS-LC, and reads the keystore formats of Java and OpenSSL. Only
+//! the binary crate `ottla` depends on this crate, so other crates' tests and the simulator do not build it.
 mod certificate;
-mod chain;
+mod certificate_chain;
+mod certificate_expiry;
+mod certificate_generation;
+mod certificate_verifiers;
 mod connection;
 mod der;
-mod encryption;
-mod explain;
+mod distinguished_name;
+mod error_messages;
+#[cfg(test)]
+mod fuzz;
 mod handshake;
-mod hostname;
-mod issue;
+mod hostname_verification;
 mod jks;
+mod jwt_signature;
 mod keystore;
-mod lifetimes;
-mod name;
+mod keystore_loader;
+mod password_encryption;
 mod pem;
 mod pkcs12;
 mod record;
-mod reload;
+mod reload_checks;
 mod settings;
-mod signature;
-mod store;
 #[cfg(test)]
 #[path = "../tests/support/mod.rs"]
 mod support;
-mod trust;
 
 #[cfg(test)]
-extern crate self as tls; // `support` names the crate so.
+extern crate self as tls; // The test module `support` refers to this crate as `tls`.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -43,8 +44,8 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, ServerConfig};
 
 use certificate::Certificate;
-use explain::Role;
-use settings::Loaded;
+use error_messages::Role;
+use settings::LoadedConfig;
 
 /// An implementation of TLS that reads keystores from `disk`.
 pub fn provider(disk: Arc<dyn Disk>) -> Arc<dyn Tls> {
@@ -57,19 +58,20 @@ struct Provider {
 
 impl Tls for Provider {
     fn server(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsServer>, String> {
-        Ok(Arc::new(Side::new(self.disk.clone(), settings::server(&*self.disk, settings)?)))
+        Ok(Arc::new(Endpoint::new(self.disk.clone(), settings::server(&*self.disk, settings)?)))
     }
 
     fn client(&self, settings: &TlsSettings) -> Result<Arc<dyn TlsClient>, String> {
-        Ok(Arc::new(Side::new(self.disk.clone(), settings::client(&*self.disk, settings)?)))
+        Ok(Arc::new(Endpoint::new(self.disk.clone(), settings::client(&*self.disk, settings)?)))
     }
 
     fn issue(&self, authority: &str, wanted: &[WantedCertificate]) -> Result<IssuedCertificates, String> {
-        issue::issue(authority, wanted).map_err(|error| format!("the certificates could not be made: {error}"))
+        certificate_generation::issue(authority, wanted)
+            .map_err(|error| format!("the certificates could not be generated: {error}"))
     }
 
     fn is_signed(&self, algorithm: &str, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
-        signature::is_good(algorithm, key, message, signature)
+        jwt_signature::verify(algorithm, key, message, signature)
     }
 
     fn sign(
@@ -79,40 +81,41 @@ impl Tls for Provider {
         key_password: Option<&Secret>,
         message: &[u8],
     ) -> Result<Vec<u8>, String> {
-        signature::sign(algorithm, key.reveal(), key_password.map(Secret::reveal), message)
+        jwt_signature::sign(algorithm, key.reveal(), key_password.map(Secret::reveal), message)
     }
 }
 
-/// A server or a client, with the configuration for its new connections.
-struct Side<Config> {
+/// A TLS server or client, with the reloadable configuration that its new connections use.
+struct Endpoint<Config> {
     disk: Arc<dyn Disk>,
-    loaded: RwLock<Arc<Loaded<Config>>>,
+    loaded: RwLock<Arc<LoadedConfig<Config>>>,
 }
 
-impl<Config> Side<Config> {
-    fn new(disk: Arc<dyn Disk>, loaded: Loaded<Config>) -> Self {
+impl<Config> Endpoint<Config> {
+    fn new(disk: Arc<dyn Disk>, loaded: LoadedConfig<Config>) -> Self {
         Self { disk, loaded: RwLock::new(Arc::new(loaded)) }
     }
 
-    fn loaded(&self) -> Arc<Loaded<Config>> {
+    fn loaded(&self) -> Arc<LoadedConfig<Config>> {
         self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn reload(&self, new: Loaded<Config>) -> Reload<'_> {
+    fn reload(&self, new: LoadedConfig<Config>) -> Reload<'_> {
         Box::new(move || *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new))
     }
 }
 
-impl TlsServer for Side<ServerConfig> {
+impl TlsServer for Endpoint<ServerConfig> {
     fn accept(&self, mut connection: Connection) -> BoxFuture<io::Result<Accepted>> {
         let loaded = self.loaded();
         Box::pin(async move {
             let mut session = UnbufferedServerConnection::new(loaded.config.clone()).map_err(io::Error::other)?;
             let own = loaded.stores.identity.as_ref().expect("a server has a keystore");
-            let received = handshake::shake(&mut session, &mut connection, Role::Server(own)).await?;
+            let received = handshake::handshake(&mut session, &mut connection, Role::Server(own)).await?;
             let subject = match session.peer_certificates().and_then(<[_]>::first) {
                 Some(certificate) => {
-                    let subject = Certificate::parse(certificate).and_then(|certificate| name::of(certificate.subject));
+                    let subject = Certificate::parse(certificate)
+                        .and_then(|certificate| distinguished_name::format(certificate.subject));
                     Some(subject.map_err(|_| record::invalid("the name in the client's certificate cannot be read"))?)
                 }
                 None => None,
@@ -125,15 +128,17 @@ impl TlsServer for Side<ServerConfig> {
     }
 }
 
-impl TlsStores for Side<ServerConfig> {
+impl TlsStores for Endpoint<ServerConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::server(&*self.disk, settings)?);
         match trigger {
-            ReloadTrigger::AlterConfigs => reload::check_names(&old.stores, &new.stores, settings.may_differ)?,
-            ReloadTrigger::FileChange => reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?,
+            ReloadTrigger::AlterConfigs => reload_checks::check_names(&old.stores, &new.stores, settings.may_differ)?,
+            ReloadTrigger::FileChange => {
+                reload_checks::check_changed_files(&old.stores, &new.stores, settings.may_differ)?
+            }
         }
         if settings.is_between_nodes && settings.client_auth == env::tls::ClientAuth::Required {
-            reload::check_client_usage(&old.stores, &new.stores)?;
+            reload_checks::check_client_usage(&old.stores, &new.stores)?;
         }
         Ok(self.reload(new))
     }
@@ -143,7 +148,7 @@ impl TlsStores for Side<ServerConfig> {
     }
 }
 
-impl TlsClient for Side<ClientConfig> {
+impl TlsClient for Endpoint<ClientConfig> {
     fn connect(&self, mut connection: Connection, host: &str) -> BoxFuture<io::Result<Connection>> {
         let loaded = self.loaded();
         let (config, checks_host) = (loaded.config.clone(), loaded.checks_host);
@@ -156,7 +161,7 @@ impl TlsClient for Side<ClientConfig> {
         };
         Box::pin(async move {
             let mut session = UnbufferedClientConnection::new(config, name?).map_err(io::Error::other)?;
-            let received = handshake::shake(&mut session, &mut connection, Role::Client).await?;
+            let received = handshake::handshake(&mut session, &mut connection, Role::Client).await?;
             let (secrets, keys) = session.dangerous_into_kernel_connection().map_err(io::Error::other)?;
             let version = keys.protocol_version();
             connection::encrypted(connection, received, version, &secrets, Box::new(keys))
@@ -164,14 +169,14 @@ impl TlsClient for Side<ClientConfig> {
     }
 }
 
-impl TlsStores for Side<ClientConfig> {
+impl TlsStores for Endpoint<ClientConfig> {
     fn prepare_reload(&self, settings: &TlsSettings, trigger: ReloadTrigger) -> Result<Reload<'_>, String> {
         let (old, new) = (self.loaded(), settings::client(&*self.disk, settings)?);
         if trigger == ReloadTrigger::FileChange {
-            reload::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
-            reload::check_own_trust(&old.stores, &new.stores)?;
+            reload_checks::check_changed_files(&old.stores, &new.stores, settings.may_differ)?;
+            reload_checks::check_own_trust(&old.stores, &new.stores)?;
             if settings.client_auth == env::tls::ClientAuth::Required {
-                reload::check_client_usage(&old.stores, &new.stores)?;
+                reload_checks::check_client_usage(&old.stores, &new.stores)?;
             }
         }
         Ok(self.reload(new))

@@ -1,24 +1,24 @@
-//! Text with keys and certificates in it (RFC 7468). Text before and between the blocks is ignored. Spaces may replace line
-//! breaks, as they do in a configuration file.
+//! Parses keys and certificates in PEM format (RFC 7468). Text outside the blocks is ignored. Spaces may replace line
+//! breaks, as they do when PEM text is inlined in a configuration file.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 pub struct Block<'a> {
-    /// Such as `CERTIFICATE`.
+    /// The label of the BEGIN line, such as `CERTIFICATE`.
     pub label: &'a str,
-    /// `None` if it is encrypted in the way of old OpenSSL, with headers of its own.
+    /// The decoded bytes, or `None` if the block has OpenSSL's legacy encryption headers.
     pub content: Option<Vec<u8>>,
 }
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 
-/// The blocks, or what is wrong with one of them.
+/// Splits PEM text into its blocks. The error describes the first malformed block.
 pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
     while let Some((_, begun)) = rest.split_once(BEGIN) {
-        let (label, begun) = begun.split_once(DASHES).ok_or("a BEGIN line is cut short")?;
+        let (label, begun) = begun.split_once(DASHES).ok_or("a BEGIN line is truncated")?;
         let end = format!("-----END {label}-----");
         let (body, after) = begun.split_once(&end).ok_or_else(|| format!("the block {label} has no END line"))?;
         rest = after;
@@ -51,7 +51,7 @@ mod tests {
     fn a_broken_block_is_named() {
         assert!(blocks("-----BEGIN A-----\nAQID\n").is_err_and(|error| error.contains("the block A has no END")));
         assert!(blocks("-----BEGIN A-----\nA?ID\n-----END A-----").is_err_and(|error| error.contains("base64")));
-        assert!(blocks("-----BEGIN A").is_err_and(|error| error.contains("cut short")));
+        assert!(blocks("-----BEGIN A").is_err_and(|error| error.contains("truncated")));
         assert!(blocks("nothing").unwrap().is_empty());
     }
 }

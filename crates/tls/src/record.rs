@@ -1,127 +1,131 @@
-//! Records of TLS once the handshake is over: a header, and content that is sealed by the keys that rustls has agreed on (RFC 8446,
-//! 5.2; RFC 5246, 6.2.3.3 with RFC 5288 and RFC 7905). Each direction has keys and a count of its own, so both halves of a
-//! connection work without a lock. No number is ever used twice with one key: the count only grows, and ends before its bound.
+//! The TLS record layer after the handshake: it encrypts and decrypts records with the keys that rustls has negotiated
+//! (RFC 8446, 5.2; RFC 5246, 6.2.3.3 with RFC 5288 and RFC 7905). Each direction has its own keys and sequence number,
+//! so neither needs a lock. A nonce is never reused, because the sequence number only grows and keys are retired before
+//! their limit.
+//!
+//! `docs/security.md` has the measurements for which this replaces the record layer of rustls.
 use std::io;
 use std::ops::{Range, RangeInclusive};
 
 use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::{ConnectionTrafficSecrets, ProtocolVersion};
 
-/// The largest content of a record.
+/// The maximum plaintext size of a TLS record.
 pub const CONTENT_BYTES_MAX: usize = 16 * 1024;
 const HEADER_BYTES: usize = 5;
 const TAG_BYTES: usize = 16;
-/// Most bytes that a record has besides its content.
-pub const OVERHEAD_BYTES_MAX: usize = HEADER_BYTES + SENT_NUMBER_BYTES + TAG_BYTES;
-/// The largest record without its header (RFC 5246, 6.2.3). TLS 1.3 allows less.
+/// The maximum number of bytes that encryption adds to a record's plaintext.
+pub const OVERHEAD_BYTES_MAX: usize = HEADER_BYTES + EXPLICIT_NONCE_BYTES + TAG_BYTES;
+/// The maximum size of an encrypted record without its header (RFC 5246, 6.2.3). TLS 1.3 allows less.
 const RECORD_BYTES_MAX: usize = CONTENT_BYTES_MAX + 2048;
-/// The part of a number that TLS 1.2 sends with each record of AES.
-const SENT_NUMBER_BYTES: usize = 8;
-/// Records that AES-GCM may seal with one key; half of what rustls allows itself (`confidentiality_limit`), so that there is time to
-/// agree on the next one.
+/// The size of the explicit nonce that TLS 1.2 sends with each AES-GCM record.
+const EXPLICIT_NONCE_BYTES: usize = 8;
+/// The number of records after which an AES-GCM key is retired. It is half of the `confidentiality_limit` of rustls,
+/// which leaves a margin for the key update.
 const RECORDS_MAX: u64 = if cfg!(test) { 8 } else { 1 << 23 };
 
-/// A record begins with one of these numbers, which says what it contains.
-pub const KINDS: RangeInclusive<u8> = 20..=23;
+/// The valid values of a TLS record's first byte, its content type.
+pub const CONTENT_TYPES: RangeInclusive<u8> = 20..=23;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RecordKind {
+pub enum ContentType {
     ChangeCipherSpec = 20,
     Alert = 21,
     Handshake = 22,
     Data = 23,
 }
 
-pub struct Keys {
+pub struct TrafficKeys {
     key: LessSafeKey,
     iv: [u8; NONCE_LEN],
-    /// The number of records so far, which is also the number of the next one.
-    count: u64,
-    count_max: u64,
+    /// The sequence number of the next record.
+    sequence: u64,
+    sequence_max: u64,
     is_tls13: bool,
-    sends_number: bool,
+    has_explicit_nonce: bool,
 }
 
-impl Keys {
-    pub fn new(version: ProtocolVersion, count: u64, secrets: &ConnectionTrafficSecrets) -> io::Result<Self> {
+impl TrafficKeys {
+    pub fn new(version: ProtocolVersion, sequence: u64, secrets: &ConnectionTrafficSecrets) -> io::Result<Self> {
         let (algorithm, key, iv, is_aes) = match secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv, true),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv, true),
             ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => (&CHACHA20_POLY1305, key, iv, false),
-            _ => return Err(io::Error::other("a cipher was agreed on that nobody has offered")),
+            _ => return Err(io::Error::other("the negotiated cipher is not supported")),
         };
         let key =
             UnboundKey::new(algorithm, key.as_ref()).map_err(|_| io::Error::other("a key has the wrong length"))?;
         let is_tls13 = version == ProtocolVersion::TLSv1_3;
         Ok(Self {
             key: LessSafeKey::new(key),
-            iv: iv.as_ref().try_into().expect("every cipher of TLS takes 12 bytes"),
-            count,
-            count_max: if is_aes { RECORDS_MAX } else { u64::MAX },
+            iv: iv.as_ref().try_into().expect("every TLS cipher has a 12-byte IV"),
+            sequence,
+            sequence_max: if is_aes { RECORDS_MAX } else { u64::MAX },
             is_tls13,
-            sends_number: is_aes && !is_tls13,
+            has_explicit_nonce: is_aes && !is_tls13,
         })
     }
 
-    /// Whether the next record needs other keys.
-    pub fn are_used_up(&self) -> bool {
-        self.count >= self.count_max
+    /// Whether the keys have reached their usage limit and must be updated.
+    pub fn are_exhausted(&self) -> bool {
+        self.sequence >= self.sequence_max
     }
 
     fn content_at(&self) -> usize {
-        HEADER_BYTES + if self.sends_number { SENT_NUMBER_BYTES } else { 0 }
+        HEADER_BYTES + if self.has_explicit_nonce { EXPLICIT_NONCE_BYTES } else { 0 }
     }
 
-    /// Makes room for a header. The content follows, then [`Self::seal`] with what this returns.
+    /// Reserves a record header and returns its position. Append the plaintext, then call [`Self::seal`].
     pub fn begin(&self, out: &mut Vec<u8>) -> usize {
         let at = out.len();
         out.resize(at + self.content_at(), 0);
         at
     }
 
-    /// Makes a record of all that `out` has from `at` on.
-    pub fn seal(&mut self, kind: RecordKind, out: &mut Vec<u8>, at: usize) -> io::Result<()> {
+    /// Encrypts in place the record that starts at `at` and extends to the end of `out`, and fills in its header.
+    pub fn seal(&mut self, kind: ContentType, out: &mut Vec<u8>, at: usize) -> io::Result<()> {
         let content_at = at + self.content_at();
         let content_bytes = out.len() - content_at;
-        assert!(content_bytes <= CONTENT_BYTES_MAX, "the caller cuts content into records");
-        assert!(self.count < self.count_max.saturating_mul(2), "the caller takes new keys in time");
-        let number = self.number();
-        if self.sends_number {
-            out[at + HEADER_BYTES..content_at].copy_from_slice(&number[NONCE_LEN - SENT_NUMBER_BYTES..]);
+        assert!(content_bytes <= CONTENT_BYTES_MAX, "the caller splits the plaintext into records");
+        assert!(self.sequence < self.sequence_max.saturating_mul(2), "the caller updates the keys in time");
+        let nonce = self.nonce();
+        if self.has_explicit_nonce {
+            out[at + HEADER_BYTES..content_at].copy_from_slice(&nonce[NONCE_LEN - EXPLICIT_NONCE_BYTES..]);
         }
-        let shown = if self.is_tls13 { RecordKind::Data } else { kind };
+        let shown = if self.is_tls13 { ContentType::Data } else { kind };
         if self.is_tls13 {
             out.push(kind as u8);
         }
         let length = (out.len() - at - HEADER_BYTES + TAG_BYTES) as u16;
         let [high, low] = length.to_be_bytes();
         out[at..at + HEADER_BYTES].copy_from_slice(&[shown as u8, 3, 3, high, low]);
-        let (bound, bound_bytes) = self.bound(shown as u8, [high, low], content_bytes);
-        let nonce = Nonce::assume_unique_for_key(number);
-        let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(&bound[..bound_bytes]), &mut out[content_at..]);
-        out.extend_from_slice(tag.map_err(|_| io::Error::other("a record could not be sealed"))?.as_ref());
-        self.count += 1;
+        let (aad, aad_bytes) = self.aad(shown as u8, [high, low], content_bytes);
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(&aad[..aad_bytes]), &mut out[content_at..]);
+        out.extend_from_slice(tag.map_err(|_| io::Error::other("a record could not be encrypted"))?.as_ref());
+        self.sequence += 1;
         Ok(())
     }
 
-    /// Decrypts a whole record in place. Returns its kind, and the range of its content.
-    pub fn open(&mut self, record: &mut [u8]) -> io::Result<(RecordKind, Range<usize>)> {
+    /// Decrypts a complete record in place, and returns its content type and the range of its plaintext.
+    pub fn open(&mut self, record: &mut [u8]) -> io::Result<(ContentType, Range<usize>)> {
         let content_at = self.content_at();
         let sealed_bytes = record.len().checked_sub(content_at + TAG_BYTES).ok_or_else(malformed)?;
-        let mut number = self.number();
-        if self.sends_number {
-            number[NONCE_LEN - SENT_NUMBER_BYTES..].copy_from_slice(&record[HEADER_BYTES..content_at]);
+        let mut nonce = self.nonce();
+        if self.has_explicit_nonce {
+            nonce[NONCE_LEN - EXPLICIT_NONCE_BYTES..].copy_from_slice(&record[HEADER_BYTES..content_at]);
         }
-        let (bound, bound_bytes) = self.bound(record[0], [record[3], record[4]], sealed_bytes);
-        let nonce = Nonce::assume_unique_for_key(number);
+        let (aad, aad_bytes) = self.aad(record[0], [record[3], record[4]], sealed_bytes);
+        let nonce = Nonce::assume_unique_for_key(nonce);
         let shown = record[0];
-        let opened = self.key.open_in_place(nonce, Aad::from(&bound[..bound_bytes]), &mut record[content_at..]);
-        let opened =
-            opened.map_err(|_| invalid("a record was changed on its way, or belongs to another connection"))?;
-        self.count += 1;
+        let opened = self.key.open_in_place(nonce, Aad::from(&aad[..aad_bytes]), &mut record[content_at..]);
+        let opened = opened.map_err(|_| {
+            invalid("a TLS record failed its integrity check: it was modified, or belongs to another connection")
+        })?;
+        self.sequence += 1;
         let (kind, content_bytes) = match self.is_tls13 {
             true => {
-                // The kind stands behind the content, and zeros may follow it.
+                // In TLS 1.3 the real content type follows the plaintext, and may be followed by zero padding.
                 let last = opened.iter().rposition(|byte| *byte != 0).ok_or_else(malformed)?;
                 (opened[last], last)
             }
@@ -131,50 +135,50 @@ impl Keys {
             return Err(malformed());
         }
         let kind = match kind {
-            20 => RecordKind::ChangeCipherSpec,
-            21 => RecordKind::Alert,
-            22 => RecordKind::Handshake,
-            23 => RecordKind::Data,
+            20 => ContentType::ChangeCipherSpec,
+            21 => ContentType::Alert,
+            22 => ContentType::Handshake,
+            23 => ContentType::Data,
             _ => return Err(malformed()),
         };
         Ok((kind, content_at..content_at + content_bytes))
     }
 
-    /// The nonce of the next record.
-    fn number(&self) -> [u8; NONCE_LEN] {
-        let mut number = self.iv;
-        for (byte, count) in number[NONCE_LEN - 8..].iter_mut().zip(self.count.to_be_bytes()) {
-            *byte ^= count;
+    /// Computes the nonce of the next record from the IV and the sequence number.
+    fn nonce(&self) -> [u8; NONCE_LEN] {
+        let mut nonce = self.iv;
+        for (byte, sequence) in nonce[NONCE_LEN - 8..].iter_mut().zip(self.sequence.to_be_bytes()) {
+            *byte ^= sequence;
         }
-        number
+        nonce
     }
 
-    /// The bytes that the seal covers besides the content, and how many of them count.
-    fn bound(&self, kind: u8, length: [u8; 2], content_bytes: usize) -> ([u8; 13], usize) {
-        let mut bound = [0; 13];
+    /// Returns a buffer with a record's additional authenticated data (AAD), and the length of that data.
+    fn aad(&self, kind: u8, length: [u8; 2], content_bytes: usize) -> ([u8; 13], usize) {
+        let mut aad = [0; 13];
         if self.is_tls13 {
-            bound[..HEADER_BYTES].copy_from_slice(&[kind, 3, 3, length[0], length[1]]);
-            return (bound, HEADER_BYTES);
+            aad[..HEADER_BYTES].copy_from_slice(&[kind, 3, 3, length[0], length[1]]);
+            return (aad, HEADER_BYTES);
         }
-        bound[..8].copy_from_slice(&self.count.to_be_bytes());
-        bound[8..11].copy_from_slice(&[kind, 3, 3]);
-        bound[11..].copy_from_slice(&(content_bytes as u16).to_be_bytes());
-        (bound, 13)
+        aad[..8].copy_from_slice(&self.sequence.to_be_bytes());
+        aad[8..11].copy_from_slice(&[kind, 3, 3]);
+        aad[11..].copy_from_slice(&(content_bytes as u16).to_be_bytes());
+        (aad, 13)
     }
 }
 
-/// The length of the record that `bytes` begin with; `None` if a part of it is missing.
+/// Returns the length of the TLS record at the start of `bytes`, or `None` if the record is incomplete.
 pub fn len(bytes: &[u8]) -> io::Result<Option<usize>> {
     let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let len = HEADER_BYTES + usize::from(u16::from_be_bytes([header[3], header[4]]));
-    if !KINDS.contains(&header[0]) || header[1] != 3 || len > HEADER_BYTES + RECORD_BYTES_MAX {
+    if !CONTENT_TYPES.contains(&header[0]) || header[1] != 3 || len > HEADER_BYTES + RECORD_BYTES_MAX {
         return Err(malformed());
     }
     Ok((bytes.len() >= len).then_some(len))
 }
 
 fn malformed() -> io::Error {
-    invalid("what was received is no record of TLS")
+    invalid("received a malformed TLS record")
 }
 
 pub fn invalid(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

@@ -1,4 +1,4 @@
-//! Turns Kafka's `ssl.*` into configurations of rustls.
+//! Builds rustls client and server configurations from Kafka's `ssl.*` settings.
 use std::sync::Arc;
 
 use env::Disk;
@@ -11,21 +11,21 @@ use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedProtocolVersion};
 
-use crate::lifetimes;
-use crate::store::{self, Identity};
-use crate::trust::{Clients, Servers, Trusted};
+use crate::certificate_expiry;
+use crate::certificate_verifiers::{ClientVerifier, ServerVerifier, TrustStore};
+use crate::keystore_loader::{self, Identity};
 
-/// The configuration for new connections of a server or a client.
-pub struct Loaded<Config> {
+/// The rustls configuration for new connections of a server or a client, with the stores that it was built from.
+pub struct LoadedConfig<Config> {
     pub config: Arc<Config>,
     pub checks_host: bool,
     pub stores: Stores,
 }
 
-/// What the keystore and the truststore of a configuration held.
+/// The information about a loaded keystore and truststore that reload checks and metrics need.
 pub struct Stores {
     pub identity: Option<Identity>,
-    /// Whether the truststore would accept a server with the certificate of the keystore, and what is wrong with it if not.
+    /// The result of verifying the keystore's certificate, as a server certificate, against the truststore.
     pub own_trust: Result<(), String>,
     pub lifetimes: Vec<CertificateLifetime>,
 }
@@ -33,27 +33,27 @@ pub struct Stores {
 impl Stores {
     fn new(
         identity: Option<Identity>,
-        trusted: Option<&Trusted>,
+        trusted: Option<&TrustStore>,
         settings: &TlsSettings,
         provider: &CryptoProvider,
     ) -> Self {
         let chain = identity.as_ref().map_or(&[][..], |identity| &identity.certified.cert);
-        let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], Trusted::listed);
+        let listed = trusted.filter(|_| settings.truststore.is_some()).map_or(&[][..], TrustStore::listed);
         let own_trust = trusted.map_or(Ok(()), |trusted| trusted.accepts(chain, provider));
-        Self { lifetimes: lifetimes::of(chain, listed), own_trust, identity }
+        Self { lifetimes: certificate_expiry::lifetimes(chain, listed), own_trust, identity }
     }
 }
 
-pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerConfig>, String> {
+pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<ServerConfig>, String> {
     let keystore = settings.keystore.as_ref().ok_or("a listener with TLS needs a certificate: set ssl.keystore.*")?;
-    let identity = store::identity(disk, keystore)?;
+    let identity = keystore_loader::identity(disk, keystore)?;
     let provider = provider(settings)?;
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(settings)?)
         .map_err(|_| no_common_cipher())?;
     let shown = Arc::new(SingleCertAndKey::from(identity.certified.clone()));
     let asks = settings.client_auth != ClientAuth::None;
-    // A truststore is read even if it is not needed yet, so that a mistake in its settings shows at once.
+    // A configured truststore is loaded even if unused, so that mistakes are reported at once.
     let trusted = match settings.truststore.is_some() || asks || settings.is_between_nodes {
         true => Some(trusted(disk, settings.truststore.as_ref())?),
         false => None,
@@ -66,36 +66,36 @@ pub fn server(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ServerCo
     }
     let mut config = match trusted {
         Some(trusted) if asks => {
-            let clients = Clients::new(trusted, settings.client_auth == ClientAuth::Required, &provider)?;
+            let clients = ClientVerifier::new(trusted, settings.client_auth == ClientAuth::Required, &provider)?;
             builder.with_client_cert_verifier(Arc::new(clients)).with_cert_resolver(shown)
         }
         _ => builder.with_no_client_auth().with_cert_resolver(shown),
     };
     match settings.client_auth {
-        // Tickets spare a returning client the expensive half of the handshake. The client keeps the state for that.
+        // Stateless session tickets let a reconnecting client skip the expensive part of the handshake.
         ClientAuth::None => {
             config.ticketer =
                 aws_lc_rs::Ticketer::new().map_err(|error| format!("no keys for session tickets: {error}"))?;
             config.send_tls13_tickets = 1;
         }
-        // No tickets: they could outlive the trust in a client's certificate.
+        // With client authentication, session tickets could outlive the trust in the client's certificate.
         ClientAuth::Requested | ClientAuth::Required => config.send_tls13_tickets = 0,
     }
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.enable_secret_extraction = true; // `connection` needs the secrets.
-    Ok(Loaded { config: Arc::new(config), checks_host: false, stores })
+    config.enable_secret_extraction = true; // This crate's record layer needs the traffic keys from rustls.
+    Ok(LoadedConfig { config: Arc::new(config), checks_host: false, stores })
 }
 
-pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientConfig>, String> {
+pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<LoadedConfig<ClientConfig>, String> {
     let provider = provider(settings)?;
     let trusted = trusted(disk, settings.truststore.as_ref())?;
-    let identity = settings.keystore.as_ref().map(|keystore| store::identity(disk, keystore)).transpose()?;
+    let identity = settings.keystore.as_ref().map(|keystore| keystore_loader::identity(disk, keystore)).transpose()?;
     let stores = Stores::new(identity, Some(&trusted), settings, &provider);
-    let servers = Servers::new(trusted, settings.checks_host, &provider);
+    let servers = ServerVerifier::new(trusted, settings.checks_host, &provider);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(settings)?)
         .map_err(|_| no_common_cipher())?
-        .dangerous() // It is not dangerous: `Servers` has the rules of Java.
+        .dangerous() // rustls calls every custom verifier dangerous. `ServerVerifier` applies Java's rules.
         .with_custom_certificate_verifier(Arc::new(servers));
     let mut config = match &stores.identity {
         Some(identity) => {
@@ -103,25 +103,27 @@ pub fn client(disk: &dyn Disk, settings: &TlsSettings) -> Result<Loaded<ClientCo
         }
         None => builder.with_no_client_auth(),
     };
-    // Connections between nodes live long, and are few.
+    // Session resumption is not worthwhile for connections between nodes, which are few and long-lived.
     config.resumption = Resumption::disabled();
     config.enable_secret_extraction = true;
-    Ok(Loaded { config: Arc::new(config), checks_host: settings.checks_host, stores })
+    Ok(LoadedConfig { config: Arc::new(config), checks_host: settings.checks_host, stores })
 }
 
-fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<Trusted, String> {
+fn trusted(disk: &dyn Disk, truststore: Option<&Store>) -> Result<TrustStore, String> {
     match truststore {
-        Some(truststore) => Trusted::new(store::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
-            .inspect(Trusted::warn_of_version_1_cas),
-        None => Trusted::new(of_system()?, "the system"),
+        Some(truststore) => {
+            TrustStore::new(keystore_loader::trusted(disk, truststore)?, "the truststore (ssl.truststore.*)")
+                .inspect(TrustStore::warn_of_version_1_cas)
+        }
+        None => TrustStore::new(system_cas()?, "the system"),
     }
 }
 
-fn of_system() -> Result<Vec<CertificateDer<'static>>, String> {
+fn system_cas() -> Result<Vec<CertificateDer<'static>>, String> {
     let loaded = rustls_native_certs::load_native_certs();
     match loaded.certs.is_empty() {
         true => {
-            Err("this system trusts no authority: set ssl.truststore.*, or install the package ca-certificates"
+            Err("this system has no trusted CAs: set ssl.truststore.*, or install the package ca-certificates"
                 .to_owned())
         }
         false => Ok(loaded.certs),
@@ -134,7 +136,7 @@ fn versions(settings: &TlsSettings) -> Result<Vec<&'static SupportedProtocolVers
         match protocol.as_str() {
             "TLSv1.2" => versions.push(&TLS12),
             "TLSv1.3" => versions.push(&TLS13),
-            // Java accepts these names, but does not use the versions either (`jdk.tls.disabledAlgorithms`).
+            // As in Java, these obsolete protocols are accepted but disabled (`jdk.tls.disabledAlgorithms`).
             "SSLv2Hello" | "SSLv3" | "TLSv1" | "TLSv1.1" => {}
             _ => {
                 return Err(format!(
@@ -165,7 +167,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, String> {
         if unknown.len() == settings.cipher_suites.len() {
             let (unknown, names) = (unknown.join(", "), names.join(", "));
             return Err(format!(
-                "ssl.cipher.suites has only {unknown}, which Ottla does not support: take some of {names}"
+                "ssl.cipher.suites has only {unknown}, which Ottla does not support: choose from {names}"
             ));
         }
         if !unknown.is_empty() {
@@ -176,7 +178,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, String> {
     Ok(Arc::new(provider))
 }
 
-/// Java's name of a cipher suite. rustls has the same names, except for TLS 1.3.
+/// Returns Java's name of a cipher suite, which differs from the rustls name only for TLS 1.3.
 fn java_name(suite: CipherSuite) -> String {
     format!("{suite:?}").replace("TLS13_", "TLS_")
 }

@@ -1,4 +1,4 @@
-//! Tests both sides of a connection against each other: who gets in, who does not and why, and that every byte arrives.
+//! Tests a TLS client and server against each other: acceptance, rejection and data transfer.
 
 use std::cell::Cell;
 use std::io::IoSlice;
@@ -8,9 +8,9 @@ use env::tls::{ClientAuth, MayDiffer, TlsSettings};
 use env::{Connection, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{self, asking, client, plain, provider, renew, run, server, shake, store};
+use crate::support::{self, client, handshake, plain, provider, renew, run, server, store, with_client_auth};
 
-/// Sends a word and waits for that of the other side. Fails if the connection does.
+/// Sends "hello" and waits for the peer's "hello". Fails if the connection fails.
 async fn talk(connection: &mut Connection) -> std::io::Result<()> {
     connection.sender.write_all(b"hello").await?;
     connection.sender.flush().await?;
@@ -31,8 +31,8 @@ fn clients_have_the_name_that_their_certificate_gives_them() {
     run(async |env| {
         for version in ["TLSv1.2", "TLSv1.3"] {
             for (client_auth, shown, subject) in cases {
-                let settings = TlsSettings { protocols: vec![version.to_owned()], ..asking(client_auth) };
-                let (accepted, connected) = shake(&env, &settings, &client(shown), "localhost").await;
+                let settings = TlsSettings { protocols: vec![version.to_owned()], ..with_client_auth(client_auth) };
+                let (accepted, connected) = handshake(&env, &settings, &client(shown), "localhost").await;
                 let mut accepted = accepted.unwrap();
                 assert_eq!(accepted.subject.as_deref(), subject);
                 let (one, other) = tokio::join!(talk(&mut accepted.connection), async {
@@ -46,23 +46,24 @@ fn clients_have_the_name_that_their_certificate_gives_them() {
 }
 
 #[test]
-fn who_is_not_trusted_stays_out_and_learns_why() {
+fn an_untrusted_client_is_refused_and_learns_why() {
     run(async |env| {
         for version in ["TLSv1.2", "TLSv1.3"] {
             for (shown, server_says, client_hears) in [
                 (None, "ssl.client.auth=required", "it wants a certificate"),
-                (Some("foreign.pem"), "import the CA's certificate", "does not trust the certificate"),
+                (Some("foreign.pem"), "import the CA's certificate", "does not trust the presented certificate"),
             ] {
-                let settings = TlsSettings { protocols: vec![version.to_owned()], ..asking(ClientAuth::Required) };
+                let settings =
+                    TlsSettings { protocols: vec![version.to_owned()], ..with_client_auth(ClientAuth::Required) };
                 let (accepted, connected) = plain(&env).await;
                 let server = provider().server(&settings).unwrap();
                 let client = provider().client(&client(shown)).unwrap();
                 let (accepted, connected) = tokio::join!(server.accept(accepted), async {
-                    // With TLS 1.3 a client is done before the server has judged it.
+                    // A TLS 1.3 client finishes its handshake before its certificate is verified.
                     let mut connected = client.connect(connected, "localhost").await?;
                     talk(&mut connected).await
                 });
-                let error = accepted.err().expect("this client is not let in").to_string();
+                let error = accepted.err().expect("this client is refused").to_string();
                 assert!(error.contains(server_says), "{version}: {error}");
                 let error = connected.unwrap_err().to_string();
                 let old_alert = version == "TLSv1.2" && shown.is_none();
@@ -77,7 +78,7 @@ fn a_server_must_be_the_one_that_was_meant() {
     run(async |env| {
         let outcome = async |keystore: &str, host: &str, checks_host: bool, truststore: &str| {
             let settings = TlsSettings { checks_host, truststore: Some(store(truststore)), ..client(None) };
-            let (accepted, connected) = shake(&env, &server(keystore), &settings, host).await;
+            let (accepted, connected) = handshake(&env, &server(keystore), &settings, host).await;
             assert_eq!(accepted.is_ok(), connected.is_ok(), "both sides learn of it");
             connected.map(|_| ()).map_err(|error| error.to_string())
         };
@@ -86,9 +87,9 @@ fn a_server_must_be_the_one_that_was_meant() {
         assert_eq!(outcome("server.pem", "127.0.0.1", true, trusted).await, Ok(()));
         assert_eq!(outcome("other-host.pem", "localhost", false, trusted).await, Ok(()));
         assert_eq!(outcome("other-host.pem", "not a name", false, trusted).await, Ok(()));
-        // As in Java: a common name counts if no host is named beside it.
+        // As in Java, the common name is matched if the certificate has no DNS name in subjectAltName.
         assert_eq!(outcome("only-name.pem", "localhost", true, trusted).await, Ok(()));
-        // As in Java, what stands in the truststore is good, even a CA. Unlike in Java, it expires.
+        // As in Java, a server may present a certificate from the truststore. Unlike in Java, it can expire.
         assert_eq!(outcome("alone.pem", "localhost", true, "alone.pem").await, Ok(()));
         let error = outcome("expired.p12", "localhost", true, "expired.p12").await.unwrap_err();
         assert!(error.contains("has expired"), "{error}");
@@ -97,7 +98,7 @@ fn a_server_must_be_the_one_that_was_meant() {
         let error = outcome("server.pem", "example.org", true, trusted).await.unwrap_err();
         assert!(error.contains("not for example.org"), "{error}");
         let error = outcome("foreign.pem", "localhost", true, trusted).await.unwrap_err();
-        assert!(error.contains("signed by nobody who is trusted"), "{error}");
+        assert!(error.contains("not signed by a trusted CA"), "{error}");
     });
 }
 
@@ -120,12 +121,12 @@ fn every_cipher_carries_every_byte_in_both_directions_at_once() {
                 cipher_suites: vec![suite.to_owned()],
                 ..server("server.pem")
             };
-            let (accepted, connected) = shake(&env, &settings, &client(None), "localhost").await;
+            let (accepted, connected) = handshake(&env, &settings, &client(None), "localhost").await;
             let (accepted, connected) = (accepted.unwrap().connection, connected.unwrap());
             let write = async |mut sender: Box<dyn env::net::Send>| {
                 let mut rest = &letters[..];
                 while !rest.is_empty() {
-                    // Parts of all sizes, empty ones too.
+                    // Each vectored write has a small, an empty and a large slice.
                     let (one, two) = rest.split_at(rest.len().min(9_000));
                     let parts = [IoSlice::new(one), IoSlice::new(&[]), IoSlice::new(&two[..two.len().min(50_000)])];
                     let written = sender.write_vectored(&parts).await.unwrap();
@@ -149,12 +150,12 @@ fn every_cipher_carries_every_byte_in_both_directions_at_once() {
 }
 
 #[test]
-fn a_range_of_a_file_is_sent_and_its_end_is_told() {
+fn a_range_of_a_file_is_sent_and_its_end_is_reported() {
     run(async |env| {
         let path = support::path("keytool.p12");
         let bytes = std::fs::read(&path).unwrap();
         let file = env.disk.open(&path, OpenOptions::READ).unwrap();
-        let (accepted, connected) = shake(&env, &server("server.pem"), &client(None), "localhost").await;
+        let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
         let (mut accepted, mut connected) = (accepted.unwrap().connection, connected.unwrap());
         assert_eq!(accepted.sender.send_file(&*file, 100, 500).await.unwrap(), 500);
         assert_eq!(accepted.sender.send_file(&*file, 600, 1 << 20).await.unwrap(), bytes.len() - 600);
@@ -163,6 +164,19 @@ fn a_range_of_a_file_is_sent_and_its_end_is_told() {
         let mut read = Vec::new();
         connected.receiver.read_to_end(&mut read).await.unwrap();
         assert_eq!(read, bytes[100..]);
+    });
+}
+
+#[test]
+fn a_failed_read_of_a_file_sends_nothing() {
+    run(async |env| {
+        // Reading this file at offset 0 always fails with EIO.
+        let unreadable = env.disk.open("/proc/self/mem".as_ref(), OpenOptions::READ).unwrap();
+        let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
+        let (mut accepted, mut connected) = (accepted.unwrap().connection, connected.unwrap());
+        accepted.sender.send_file(&*unreadable, 0, 100).await.unwrap_err();
+        accepted.sender.shutdown().await.unwrap();
+        assert_eq!(connected.receiver.read(&mut [0]).await.unwrap(), 0);
     });
 }
 
@@ -198,10 +212,10 @@ fn half_a_handshake_and_a_broken_one_end_in_an_error() {
     run(async |env| {
         let server = provider().server(&server("server.pem")).unwrap();
         for (sent, reason) in [
-            (&[][..], "has gone during the handshake"),
-            (&[22, 3, 1, 0, 200, 1, 0, 0][..], "has gone during the handshake"),
+            (&[][..], "disconnected during the handshake"),
+            (&[22, 3, 1, 0, 200, 1, 0, 0][..], "disconnected during the handshake"),
             (&[22, 3, 1, 0, 4, 9, 9, 9, 9], "the handshake has failed"),
-            (&[22, 3, 1, 255, 255, 1, 0, 0], "no record of TLS"),
+            (&[22, 3, 1, 255, 255, 1, 0, 0], "malformed TLS record"),
         ] {
             let (accepted, mut connected) = plain(&env).await;
             connected.sender.write_all(sent).await.unwrap();
@@ -219,7 +233,7 @@ fn a_changed_byte_ends_the_connection() {
         let (mut far, connected) = plain(&env).await;
         let server = provider().server(&server("server.pem")).unwrap();
         let client = provider().client(&client(None)).unwrap();
-        // A proxy between the two passes everything on, but changes one bit of the last record.
+        // A proxy between client and server forwards everything, but flips one bit of the client's last record.
         let pass = async {
             let to_server = async {
                 let mut bytes = vec![0; 65536];
@@ -245,14 +259,15 @@ fn a_changed_byte_ends_the_connection() {
             },
             async {
                 let mut connected = client.connect(connected, "localhost").await.unwrap();
-                connected.receiver.read_exact(&mut [0; 3]).await.unwrap(); // So that the letter comes alone.
+                // Waiting for the server makes the next write reach the proxy as a separate record.
+                connected.receiver.read_exact(&mut [0; 3]).await.unwrap();
                 connected.sender.write_all(b"letter").await.unwrap();
                 connected
             },
             pass
         );
         drop(connected);
-        assert!(accepted.unwrap_err().to_string().contains("changed on its way"));
+        assert!(accepted.unwrap_err().to_string().contains("failed its integrity check"));
     });
 }
 
@@ -266,7 +281,7 @@ fn a_new_certificate_is_for_new_connections() {
         let (mut old, mut old_client) = (accepted.unwrap().connection, connected.unwrap());
         renew(&*serving, "renewed.pem", Default::default()).unwrap();
         let (accepted, connected) = plain(&env).await;
-        // The name is only in the new one.
+        // Only the renewed certificate has the host name `more.example`.
         let (accepted, connected) = tokio::join!(serving.accept(accepted), client.connect(connected, "more.example"));
         accepted.unwrap();
         connected.unwrap();
@@ -310,13 +325,13 @@ fn a_thousand_renewals_disturb_nobody() {
     });
 }
 
-/// More bytes than the buffers of a socket take.
+/// This is more than the socket buffers can hold.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 
 #[test]
-fn what_nobody_reads_is_not_taken_without_end() {
+fn writes_block_when_the_peer_does_not_read() {
     run(async |env| {
-        let (accepted, connected) = shake(&env, &server("server.pem"), &client(None), "localhost").await;
+        let (accepted, connected) = handshake(&env, &server("server.pem"), &client(None), "localhost").await;
         let (mut accepted, _connected) = (accepted.unwrap().connection, connected.unwrap());
         let mut taken = 0;
         let write = async {
