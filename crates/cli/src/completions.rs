@@ -7,10 +7,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
-use client::{Address, Client, ConnectionOptions, Purpose, Topics};
+use client::admin::{groups, topics, transactions};
+use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
-use protocol::list_groups_request::ListGroupsRequest;
-use protocol::list_transactions_request::ListTransactionsRequest;
 
 use crate::console::Console;
 use crate::failure::Failure;
@@ -111,52 +110,18 @@ pub async fn live(env: Env, bootstrap: &str, names: Names) -> Vec<String> {
     let Ok(addresses) = Address::parse_list(bootstrap) else { return Vec::new() };
     let options =
         ConnectionOptions { connect_timeout: TIME_MAX, request_timeout: TIME_MAX, ..ConnectionOptions::default() };
-    let client = Client::new(env.clone(), addresses, options);
+    let session = Session::new(env.clone(), addresses, options);
     let deadline = env.clock.now() + TIME_MAX;
-    let asked: BoxFuture<Option<Vec<String>>> = Box::pin(async move {
-        match names {
-            Names::Groups => group_names(&client).await,
-            Names::Topics => topic_names(&client).await,
-            Names::TransactionalIds => transactional_id_names(&client).await,
-        }
+    let asked: BoxFuture<Result<Vec<String>, Error>> = Box::pin(async move {
+        Ok(match names {
+            Names::Groups => groups::list(&session).await?.into_iter().map(|listing| listing.group).collect(),
+            Names::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
+            Names::TransactionalIds => transactions::ids(&session).await?,
+        })
     });
     tokio::select! {
         biased;
         found = asked => found.unwrap_or_default(),
         () = env.clock.sleep_until(deadline) => Vec::new(),
     }
-}
-
-async fn topic_names(client: &Client) -> Option<Vec<String>> {
-    let cluster = client.metadata(Topics::All).await.ok()?;
-    let mut names: Vec<String> =
-        cluster.topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.name.clone()).collect();
-    names.sort();
-    Some(names)
-}
-
-async fn group_names(client: &Client) -> Option<Vec<String>> {
-    let cluster = client.metadata(Topics::None).await.ok()?;
-    let mut names = Vec::new();
-    for id in cluster.brokers.keys() {
-        let connection = client.broker(*id, Purpose::General).await.ok()?;
-        let response = connection.call_within(&ListGroupsRequest::default(), 0..=5, TIME_MAX).await.ok()?;
-        names.extend(response.groups.into_iter().map(|group| group.group_id));
-    }
-    names.sort();
-    names.dedup();
-    Some(names)
-}
-
-async fn transactional_id_names(client: &Client) -> Option<Vec<String>> {
-    let cluster = client.metadata(Topics::None).await.ok()?;
-    let mut names = Vec::new();
-    for id in cluster.brokers.keys() {
-        let connection = client.broker(*id, Purpose::General).await.ok()?;
-        let response = connection.call_within(&ListTransactionsRequest::default(), 0..=2, TIME_MAX).await.ok()?;
-        names.extend(response.transaction_states.into_iter().map(|listed| listed.transactional_id));
-    }
-    names.sort();
-    names.dedup();
-    Some(names)
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use env::{BoxFuture, Env, Next, Worker};
 use tokio::sync::mpsc;
 
-use crate::failure::{Failure, Failures};
+use crate::failure::Failure;
 
 pub struct Console {
     input: Option<Box<dyn Read + Send>>,
@@ -151,21 +151,21 @@ impl Console {
 
     /// Fails if nobody reads stdout any more, even if there was nothing to write.
     pub fn flush(&mut self) -> Result<(), Failure> {
-        self.output.flush()?;
-        if (self.output_is_unread)() {
-            return Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
-        }
-        Ok(())
+        Ok(self.flush_output()?)
     }
 
-    /// Stdout for data and stderr for messages, both at a time.
-    pub fn split(&mut self) -> (&mut impl Write, &mut (dyn Write + Send)) {
-        (&mut self.output, &mut *self.errors)
+    pub(crate) fn flush_output(&mut self) -> io::Result<()> {
+        self.output.flush()?;
+        if (self.output_is_unread)() { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
+    }
+
+    pub(crate) fn output(&mut self) -> &mut impl Write {
+        &mut self.output
     }
 
     /// Reports all failures except the first, which it returns: `run` reports that one.
-    pub fn end(&mut self, failures: Failures) -> Result<(), Failure> {
-        let mut failures = failures.into_iter();
+    pub fn end(&mut self, failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
+        let mut failures = failures.into_iter().map(Into::into);
         let Some(first) = failures.next() else { return Ok(()) };
         failures.for_each(|failure| self.report(&failure));
         Err(first)

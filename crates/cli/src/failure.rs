@@ -2,8 +2,7 @@
 use std::fmt;
 use std::io;
 
-use client::{CallError, ConnectFailure};
-use protocol::ErrorCode;
+use client::{Error, ErrorKind, Hint};
 
 /// Exit codes. Documented, so scripts may rely on them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -52,95 +51,50 @@ impl Failure {
         self.remedy = Some(remedy.into());
         self
     }
+}
 
-    /// The failure for an error code in a broker's answer. `message` is the text that came with the code.
-    pub fn of_code(subject: &str, code: i16, message: Option<&str>) -> Failure {
-        let error = ErrorCode::from_code(code);
-        let name = error.map_or_else(|| format!("error {code}"), |error| format!("{error}, {code}"));
-        let message = message.filter(|message| !message.is_empty());
-        let what = match message.or_else(|| error.and_then(meaning)) {
-            Some(message) => format!("{subject}: {message} ({name})"),
-            None => format!("{subject}: {name}"),
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let exit = match error.kind {
+            ErrorKind::InvalidArgument => Exit::Usage,
+            ErrorKind::NotAuthorized => Exit::NotAuthorized,
+            ErrorKind::NotFound => Exit::NotFound,
+            ErrorKind::Sink(kind @ io::ErrorKind::BrokenPipe) => return io::Error::from(kind).into(),
+            ErrorKind::Other | ErrorKind::Sink(_) => Exit::Failed,
+            ErrorKind::Unreachable => Exit::Unreachable,
         };
-        let mut failure = Failure::new(what);
-        (failure.exit, failure.remedy) = match error {
-            Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
-                (Exit::NotFound, Some("`ottla topic list` lists the topics".to_owned()))
-            }
-            Some(ErrorCode::GroupIdNotFound) => {
-                (Exit::NotFound, Some("`ottla group list` lists the groups".to_owned()))
-            }
-            Some(ErrorCode::TransactionalIdNotFound) => {
-                (Exit::NotFound, Some("`ottla transaction list` lists the transactional ids".to_owned()))
-            }
-            Some(
-                ErrorCode::TopicAuthorizationFailed
-                | ErrorCode::GroupAuthorizationFailed
-                | ErrorCode::ClusterAuthorizationFailed
-                | ErrorCode::TransactionalIdAuthorizationFailed,
-            ) => (Exit::NotAuthorized, None),
-            Some(ErrorCode::RequestTimedOut) => (Exit::Unreachable, None),
-            Some(ErrorCode::InvalidReplicationFactor) => {
-                (Exit::Failed, Some("each replica needs a broker of its own; -r 1 works in every cluster".to_owned()))
-            }
-            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
-                (Exit::Failed, Some("the limit is the topic's max.message.bytes".to_owned()))
-            }
-            Some(ErrorCode::CoordinatorNotAvailable) => (
-                Exit::Unreachable,
-                Some("with one broker, groups need offsets.topic.replication.factor=1 on the broker".to_owned()),
-            ),
-            _ => (Exit::Failed, None),
-        };
-        failure
+        Failure { what: error.message, remedy: error.hint.map(remedy), exit, silent: false }
     }
 }
 
-/// Explains an error that came without a message, if its name alone is not clear.
-fn meaning(error: ErrorCode) -> Option<&'static str> {
-    Some(match error {
-        ErrorCode::CorruptMessage => "the log on the broker's disk is damaged",
-        ErrorCode::GroupIdNotFound => "there is no such group",
-        ErrorCode::InvalidTopicException => "no topic can have this name",
-        ErrorCode::KafkaStorageError => "the broker cannot use its disk",
-        ErrorCode::LeaderNotAvailable => "it has no leader at present",
-        ErrorCode::MessageTooLarge => "the records are larger than the topic allows",
-        ErrorCode::NonEmptyGroup => "the group has members",
-        ErrorCode::OffsetOutOfRange => "there is no such offset",
-        ErrorCode::TopicAuthorizationFailed
-        | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed
-        | ErrorCode::TransactionalIdAuthorizationFailed => "access is denied",
-        ErrorCode::TransactionalIdNotFound => "there is no such transactional id",
-        ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition => "there is no such topic or partition",
-        _ => return None,
-    })
-}
-
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
-        let mut failure = Failure::new(error.to_string());
-        match error {
-            CallError::Closed { .. } | CallError::NoSuchBroker { .. } | CallError::Timeout { .. } => {
-                failure.exit = Exit::Unreachable;
-            }
-            CallError::Connect { kind: ConnectFailure::Authentication | ConnectFailure::Handshake, .. } => {
-                failure.exit = Exit::Unreachable;
-                failure.remedy =
-                    Some("check security.protocol, the truststore and the credentials in --command-config".to_owned());
-            }
-            CallError::Connect { .. } => {
-                failure.exit = Exit::Unreachable;
-                failure.remedy =
-                    Some("is a broker running there? -b host:port names another; `ottla` starts one".to_owned());
-            }
-            CallError::Decode { .. } | CallError::Encode { .. } => {}
-            CallError::Unsupported { .. } => {
-                failure.remedy = Some("the broker is too old or too new for this command".to_owned());
-            }
+/// Words a hint of the client library in terms of commands and flags.
+fn remedy(hint: Hint) -> String {
+    let text = match hint {
+        Hint::CheckBootstrapServers => "is a broker running there? -b host:port names another; `ottla` starts one",
+        Hint::CheckSecuritySettings => {
+            "check security.protocol, the truststore and the credentials in --command-config"
         }
-        failure
-    }
+        Hint::CreateTopic(topic) => &format!(
+            "`ottla topic create {topic}` creates it; the broker does not do so itself (auto.create.topics.enable)"
+        ),
+        Hint::DisableIdempotence => "--no-idempotence works without one",
+        Hint::ListBrokers => "`ottla cluster info` lists the brokers",
+        Hint::ListGroups => "`ottla group list` lists the groups",
+        Hint::ListTopics => "`ottla topic list` lists the topics",
+        Hint::ListTransactions => "`ottla transaction list` lists the transactional ids",
+        Hint::LowerReplicationFactor => "each replica needs a broker of its own; -r 1 works in every cluster",
+        Hint::NameListener => "name the first of controller.listener.names with --listener",
+        Hint::NameTopic => "--topic creates it, with offsets of that topic",
+        Hint::RemoveVoter(id) => &format!("run `ottla cluster voter remove {id}` first"),
+        Hint::SkipToOffset(offset) => {
+            &format!("--offset {offset} continues behind it; choose a larger offset if that one is damaged too")
+        }
+        Hint::StartController => {
+            "start it as a controller of this cluster first; `ottla cluster info` lists it as an observer then"
+        }
+        Hint::Text(text) => return text,
+    };
+    text.to_owned()
 }
 
 impl From<io::Error> for Failure {
@@ -160,34 +114,5 @@ impl fmt::Display for Failure {
             Some(remedy) => write!(f, "\n  {remedy}"),
             None => Ok(()),
         }
-    }
-}
-
-/// All failures of a command. All are reported, and the first decides the exit code.
-#[derive(Default)]
-pub struct Failures {
-    all: Vec<Failure>,
-}
-
-impl Failures {
-    pub fn add(&mut self, failure: Failure) {
-        self.all.push(failure);
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
-    }
-
-    pub fn len(&self) -> usize {
-        self.all.len()
-    }
-}
-
-impl IntoIterator for Failures {
-    type Item = Failure;
-    type IntoIter = std::vec::IntoIter<Failure>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.all.into_iter()
     }
 }

@@ -14,6 +14,7 @@ mod format;
 mod group;
 mod log;
 mod login;
+mod offset_syntax;
 mod partition;
 mod produce;
 mod security;

@@ -1,5 +1,6 @@
 //! Prints lists: columns for people, JSON for programs. Both come from the same rows, so neither lacks anything.
 use clap::ValueEnum;
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::console::Console;
@@ -25,6 +26,15 @@ impl Table {
         Table { columns, rows: Vec::new() }
     }
 
+    /// Builds a table from the fields of `rows`. A column shows the field of its name in lower case, unless it is written
+    /// as `HEADING=field`.
+    pub fn of(columns: &'static [&'static str], rows: impl IntoIterator<Item = impl Serialize>) -> Table {
+        let keys: Vec<String> = columns.iter().map(|column| heading_and_key(column).1).collect();
+        let cells =
+            |row: Value| keys.iter().map(|key| row.get(key).expect("each column names a field").clone()).collect();
+        Table { columns, rows: rows.into_iter().map(to_json).map(cells).collect() }
+    }
+
     pub fn row(&mut self, row: Vec<Value>) {
         assert_eq!(row.len(), self.columns.len(), "a cell for each column");
         self.rows.push(row);
@@ -40,7 +50,7 @@ impl Table {
             }
             Output::Json => {
                 let object = |row: &Vec<Value>| {
-                    let names = self.columns.iter().map(|name| name.to_lowercase());
+                    let names = self.columns.iter().map(|column| heading_and_key(column).1);
                     Value::Object(names.zip(row.iter().cloned()).collect::<Map<_, _>>())
                 };
                 console.print(&Value::Array(self.rows.iter().map(object).collect()).to_string())
@@ -50,10 +60,11 @@ impl Table {
 
     /// Makes each column as wide as its widest cell, with numbers on the right.
     fn lines(&self) -> Vec<String> {
+        let head: Vec<String> = self.columns.iter().map(|column| heading_and_key(column).0.to_owned()).collect();
         let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
         let width = |column: usize| {
             let widths = cells.iter().map(|row| row[column].chars().count());
-            widths.max().unwrap_or(0).max(self.columns[column].chars().count())
+            widths.max().unwrap_or(0).max(head[column].chars().count())
         };
         let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
         let is_number = |column: usize| {
@@ -68,9 +79,19 @@ impl Table {
             });
             cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
         };
-        let head: Vec<String> = self.columns.iter().map(|name| (*name).to_owned()).collect();
+
         std::iter::once(line(&head)).chain(cells.iter().map(|row| line(row))).collect()
     }
+}
+
+fn heading_and_key(column: &str) -> (&str, String) {
+    let (heading, key) = column.split_once('=').unwrap_or((column, column));
+    (heading, key.to_lowercase())
+}
+
+/// Converts a result to JSON, in which the keys of objects are sorted.
+pub fn to_json(result: impl Serialize) -> Value {
+    serde_json::to_value(result).expect("results have only strings as keys")
 }
 
 fn cell(value: &Value) -> String {

@@ -10,11 +10,12 @@ use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use protocol::metadata_response::MetadataResponse;
 use protocol::{ApiKey, ErrorCode, Uuid};
+use record::TopicPartition;
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::address::Address;
+use crate::call_error::CallError;
 use crate::connection::Connection;
-use crate::error::CallError;
 use crate::race::first_success;
 use crate::socket::ConnectionOptions;
 
@@ -110,6 +111,11 @@ impl Client {
         assert!(!bootstrap.is_empty(), "a client needs somebody to ask");
         let shared = Shared { env, bootstrap, options, cluster: Mutex::default(), connections: Mutex::default() };
         Client { shared: Arc::new(shared) }
+    }
+
+    /// Returns a client of the same cluster that shares no connection and no metadata with this one.
+    pub(crate) fn detached(&self) -> Client {
+        Client::new(self.shared.env.clone(), self.shared.bootstrap.clone(), self.shared.options.clone())
     }
 
     pub fn env(&self) -> &Env {
@@ -230,6 +236,29 @@ impl Client {
 impl Cluster {
     pub fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.iter().find(|topic| topic.name == name)
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&Topic, &Partition)> {
+        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+    }
+
+    /// Returns the broker id of a partition's leader, or -1 if the partition has none or does not exist.
+    pub(crate) fn leader(&self, partition: &TopicPartition) -> i32 {
+        let topic = self.topic(&partition.topic);
+        let found = topic.and_then(|topic| topic.partitions.iter().find(|found| found.index == partition.partition));
+        found.map_or(-1, |found| found.leader)
+    }
+
+    /// Groups partitions by the broker id of their leader.
+    pub(crate) fn by_leader<'a>(
+        &self,
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    ) -> BTreeMap<i32, Vec<&'a TopicPartition>> {
+        let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
+        for partition in partitions {
+            by_leader.entry(self.leader(partition)).or_default().push(partition);
+        }
+        by_leader
     }
 }
 

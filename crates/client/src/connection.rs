@@ -11,7 +11,7 @@ use protocol::{ApiKey, Message, Request, View, decode_response_header};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::address::Address;
-use crate::error::CallError;
+use crate::call_error::CallError;
 use crate::negotiate::Versions;
 use crate::socket::{ConnectionOptions, Sent, Socket};
 

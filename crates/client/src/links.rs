@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use protocol::{ErrorCode, Message};
 
 use crate::address::Address;
+use crate::call_error::{CallError, ConnectFailure};
 use crate::connection::Connection;
-use crate::error::{CallError, ConnectFailure};
 use crate::remedy;
 use crate::socket::ConnectionOptions;
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use protocol::api_versions_response::{ApiVersionsResponse, ApiVersionsResponseView};
 use protocol::{ApiKey, DecodeError, ErrorCode, View};
 
-use crate::error::CallError;
+use crate::call_error::CallError;
 
 /// The versions that one broker serves.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

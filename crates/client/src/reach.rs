@@ -6,7 +6,7 @@ use std::time::Duration;
 use env::{Connection, Env};
 
 use crate::address::Address;
-use crate::error::{CallError, ConnectFailure};
+use crate::call_error::{CallError, ConnectFailure};
 use crate::race::first_success;
 
 /// How long one address of a host is tried alone.

@@ -1,7 +1,7 @@
 //! The cause and the remedy of a failed request between nodes, in words for the operator.
 use protocol::ErrorCode;
 
-use crate::error::{CallError, ConnectFailure};
+use crate::call_error::{CallError, ConnectFailure};
 
 const ADDRESS_KEYS: &str = "advertised.listeners or the list of controllers";
 

@@ -10,7 +10,7 @@ use protocol::{ApiKey, Request, decode_response_header, encode_request};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::address::Address;
-use crate::error::CallError;
+use crate::call_error::CallError;
 use crate::negotiate::{Greeting, Versions, greeting};
 use crate::reach::reach_within;
 use crate::stream::{self, Shared};

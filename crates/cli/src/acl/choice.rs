@@ -1,9 +1,9 @@
 //! The options that choose access control entries: who, what, on which resources, from where. `acl add`, `acl list` and
 //! `acl remove` share them.
 use clap::{Args, ValueEnum};
+use client::admin::acls::{AclBinding, operation_name};
 use metadata::{ANY_NAME, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
-use super::Entry;
 use crate::completions;
 use crate::failure::Failure;
 
@@ -104,11 +104,6 @@ impl Act {
     }
 }
 
-/// `Read` is `read`, `DescribeConfigs` is `describe-configs`.
-pub fn written(operation: Operation) -> String {
-    operation.name().to_lowercase().replace('_', "-")
-}
-
 /// Parses a principal. A name without a type is that of a user.
 fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
@@ -149,7 +144,7 @@ impl Choice {
     }
 
     /// One entry for each combination of principal, resource, operation and host.
-    pub fn entries(&self) -> Result<Vec<Entry>, Failure> {
+    pub fn entries(&self) -> Result<Vec<AclBinding>, Failure> {
         let (principals, resources) = (self.principals(), self.resources());
         let lacking = [
             (principals.is_empty(), "principal", "--allow User:alice"),
@@ -169,7 +164,8 @@ impl Choice {
                     |operation: &Operation| *operation == Operation::All || resource.operations().contains(operation);
                 if of_act.is_empty() || !of_act.iter().all(suits) {
                     let act = act.to_possible_value().expect("none is hidden").get_name().to_owned();
-                    let possible: Vec<String> = resource.operations().iter().copied().map(written).collect();
+                    let possible: Vec<String> =
+                        resource.operations().iter().map(|it| operation_name(it.code())).collect();
                     return Err(Failure::usage(format!("the operation {act} does not apply to {name}"))
                         .remedy(format!("possible operations: all, {}", possible.join(", "))));
                 }
@@ -178,7 +174,7 @@ impl Choice {
             let (pattern, name) = pattern(name);
             for (permission, principal) in &principals {
                 for (operation, host) in operations.iter().flat_map(|one| hosts.iter().map(move |host| (one, host))) {
-                    entries.push(Entry {
+                    entries.push(AclBinding {
                         resource_type: resource.code(),
                         resource_name: name.to_owned(),
                         pattern_type: pattern.code(),
@@ -195,17 +191,17 @@ impl Choice {
     }
 
     /// Whether the options name this entry itself: `--topic orders` does not name an entry for `ord*`.
-    pub fn names(&self, entry: &Entry) -> bool {
+    pub fn names(&self, entry: &AclBinding) -> bool {
         self.matches(entry, |pattern| pattern.code())
     }
 
     /// Whether this entry applies to what the options name: an entry for `ord*` applies to `--topic orders`.
-    pub fn is_about(&self, entry: &Entry) -> bool {
+    pub fn is_about(&self, entry: &AclBinding) -> bool {
         self.matches(entry, |pattern| if pattern == PatternType::Literal { AclFilter::MATCH } else { pattern.code() })
     }
 
     /// An option that is not given matches every entry.
-    fn matches(&self, entry: &Entry, pattern_code: impl Fn(PatternType) -> i8) -> bool {
+    fn matches(&self, entry: &AclBinding, pattern_code: impl Fn(PatternType) -> i8) -> bool {
         let any = AclFilter {
             resource_type: AclFilter::ANY,
             resource_name: None,

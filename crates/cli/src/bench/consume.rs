@@ -1,16 +1,18 @@
 //! `ottla bench consume` reads topics as fast as it can, discards the records, and measures how long each fetch takes.
 use std::collections::BTreeMap;
+use std::io;
 
 use clap::Args;
+use client::admin::topics;
+use client::consumer::fetcher::{Fetcher, Go};
+use client::consumer::{RecordSink, positions};
+use client::offsets::{Point, Range};
 use env::Env;
 use record::{Record, TopicPartition};
 
 use super::report::Report;
 use crate::connect::Connect;
 use crate::console::Console;
-use crate::consume::fetcher::{Fetcher, Go};
-use crate::consume::position::{Point, Range};
-use crate::consume::{check_topics, partitions, positions};
 use crate::failure::Failure;
 use crate::table::Output;
 
@@ -22,7 +24,7 @@ pub struct Consume {
 
     /// Where to start, or START:STOP: start, end, 42, +10, -10, @-1h, @2026-11-26, -10:end
     /// [default: from the start to the present end; with --num, until COUNT records are read]
-    #[arg(long, value_name = "OFFSET", value_parser = Range::parse, allow_hyphen_values = true)]
+    #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_range, allow_hyphen_values = true)]
     offset: Option<Range>,
 
     /// Stop after this many records
@@ -40,18 +42,17 @@ pub struct Consume {
 impl Consume {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        check_topics(&session, &self.topics).await?;
+        let partitions = topics::select_partitions(&session, &self.topics, &[]).await?;
         let mut range = self.offset.unwrap_or(Range { start: Point::Start, end: None });
         if self.num.is_none() {
             range.end = range.end.or(Some(Point::End));
         }
-        let partitions = partitions(&session.client.cluster(), &self.topics, &[])?;
+
         let positions = positions(&session, range, &partitions, &BTreeMap::new()).await?;
         let there = positions.values().map(|position| position.end.map(|end| (end - position.next).max(0) as u64));
         let there = there.sum::<Option<u64>>();
         let goal = there.into_iter().chain(self.num).min();
-        let mut fetcher = Fetcher::new();
-        fetcher.assign(positions);
+        let mut fetcher = Fetcher::new(positions);
         let mut interrupted = console.interrupted();
         let mut was_interrupted = false;
         let mut report = Report::new(goal, env.clock.now());
@@ -70,22 +71,13 @@ impl Consume {
             };
             if let Some(done) = done {
                 let (before, took) = (report.records, done.took);
-                let mut reader = |_: &TopicPartition, record: &Record<'_>| {
-                    report.records += 1;
-                    report.bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
-                    left = left.map(|left| left - 1);
-                    Ok(if left == Some(0) { Go::Stop } else { Go::On })
-                };
-                let mut warning = None;
-                let go = fetcher.complete(&session, done, &mut reader, |text| warning = Some(text.to_owned())).await?;
+                let mut counter = RecordCounter { report: &mut report, left: &mut left, console };
+                let go = fetcher.complete(&session, done, &mut counter).await?;
                 // A fetch without records only waited for them, so its time says nothing about the broker.
                 if report.records > before {
                     report.times.add(took);
                 }
-                if let Some(warning) = warning {
-                    console.end_progress();
-                    console.say(&format!("ottla: {warning}"));
-                }
+
                 if go == Go::Stop {
                     break;
                 }
@@ -94,5 +86,28 @@ impl Consume {
         }
         report.print(env.clock.now(), self.output, console)?;
         if was_interrupted { Err(Failure::interrupted()) } else { Ok(()) }
+    }
+}
+struct RecordCounter<'a> {
+    report: &'a mut Report,
+    left: &'a mut Option<u64>,
+    console: &'a mut Console,
+}
+
+impl RecordSink for RecordCounter<'_> {
+    fn write(&mut self, _: &TopicPartition, record: &Record<'_>) -> io::Result<Go> {
+        self.report.records += 1;
+        self.report.bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
+        *self.left = self.left.map(|left| left - 1);
+        Ok(if *self.left == Some(0) { Go::Stop } else { Go::On })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn warn(&mut self, message: &str) {
+        self.console.end_progress();
+        self.console.say(&format!("ottla: {message}"));
     }
 }

@@ -1,19 +1,17 @@
 //! `ottla bench produce` writes random records, as fast as the cluster takes them or at a given rate, and measures how long
 //! each one waits for its acknowledgement.
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use clap::Args;
+use client::producer::{Acknowledged, Producer, ProducerConfig, ProducerRecord};
 use env::{Env, Instant};
 
 use super::report::Report;
 use crate::connect::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::produce::input::Input;
-use crate::produce::partitioner::Partitioner;
-use crate::produce::sender::{Acknowledged, Batching, Sender};
-use crate::produce::{Acks, BUFFERED_BYTES_MAX, Codec, identity, partitions};
+use crate::produce::{Acks, Codec};
 use crate::table::Output;
 
 #[derive(Args, Debug)]
@@ -66,19 +64,16 @@ const TURN_BYTES: usize = 256 << 10;
 impl Produce {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        let partitions = partitions(&session, &self.topic).await?;
-        let identity = if self.acks == Acks::All { Some(identity(&session).await?) } else { None };
-        let batching = Batching { bytes: self.batch_bytes as usize, linger: self.linger };
-        let acks = self.acks.code();
-        let compression = self.compression.compression();
-        let sender = Sender::new(session, self.topic.clone(), partitions, acks, compression, identity, batching);
+        let (acks, compression) = (self.acks.code(), self.compression.compression());
+        let (batch_bytes, linger) = (self.batch_bytes as usize, self.linger);
+        let config = ProducerConfig { acks, compression, batch_bytes, linger, ..ProducerConfig::default() };
+        let sender = Producer::open(session, self.topic, config).await?;
         let mut random = vec![0; RANDOM_BYTES + self.size as usize];
         env.rng.fill(&mut random);
         let run = Run {
             began: env.clock.now(),
             report: Report::new(Some(self.num), env.clock.now()),
-            partitioner: Partitioner::new(partitions, None),
-            waiting: (0..partitions).map(|_| VecDeque::new()).collect(),
+            waiting: BTreeMap::new(),
             appended: 0,
             goal: self.num,
             random,
@@ -95,10 +90,9 @@ struct Run {
     env: Env,
     began: Instant,
     report: Report,
-    sender: Sender,
-    partitioner: Partitioner,
+    sender: Producer,
     /// When each unacknowledged record was made, by partition. `BUFFERED_BYTES_MAX` limits their number.
-    waiting: Vec<VecDeque<Instant>>,
+    waiting: BTreeMap<i32, VecDeque<Instant>>,
     appended: u64,
     goal: u64,
     random: Vec<u8>,
@@ -113,7 +107,7 @@ impl Run {
         while self.appended < self.goal || !self.sender.is_empty() {
             let now = self.env.clock.now();
             let due = self.due(now);
-            let has_room = self.sender.buffered_bytes() < BUFFERED_BYTES_MAX;
+            let has_room = self.sender.has_capacity();
             let wake = self.sender.dispatch(now, self.appended == self.goal);
             let next = if self.appended < self.goal && has_room { self.due_at(self.appended + 1) } else { None };
             let wake = wake.into_iter().chain(next).fold(self.report.moves_at(), Instant::min);
@@ -159,13 +153,8 @@ impl Run {
             self.appended += 1;
             // A record that is made late has been waiting since it was due.
             let since = self.due_at(self.appended).map_or(now, |at| at.min(now));
-            let input =
-                Input { headers: Vec::new(), key: None, number: self.appended, timestamp_ms: None, value: Some(value) };
-            let partition = self.partitioner.choose(None, &*self.env.rng);
-            self.waiting[partition as usize].push_back(since);
-            if self.sender.append(partition, &input, now) {
-                self.partitioner.sealed(partition, &*self.env.rng);
-            }
+            let record = ProducerRecord { number: self.appended, value: Some(value), ..ProducerRecord::default() };
+            self.waiting.entry(self.sender.append(&record, now)).or_default().push_back(since);
             made_bytes += self.size.max(64);
         }
     }
@@ -173,7 +162,7 @@ impl Run {
     fn note(&mut self, acknowledged: &[Acknowledged]) {
         let now = self.env.clock.now();
         for Acknowledged { partition, records, .. } in acknowledged {
-            for since in self.waiting[*partition as usize].drain(..*records as usize) {
+            for since in self.waiting.entry(*partition).or_default().drain(..*records as usize) {
                 self.report.times.add(now.since(since));
             }
             self.report.records += *records as u64;

@@ -1,21 +1,14 @@
-//! `ottla cluster health` reports problems of brokers, controllers and replicas. Each kind of problem is one
-//! [`Problem`] in the list that `run` makes.
-mod disks;
-mod elections;
-mod majority;
-mod set_aside;
-
+//! `ottla cluster health` prints the problems of brokers, controllers and replicas, each with its remedy.
 use clap::Args;
-use client::Topics;
+use client::admin::health::{self, FailingDisk, HealthReport, TaggedFieldDecoders, WaitingElections};
 use env::Env;
-use serde_json::{Map, Value, json};
+use protocol::TaggedField;
+use serde_json::json;
 
-use self::majority::Controllers;
-use super::{Broker, Quorum, brokers};
 use crate::connect::Connect;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
-use crate::table::{Output, Table};
+use crate::table::{Output, Table, to_json};
 
 #[derive(Args, Debug)]
 pub struct Health {
@@ -32,69 +25,42 @@ const NAMED_MAX: usize = 5;
 
 impl Health {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let session = self.connect.session(&env, console)?;
-        let cluster = session.client.metadata(Topics::All).await?;
-        let brokers = brokers(&session).await?;
-        let controllers = Controllers::check(&session, self.connect.session(&env, console)?, &brokers).await?;
-        let partitions = || {
-            cluster.topics.iter().flat_map(|topic| {
-                topic.partitions.iter().map(|partition| (format!("{}-{}", topic.name, partition.index), partition))
-            })
-        };
-        let named = |is: &dyn Fn(&client::Partition) -> bool| -> Vec<String> {
-            partitions().filter(|(_, partition)| is(partition)).map(|(name, _)| name).collect()
-        };
-        let is_away = |broker: &&Broker| broker.is_fenced || controllers.unreachable_brokers.contains(&broker.id);
-        let is_led = |partition: &client::Partition| {
-            partition.leader >= 0 && !controllers.unreachable_brokers.contains(&partition.leader)
-        };
-        let [unelectable, waiting] = elections::check(&session, &cluster).await;
-        let problems = [
-            controllers.missing_majority(),
-            Problem::list("brokers_away", "brokers away", brokers.iter().filter(is_away).map(|broker| broker.id)),
-            Problem::list("controllers_away", "controllers away", controllers.away()),
-            disks::failing(&session).await?,
-            Problem::list(
-                "partitions_leaderless",
-                "partitions without a leader",
-                named(&|partition| !is_led(partition)),
-            ),
-            Problem::list(
-                "partitions_out_of_sync",
-                "partitions with a replica out of sync",
-                named(&|partition| is_led(partition) && partition.isr.len() < partition.replicas.len()),
-            ),
-            set_aside::check(&session, brokers.iter().filter(|broker| !is_away(broker))).await,
-            unelectable,
-            waiting,
-        ];
-        let is_healthy = problems.iter().all(|problem| problem.count == 0);
+        let decoders = TaggedFieldDecoders { failing_disks, set_aside: replication::set_aside_field::read };
+        let report = health::check(&self.connect.session(&env, console)?, decoders).await?;
         match self.output {
-            Output::Json => console.print(&to_json(is_healthy, &problems).to_string())?,
-            Output::Table if is_healthy => {
-                let (members, all) = (members(&brokers, controllers.quorum.as_ref()), partitions().count());
-                console.print(&format!("healthy: {members}, {all} partitions, all replicas in sync"))?;
+            Output::Json => {
+                let mut json = to_json(&report);
+                if let Some(waiting) = &report.elections_waiting {
+                    json["elections_waiting"]["command"] = json!(elect_command(waiting));
+                }
+                console.print(&json.to_string())?;
             }
-            Output::Table => print(&problems, console)?,
+            Output::Table if report.healthy => {
+                let HealthReport { broker_count, voters, partition_count, .. } = &report;
+                let voters = voters.as_ref().map(|ids| format!(", {} controllers", ids.len())).unwrap_or_default();
+                let counts = format!("{broker_count} brokers{voters}, {partition_count} partitions");
+                console.print(&format!("healthy: {counts}, all replicas in sync"))?;
+            }
+            Output::Table => print(&report, console)?,
         }
         console.flush()?;
-        match is_healthy {
-            true => Ok(()),
-            // The output has named the problems.
-            false => Err(Failure { exit: Exit::Unhealthy, silent: true, ..Failure::new("the cluster is not healthy") }),
-        }
+        // The failure is silent because the output has already named the problems.
+        let failure = Failure { exit: Exit::Unhealthy, silent: true, ..Failure::new("the cluster is not healthy") };
+        if report.healthy { Ok(()) } else { Err(failure) }
     }
 }
 
-fn members(brokers: &[Broker], quorum: Option<&Quorum>) -> String {
-    let controllers = quorum.map(|quorum| format!(", {} controllers", quorum.voters.len())).unwrap_or_default();
-    format!("{} brokers{controllers}", brokers.len())
+fn failing_disks(fields: &[TaggedField]) -> Vec<FailingDisk> {
+    let disks = metadata::disks::FailingDisk::from_fields(fields).into_iter().map(|disk| {
+        let problem = disk.problem().to_owned();
+        FailingDisk { broker: disk.broker.0, directory: disk.path, problem, demoted: disk.is_demoted }
+    });
+    disks.collect()
 }
 
-/// One kind of problem. JSON always has its key, and the table has a row for it if `count` is not 0.
+/// One kind of problem. The table has a row for it unless `count` is 0.
+#[derive(serde::Serialize)]
 struct Problem {
-    key: &'static str,
-    json: Value,
     count: usize,
     title: &'static str,
     which: String,
@@ -104,28 +70,69 @@ struct Problem {
 
 impl Problem {
     /// A problem of the listed brokers or partitions.
-    fn list<T: Into<Value> + ToString>(
-        key: &'static str,
-        title: &'static str,
-        items: impl IntoIterator<Item = T>,
-    ) -> Problem {
-        let items: Vec<T> = items.into_iter().collect();
+    fn list(title: &'static str, items: &[impl ToString], remedy: Option<&str>) -> Problem {
         let more = if items.len() > NAMED_MAX { " …" } else { "" };
-        let which = items.iter().take(NAMED_MAX).map(T::to_string).collect::<Vec<_>>().join(" ") + more;
-        Problem { key, count: items.len(), json: items.into(), title, which, remedy: None }
+        let which = items.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ") + more;
+        Problem { count: items.len(), title, which, remedy: remedy.map(str::to_owned) }
     }
 }
 
-fn print(problems: &[Problem], console: &mut Console) -> Result<(), Failure> {
-    let found = || problems.iter().filter(|problem| problem.count > 0);
-    let mut table = Table::new(&["COUNT", "PROBLEM", "WHICH"]);
-    found().for_each(|problem| table.row(vec![json!(problem.count), json!(problem.title), json!(problem.which)]));
-    table.print(Output::Table, console)?;
-    found().filter_map(|problem| problem.remedy.as_ref()).try_for_each(|remedy| console.print(&format!("\n{remedy}")))
+fn print(report: &HealthReport, console: &mut Console) -> Result<(), Failure> {
+    let disks: Vec<_> =
+        report.disks_failing.iter().map(|it| format!("{}:{}({})", it.broker, it.directory, it.problem)).collect();
+    let disks_remedy = "The log and /health/ready of that broker say what to do about its disk.";
+    let set_aside = &report.brokers_with_records_set_aside;
+    let notices = set_aside.iter().zip(&report.set_aside_notices).map(|(id, it)| format!("On broker {id}, {it}."));
+    let unelectable_remedy = "A replica (PARTITION@BROKER) cannot be elected while it may lack acknowledged records, or while its log \
+         directory is offline or being refilled. It becomes electable when it has caught up with a leader.";
+    let mut problems = Vec::new();
+    problems.extend(report.majority_missing.then(|| missing_majority(report.voters.as_deref().unwrap_or_default())));
+    problems.extend([
+        Problem::list("brokers away", &report.brokers_away, None),
+        Problem::list("controllers away", &report.controllers_away, None),
+        Problem::list("failing disks", &disks, Some(disks_remedy)),
+        Problem::list("partitions without a leader", &report.partitions_leaderless, None),
+        Problem::list("partitions with a replica out of sync", &report.partitions_out_of_sync, None),
+        Problem::list("brokers with records set aside", set_aside, Some(&notices.collect::<Vec<_>>().join("\n"))),
+        Problem::list("replicas that cannot be elected", &report.replicas_unelectable, Some(unelectable_remedy)),
+    ]);
+    problems.extend(report.elections_waiting.as_ref().map(waiting_elections));
+    problems.retain(|problem| problem.count > 0);
+    Table::of(&["COUNT", "PROBLEM=title", "WHICH"], &problems).print(Output::Table, console)?;
+    problems.into_iter().filter_map(|it| it.remedy).try_for_each(|remedy| console.print(&format!("\n{remedy}")))
 }
 
-fn to_json(is_healthy: bool, problems: &[Problem]) -> Value {
-    let mut object = Map::from_iter([("healthy".to_owned(), json!(is_healthy))]);
-    object.extend(problems.iter().map(|problem| (problem.key.to_owned(), problem.json.clone())));
-    Value::Object(object)
+fn missing_majority(voters: &[i32]) -> Problem {
+    let needed = match voters.len() {
+        0 => "a majority".to_owned(),
+        count => format!("{} of {count}", count / 2 + 1),
+    };
+    let remedy = format!(
+        "No controller is active, so no leader is elected and nothing can be changed. Start the controllers that are \
+         down: {needed} must run, and reach each other and the brokers. If a majority is lost for good, see \
+         `ottla quorum recover --help`."
+    );
+    Problem { count: voters.len().max(1), ..Problem::list("controllers without a majority", voters, Some(&remedy)) }
+}
+
+fn waiting_elections(waiting: &WaitingElections) -> Problem {
+    let command = elect_command(waiting);
+    let brokers = waiting.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+    let remedy = match brokers.is_empty() {
+        true => format!("If no leader is elected within seconds:\n  {command}"),
+        false => format!(
+            "The election waits for the replicas on broker {brokers}. A running replica that has every acknowledged \
+             record is elected after ottla.leader.election.wait.ms (15 s). If there is none, bring those replicas \
+             back, or give up the records that only they have:\n  {command}"
+        ),
+    };
+    let title = "elections that wait for brokers";
+    Problem { count: waiting.partitions, title, which: brokers, remedy: Some(remedy) }
+}
+
+fn elect_command(WaitingElections { partitions, first, .. }: &WaitingElections) -> String {
+    match partitions {
+        1 => format!("ottla partition elect {} --partition {} --unclean", first.topic, first.partition),
+        _ => "ottla partition elect --all --unclean".to_owned(),
+    }
 }

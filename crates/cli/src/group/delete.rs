@@ -1,13 +1,12 @@
 //! `ottla group delete` deletes groups without members, with their committed offsets.
 use clap::Args;
+use client::admin::groups;
 use env::Env;
 use protocol::ErrorCode;
-use protocol::delete_groups_request::DeleteGroupsRequest;
-use protocol::delete_groups_response::DeleteGroupsResponse;
 
 use crate::connect::Connect;
 use crate::console::Console;
-use crate::failure::{Failure, Failures};
+use crate::failure::Failure;
 
 #[derive(Args, Debug)]
 pub struct Delete {
@@ -32,25 +31,14 @@ impl Delete {
         let session = self.connect.session(&env, console)?;
         let question = format!("delete {} and all committed offsets?", self.groups.join(", "));
         console.confirm(&env, self.yes, &question, "nothing was deleted").await?;
-        let mut failures = Failures::default();
+        let mut failures = Vec::new();
         for group in &self.groups {
-            // Each group may have another coordinator.
-            let request = DeleteGroupsRequest { groups_names: vec![group.clone()], ..Default::default() };
-            let error_of =
-                |response: &DeleteGroupsResponse| response.results.first().map_or(-1, |result| result.error_code);
-            let response = session.ask_coordinator(group, &request, 0..=3, error_of).await?;
-            let code = error_of(&response);
-            match ErrorCode::from_code(code) {
-                Some(ErrorCode::None) => console.say(&format!("deleted {group}")),
-                Some(ErrorCode::GroupIdNotFound) if self.if_exists => console.say(&format!("{group} does not exist")),
-                Some(ErrorCode::NonEmptyGroup) => {
-                    let failure = Failure::of_code(group, code, None);
-                    failures.add(failure.remedy(super::who_is_in(&session, group).await?));
+            match groups::delete(&session, group).await? {
+                Ok(()) => console.say(&format!("deleted {group}")),
+                Err(error) if self.if_exists && error.code == Some(ErrorCode::GroupIdNotFound) => {
+                    console.say(&format!("{group} does not exist"));
                 }
-                _ => {
-                    let message = response.results.first().and_then(|result| result.error_message.as_deref());
-                    failures.add(Failure::of_code(group, code, message));
-                }
+                Err(error) => failures.push(error),
             }
         }
         console.end(failures)

@@ -1,14 +1,12 @@
 //! Offsets of partitions as text, with `topic,partition,offset` on each line, as kafka-consumer-groups exports them. The
 //! offset `-` means that none is committed; undoing a seek may need that.
-use std::collections::BTreeMap;
+
 use std::fmt::Write as _;
 
+use client::admin::offset_reset::Goals;
 use record::TopicPartition;
 
 use crate::failure::Failure;
-
-/// The offset to commit for each partition. `None` deletes the committed offset.
-pub type Goals = BTreeMap<TopicPartition, Option<i64>>;
 
 pub fn parse(text: &str) -> Result<Goals, Failure> {
     let mut goals = Goals::new();

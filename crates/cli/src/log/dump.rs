@@ -63,11 +63,11 @@ pub async fn run(dump: Dump, env: Env, console: &mut Console) -> Result<(), Fail
             }
         }
     };
-    let mut failures = crate::failure::Failures::default();
+    let mut failures = Vec::new();
     let mut file = PathBuf::new();
     on_a_thread(&env, console, job, |console, said| {
         match said {
-            Said::Failed(failure) => failures.add(failure),
+            Said::Failed(failure) => failures.push(failure),
             Said::File(path) => {
                 if output == DumpOutput::Text {
                     console.print(&format!("Dumping {}", path.display()))?;

@@ -54,11 +54,11 @@ pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), 
         }
     };
     let mut all = Vec::new();
-    let mut failures = crate::failure::Failures::default();
+    let mut failures = Vec::new();
     on_a_thread(&env, console, job, |_, verified| {
         match verified {
             Ok(verified) => all.push(verified),
-            Err(failure) => failures.add(failure),
+            Err(failure) => failures.push(failure),
         }
         Ok(())
     })

@@ -1,4 +1,5 @@
 //! Reads records from stdin: lines with or without a key, or JSON objects. Knows no broker.
+use client::producer::ProducerRecord;
 use serde_json::Value;
 
 use crate::failure::Failure;
@@ -14,17 +15,6 @@ pub struct Shape {
     pub is_json: bool,
     pub key: Option<String>,
     pub key_separator: Option<Vec<u8>>,
-}
-
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Input {
-    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    pub key: Option<Vec<u8>>,
-    /// The number of the record in the input, from 1.
-    pub number: u64,
-    /// `None` means now.
-    pub timestamp_ms: Option<i64>,
-    pub value: Option<Vec<u8>>,
 }
 
 /// Cuts pieces of any length into records.
@@ -46,7 +36,7 @@ impl Reader {
     }
 
     /// Adds all records that are complete by now. After an error, `records` has those before the one that cannot be read.
-    pub fn take(&mut self, piece: &[u8], records: &mut Vec<Input>) -> Result<(), Failure> {
+    pub fn take(&mut self, piece: &[u8], records: &mut Vec<ProducerRecord>) -> Result<(), Failure> {
         self.rest.extend_from_slice(piece);
         if !self.has_begun {
             if MARK.starts_with(&self.rest) && self.rest.len() < MARK.len() {
@@ -83,7 +73,7 @@ impl Reader {
     }
 
     /// Adds the last record, if the input has ended without a delimiter behind it.
-    pub fn finish(&mut self, records: &mut Vec<Input>) -> Result<(), Failure> {
+    pub fn finish(&mut self, records: &mut Vec<ProducerRecord>) -> Result<(), Failure> {
         let rest = std::mem::take(&mut self.rest);
         if !rest.is_empty() {
             records.extend(self.record(&rest)?);
@@ -100,7 +90,7 @@ impl Reader {
         }
     }
 
-    fn record(&mut self, line: &[u8]) -> Result<Option<Input>, Failure> {
+    fn record(&mut self, line: &[u8]) -> Result<Option<ProducerRecord>, Failure> {
         self.number += 1;
         let mut input = match self.shape.is_json {
             true if line.iter().all(u8::is_ascii_whitespace) => return Ok(None),
@@ -113,7 +103,7 @@ impl Reader {
         Ok(Some(input))
     }
 
-    fn line(&self, line: &[u8]) -> Result<Input, Failure> {
+    fn line(&self, line: &[u8]) -> Result<ProducerRecord, Failure> {
         let mut key = self.shape.key.clone().map(String::into_bytes);
         let mut value = line;
         if let Some(separator) = &self.shape.key_separator {
@@ -127,10 +117,10 @@ impl Reader {
             value = &line[at + separator.len()..];
         }
         let value = if self.shape.empty_is_null && value.is_empty() { None } else { Some(value.to_vec()) };
-        Ok(Input { key, value, ..Input::default() })
+        Ok(ProducerRecord { key, value, ..ProducerRecord::default() })
     }
 
-    fn json(&self, line: &[u8]) -> Result<Input, Failure> {
+    fn json(&self, line: &[u8]) -> Result<ProducerRecord, Failure> {
         let wrong = |what: String| {
             Failure::new(format!("record {}: {what}", self.number))
                 .remedy(r#"write {"key":"k","value":"v","headers":[{"name":"n","value":"x"}]}, one object per line"#)
@@ -162,7 +152,7 @@ impl Reader {
         let key = key.or_else(|| self.shape.key.clone().map(String::into_bytes));
         let value = bytes_of(&object, "value").map_err(wrong)?;
         let value = value.filter(|value| !(self.shape.empty_is_null && value.is_empty()));
-        Ok(Input { headers, key, number: 0, timestamp_ms: object["timestamp"].as_i64(), value })
+        Ok(ProducerRecord { headers, key, number: 0, timestamp_ms: object["timestamp"].as_i64(), value })
     }
 }
 
@@ -188,7 +178,7 @@ mod tests {
 
     fn read(shape: Shape, pieces: &[&str]) -> Vec<(Option<String>, Option<String>)> {
         let mut reader = Reader::new(shape);
-        let mut records: Vec<Input> = Vec::new();
+        let mut records: Vec<ProducerRecord> = Vec::new();
         for piece in pieces {
             reader.take(piece.as_bytes(), &mut records).unwrap();
         }

@@ -1,26 +1,20 @@
 //! `ottla produce` writes stdin to a topic, record by record, each one once and in order. If that fails, the command names
 //! the first record that may be missing.
-pub(crate) mod input;
-pub(crate) mod partitioner;
-pub(crate) mod sender;
+mod input;
 #[cfg(test)]
 mod tests;
 
 use clap::{Args, ValueEnum};
-use client::Topics;
+use client::producer::{Acknowledged, Producer, ProducerConfig};
 use env::{Env, Instant};
-use protocol::ErrorCode;
-use protocol::init_producer_id_request::InitProducerIdRequest;
-use record::{Compression, ProducerEpoch, ProducerId};
+use record::Compression;
 
-use crate::connect::{CREATION, Connect, Session};
+use crate::connect::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::format::separator;
 use crate::table::counted;
 use input::{Reader, Shape};
-use partitioner::Partitioner;
-use sender::{Acknowledged, Batching, Sender};
 
 #[derive(Args, Debug)]
 pub struct Produce {
@@ -130,20 +124,16 @@ impl Codec {
     }
 }
 
-/// While more than this is in memory, stdin is not read.
-pub(crate) const BUFFERED_BYTES_MAX: usize = 32 << 20;
-
 pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<(), Failure> {
     let session = produce.connect.session(&env, console)?;
-    let partitions = partitions(&session, &produce.topic).await?;
-    if let Some(partition) = produce.partition.filter(|index| !(0..partitions).contains(index)) {
-        let what = format!("{} has no partition {partition}", produce.topic);
-        return Err(Failure::not_found(what).remedy(format!("its partitions are 0 to {}", partitions - 1)));
-    }
-    let identity = match produce.acks == Acks::All && !produce.no_idempotence {
-        true => Some(identity(&session).await?),
-        false => None,
+    let config = ProducerConfig {
+        acks: produce.acks.code(),
+        compression: produce.compression.compression(),
+        is_idempotent: !produce.no_idempotence,
+        partition: produce.partition,
+        ..ProducerConfig::default()
     };
+    let mut sender = Producer::open(session, produce.topic.clone(), config).await?;
     let shape = Shape {
         delimiter: produce.delimiter.0.clone(),
         empty_is_null: produce.empty_is_null,
@@ -152,12 +142,7 @@ pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<()
         key: produce.key.clone(),
         key_separator: produce.key_separator.as_ref().map(|separator| separator.0.clone()),
     };
-    let acks = produce.acks.code();
-    let mut partitioner = Partitioner::new(partitions, produce.partition);
-    let mut reader = Reader::new(shape);
-    let (topic, compression) = (produce.topic.clone(), produce.compression.compression());
-    let mut sender = Sender::new(session, topic, partitions, acks, compression, identity, Batching::default());
-    let ended = copy(&env, console, &mut reader, &mut partitioner, &mut sender, produce.verbose).await?;
+    let ended = copy(&env, console, &mut Reader::new(shape), &mut sender, produce.verbose).await?;
     let written = format!("{} written to {}", counted(sender.acknowledged(), "record"), produce.topic);
     if ended.is_ok() && console.errors_are_terminal && !produce.verbose {
         console.say(&written);
@@ -171,8 +156,7 @@ async fn copy(
     env: &Env,
     console: &mut Console,
     reader: &mut Reader,
-    partitioner: &mut Partitioner,
-    sender: &mut Sender,
+    sender: &mut Producer,
     verbose: bool,
 ) -> Result<Result<(), Failure>, Failure> {
     let mut pieces = console.input(env);
@@ -198,7 +182,7 @@ async fn copy(
                     console.flush()?;
                 }
             }
-            piece = pieces.recv(), if ended.is_none() && sender.buffered_bytes() < BUFFERED_BYTES_MAX => {
+            piece = pieces.recv(), if ended.is_none() && sender.has_capacity() => {
                 let mut records = Vec::new();
                 ended = match piece {
                     Some(Ok(piece)) => reader.take(&piece, &mut records).err().map(Err),
@@ -206,63 +190,13 @@ async fn copy(
                     None => Some(reader.finish(&mut records)),
                 };
                 for record in records {
-                    let partition = partitioner.choose(record.key.as_deref(), &*env.rng);
-                    if sender.append(partition, &record, env.clock.now()) {
-                        partitioner.sealed(partition, &*env.rng);
-                    }
+                    sender.append(&record, env.clock.now());
                 }
             }
             () = env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => {}
         }
     }
     Ok(ended.expect("it ends only then"))
-}
-
-/// How many partitions the topic has. Creates a missing topic, if the broker allows that.
-pub(crate) async fn partitions(session: &Session, topic: &str) -> Result<i32, Failure> {
-    let names = [topic.to_owned()];
-    let deadline = session.env.clock.now() + CREATION.min(session.timeout);
-    loop {
-        let cluster = session.client.metadata(Topics::Named { names: &names, create: true }).await?;
-        let Some(found) = cluster.topic(topic) else {
-            return Err(Failure::not_found(format!("there is no topic {topic}")));
-        };
-        let error = match found.error {
-            ErrorCode::None if !found.partitions.is_empty() => return Ok(found.partitions.len() as i32),
-            error => error,
-        };
-        let may_come =
-            matches!(error, ErrorCode::None | ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable);
-        if !may_come || !session.pause(deadline).await {
-            let failure = Failure::of_code(topic, error.code(), None);
-            return Err(match error {
-                ErrorCode::UnknownTopicOrPartition => failure.remedy(format!(
-                    "`ottla topic create {topic}` creates it; the broker does not do so itself (auto.create.topics.enable)"
-                )),
-                _ => failure,
-            });
-        }
-    }
-}
-
-/// A producer id, with which the broker tells a repeated request from a new one.
-pub(crate) async fn identity(session: &Session) -> Result<(ProducerId, ProducerEpoch), Failure> {
-    let request =
-        InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
-    let deadline = session.deadline();
-    loop {
-        let connection = session.client.any().await?;
-        let response = connection.call_within(&request, 0..=4, session.timeout).await?;
-        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        match code {
-            ErrorCode::None => return Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch))),
-            code if code.is_retriable() && session.pause(deadline).await => {}
-            code => {
-                let failure = Failure::of_code("a producer id", code.code(), None);
-                return Err(failure.remedy("--no-idempotence works without one"));
-            }
-        }
-    }
 }
 
 fn parse_separator(text: &str) -> Result<Separator, String> {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
-use client::{Address, Client, ConnectionOptions, Topics};
+use client::producer::{Producer, ProducerConfig, ProducerRecord};
+use client::{Address, ConnectionOptions, Session};
 use env::net::{Connection, Receive};
 use env::sim::{Machine, Settings, World};
 use env::{Env, Instant, Listener, Listening};
@@ -17,13 +18,8 @@ use parking_lot::Mutex;
 use protocol::produce_request::ProduceRequest;
 use protocol::produce_response::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
 use protocol::{ApiKey, ErrorCode, Message, RequestFrame, encode_response};
-use record::Compression;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::identity;
-use super::input::Input;
-use super::sender::{Batching, Sender};
-use crate::connect::Session;
 use crate::console::Console;
 
 const PORT: u16 = 9092;
@@ -106,15 +102,13 @@ async fn start(machine: &Machine, door: &Machine) -> Node {
 
 /// Writes many small batches, with as many under way as the sender allows.
 async fn write(env: &Env, address: &Address, is_idempotent: bool) {
-    let client = Client::new(env.clone(), vec![address.clone()], ConnectionOptions::default());
-    client.metadata(Topics::Named { names: &[TOPIC.to_owned()], create: false }).await.unwrap();
-    let session = Session { client, env: env.clone(), timeout: Duration::from_secs(30) };
-    let identity = if is_idempotent { identity(&session).await.ok() } else { None };
-    let batching = Batching { bytes: BATCH_BYTES, ..Batching::default() };
-    let mut sender = Sender::new(session, TOPIC.to_owned(), PARTITIONS, -1, Compression::None, identity, batching);
+    let options = ConnectionOptions { request_timeout: Duration::from_secs(30), ..ConnectionOptions::default() };
+    let session = Session::new(env.clone(), vec![address.clone()], options);
+    let config = ProducerConfig { batch_bytes: BATCH_BYTES, is_idempotent, ..ProducerConfig::default() };
+    let mut sender = Producer::open(session, TOPIC.to_owned(), config).await.unwrap();
     for number in 0..RECORDS {
-        let input = Input { number, value: Some(format!("{number:50}").into()), ..Input::default() };
-        sender.append((number % PARTITIONS as u64) as i32, &input, env.clock.now());
+        let input = ProducerRecord { number, value: Some(format!("{number:50}").into()), ..ProducerRecord::default() };
+        sender.append_to((number % PARTITIONS as u64) as i32, &input, env.clock.now());
     }
     while !sender.is_empty() {
         let wake = sender.dispatch(env.clock.now(), true);

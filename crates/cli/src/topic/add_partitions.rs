@@ -1,14 +1,11 @@
 //! `ottla topic add-partitions` adds partitions to topics. They cannot be removed again, so the change is shown first.
 use clap::{ArgGroup, Args};
-use client::Topics;
+use client::admin::topics;
 use env::Env;
-use protocol::ErrorCode;
-use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use serde_json::json;
 
 use crate::connect::Connect;
 use crate::console::Console;
-use crate::failure::{Failure, Failures};
+use crate::failure::Failure;
 use crate::table::{Output, Table};
 
 #[derive(Args, Debug)]
@@ -41,53 +38,25 @@ pub struct AddPartitions {
 impl AddPartitions {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        let cluster = session.client.metadata(Topics::Named { names: &self.topics, create: false }).await?;
-        let mut failures = Failures::default();
-        let mut table = Table::new(&["TOPIC", "OLD", "NEW"]);
-        let mut topics = Vec::new();
-        for name in &self.topics {
-            let Some(topic) = cluster.topic(name) else { continue };
-            if topic.error.is_error() {
-                failures.add(Failure::of_code(name, topic.error.code(), None));
-                continue;
-            }
-            let old = topic.partitions.len() as i32; // No topic has 2^31 partitions.
-            let count = self.total.unwrap_or(old.saturating_add(self.num.unwrap_or(0)));
-            table.row(vec![json!(name), json!(old), json!(count)]);
-            topics.push(CreatePartitionsTopic { name: name.clone(), count, assignments: None, ..Default::default() });
-        }
-        table.print(self.output, console)?;
+        let new_count = |old: i32| self.total.unwrap_or(old.saturating_add(self.num.unwrap_or(0)));
+        let (plan, mut failures) = topics::plan_partitions(&session, &self.topics, new_count).await?;
+        Table::of(&["TOPIC", "OLD", "NEW"], &plan).print(self.output, console)?;
         console.flush()?;
-        if topics.is_empty() {
+        if plan.is_empty() {
             return console.end(failures);
         }
-        let request = CreatePartitionsRequest {
-            topics,
-            timeout_ms: session.timeout_ms(),
-            validate_only: self.dry_run,
-            ..Default::default()
-        };
-        let response = session
-            .ask_controller(&request, 0..=3, |response| response.results.first().map_or(0, |topic| topic.error_code))
-            .await?;
         let mut grown = Vec::new();
-        for topic in response.results {
-            match ErrorCode::from_code(topic.error_code) {
-                Some(ErrorCode::None) if self.dry_run => console.say(&format!("the change to {} is valid", topic.name)),
-                Some(ErrorCode::None) => {
-                    console.say(&format!("changed {}; keys may go to other partitions from now on", topic.name));
-                    grown.push(topic.name);
+        for (name, result) in topics::create_partitions(&session, &plan, self.dry_run).await? {
+            match result {
+                Ok(()) if self.dry_run => console.say(&format!("the change to {name} is valid")),
+                Ok(()) => {
+                    console.say(&format!("changed {name}; keys may go to other partitions from now on"));
+                    grown.extend(plan.iter().find(|it| it.topic == name).map(|it| (name, it.new)));
                 }
-                _ => failures.add(Failure::of_code(&topic.name, topic.error_code, topic.error_message.as_deref())),
+                Err(error) => failures.push(error),
             }
         }
-        let counts: Vec<(String, i32)> = request
-            .topics
-            .into_iter()
-            .filter(|topic| grown.contains(&topic.name))
-            .map(|topic| (topic.name, topic.count))
-            .collect();
-        super::until_seen(&session, &counts).await?;
+        topics::await_created(&session, &grown).await?;
         console.end(failures)
     }
 }

@@ -1,8 +1,9 @@
 //! `ottla topic alter` changes configurations of topics, and shows the change first.
 use clap::{ArgGroup, Args};
+use client::admin::configs::{Change, Resource, ResourceKind};
 use env::Env;
 
-use crate::config::{Change, ChangeOptions, Resource, ResourceKind};
+use crate::config::ChangeOptions;
 use crate::console::Console;
 use crate::failure::Failure;
 

@@ -2,15 +2,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
-use client::Topics;
-use coordinator::transaction::TransactionState as State;
+use client::admin::{open_transactions, transactions};
+use coordinator::transaction::TransactionState;
 use env::Env;
-use serde_json::{Value, json};
 
-use super::coordinators::{self, Transaction, UNDER_WAY};
-use super::{hanging, is_longer, print_open, shown};
-use crate::connect::{Connect, Session, duration};
+use super::print_open;
+use crate::connect::{Connect, duration, one_of};
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
@@ -27,9 +24,10 @@ pub struct List {
 
     /// Only ids in these states
     #[arg(
-        short, long = "state", value_name = "STATE", value_delimiter = ',', ignore_case = true, value_parser = states()
+        short, long = "state", value_name = "STATE", value_delimiter = ',', ignore_case = true,
+        value_parser = one_of(TransactionState::ALL, TransactionState::name)
     )]
-    states: Vec<State>,
+    states: Vec<TransactionState>,
 
     /// Only transactions that have partitions of these topics
     #[arg(short, long = "topic", value_name = "TOPIC", value_delimiter = ',', add = crate::completions::topics())]
@@ -49,60 +47,18 @@ const SILENT: Duration = Duration::from_secs(15 * 60);
 impl List {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        if !self.topics.is_empty() {
-            crate::consume::check_topics(&session, &self.topics).await?;
+        if !self.hanging {
+            let states: Vec<&str> = self.states.iter().map(|state| state.name()).collect();
+            let listings = transactions::list(&session, &states, &self.topics, self.longer_than).await?;
+            let columns = &["TRANSACTIONAL_ID", "STATE", "PRODUCER", "EPOCH", "AGE_S", "PARTITIONS"];
+            return Table::of(columns, listings).print(self.output, console);
         }
-        match self.hanging {
-            true => self.hanging(&session, console).await,
-            false => self.ids(&session, console).await,
-        }
-    }
-
-    async fn ids(&self, session: &Session, console: &mut Console) -> Result<(), Failure> {
-        let states: Vec<State> = match self.longer_than {
-            // Only transactions under way have an age, and most ids have none.
-            Some(_) if self.states.is_empty() => UNDER_WAY.to_vec(),
-            _ => self.states.clone(),
-        };
-        let transactions = coordinators::all(session, &states, &[]).await?;
-        let now_ms = session.env.clock.wall_ms();
-        let is_wanted = |transaction: &&Transaction| {
-            let lasts = |limit| transaction.age_ms(now_ms).is_some_and(|ms| is_longer(ms, limit));
-            let is_on = |name: &String| transaction.partitions.iter().any(|place| *place.topic == **name);
-            self.longer_than.is_none_or(lasts) && (self.topics.is_empty() || self.topics.iter().any(is_on))
-        };
-        let mut table = Table::new(&["TRANSACTIONAL_ID", "STATE", "PRODUCER", "EPOCH", "AGE_S", "PARTITIONS"]);
-        for transaction in transactions.values().filter(is_wanted) {
-            table.row(vec![
-                json!(transaction.id),
-                json!(transaction.state),
-                json!(transaction.producer_id),
-                json!(transaction.producer_epoch),
-                json!(transaction.age_ms(now_ms).map(|ms| ms / 1000)),
-                transaction.partitions.iter().map(shown).collect::<Value>(),
-            ]);
-        }
-        table.print(self.output, console)
-    }
-
-    async fn hanging(&self, session: &Session, console: &mut Console) -> Result<(), Failure> {
-        let topics = if self.topics.is_empty() {
-            let cluster = session.client.metadata(Topics::All).await?;
-            cluster.topics.iter().map(|topic| topic.name.clone()).collect()
-        } else {
-            self.topics.clone()
-        };
-        let partitions = crate::consume::partitions(&session.client.cluster(), &topics, &[])?;
-        let (found, failures) = hanging::find(session, &partitions, self.longer_than.unwrap_or(SILENT)).await?;
-        print_open(&found, session.env.clock.wall_ms(), self.output, console)?;
+        let idle = self.longer_than.unwrap_or(SILENT);
+        let (found, failures) = open_transactions::find_hanging(&session, &self.topics, idle).await?;
+        print_open(&found, self.output, console)?;
         if !found.is_empty() {
             console.say("`ottla transaction abort` ends them, one at a time");
         }
         console.end(failures)
     }
-}
-
-fn states() -> impl TypedValueParser<Value = State> {
-    let by_name = |text: String| State::ALL.into_iter().find(|state| state.name().eq_ignore_ascii_case(&text));
-    PossibleValuesParser::new(State::ALL.map(State::name)).map(move |text| by_name(text).expect("clap has compared it"))
 }

@@ -1,66 +1,38 @@
 //! The grammar of `--offset`: where to start and where to stop. It is that of rpk, with kcat's words.
 
-/// One side of a range.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Point {
-    /// Before the first record that exists now.
-    Start,
-    /// Behind the last record that exists now.
-    End,
-    /// `+N`: N behind the start.
-    FromStart(i64),
-    /// `-N`: N before the end.
-    FromEnd(i64),
-    Offset(i64),
-    /// Milliseconds since the epoch: the first record of that time or later.
-    Time(i64),
-    /// Milliseconds before now: the first record of that time or later.
-    Ago(i64),
-}
+use client::offsets::{Point, Range};
 
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Range {
-    pub start: Point,
-    /// `None` means to read on for ever.
-    pub end: Option<Point>,
-}
-
-impl Range {
-    /// A parser for clap, which wants the error as one sentence.
-    pub fn parse(text: &str) -> Result<Range, String> {
-        if let Some(start) = point(text) {
-            return Ok(Range { start, end: None });
+/// Parses `START` or `START:STOP`.
+pub fn parse_range(text: &str) -> Result<Range, String> {
+    if let Some(start) = point(text) {
+        return Ok(Range { start, end: None });
+    }
+    // Times contain colons too, so each colon may be the separator.
+    for (at, _) in text.match_indices(':') {
+        let (left, right) = (&text[..at], &text[at + 1..]);
+        let right = if left.starts_with('@') && !right.starts_with('@') && point(right).is_none() {
+            format!("@{right}") // `@t1:t2`
+        } else {
+            right.to_owned()
+        };
+        let start = if left.is_empty() { Some(Point::Start) } else { point(left) };
+        if let (Some(start), Some(end)) = (start, point(&right)) {
+            return Ok(Range { start, end: Some(end) });
         }
-        // Times contain colons too, so each colon may be the separator.
-        for (at, _) in text.match_indices(':') {
-            let (left, right) = (&text[..at], &text[at + 1..]);
-            let right = if left.starts_with('@') && !right.starts_with('@') && point(right).is_none() {
-                format!("@{right}") // `@t1:t2`
-            } else {
-                right.to_owned()
-            };
-            let start = if left.is_empty() { Some(Point::Start) } else { point(left) };
-            if let (Some(start), Some(end)) = (start, point(&right)) {
-                return Ok(Range { start, end: Some(end) });
-            }
-        }
-        Err(format!(
-            "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
+    }
+    Err(format!(
+        "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
              @2026-11-26T10:00:00Z, @1790000000000, or two of them with : between, such as -10:end"
-        ))
-    }
+    ))
 }
 
-impl Point {
-    /// A parser for clap, which wants the error as one sentence.
-    pub fn parse(text: &str) -> Result<Point, String> {
-        point(text).ok_or_else(|| {
-            format!(
-                "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
+pub fn parse_offset(text: &str) -> Result<Point, String> {
+    point(text).ok_or_else(|| {
+        format!(
+            "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
                  @2026-11-26T10:00:00Z or @1790000000000"
-            )
-        })
-    }
+        )
+    })
 }
 
 fn point(text: &str) -> Option<Point> {
@@ -168,10 +140,10 @@ mod tests {
             ("@1970-01-01T00:00:01Z:1970-01-01T00:01Z", closed(Time(1000), Time(60_000))),
             ("@2000-02-29T12:30:15.25+01:00", open(Time(951_823_815_250))),
         ] {
-            assert_eq!(Range::parse(text), range, "{text}");
+            assert_eq!(parse_range(text), range, "{text}");
         }
         for text in ["", "x", "--1", "1:", "@", "@x", "@2026-13-01", "@2026-01-01T25:00Z", "+", "-1h", "1:2:3", "++1"] {
-            assert!(Range::parse(text).is_err(), "{text}");
+            assert!(parse_range(text).is_err(), "{text}");
         }
     }
 }

@@ -1,21 +1,19 @@
 //! A resource with configurations: DescribeConfigs reads them, IncrementalAlterConfigs changes them.
 use std::fmt;
 
-use clap::ValueEnum;
-use client::{Connection, Purpose};
+use configs::{ConfigKey, ConfigType};
 use protocol::ErrorCode;
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
 
-use crate::connect::Session;
-use crate::failure::Failure;
+use crate::{CallError, Connection, Error, Hint, Purpose, Session};
 
 /// The codes of Kafka's `ConfigResource.Type`.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[repr(i8)]
 pub enum ResourceKind {
     Topic = 2,
@@ -26,6 +24,8 @@ pub enum ResourceKind {
 }
 
 impl ResourceKind {
+    pub const ALL: [Self; 5] = [Self::Topic, Self::Broker, Self::BrokerLogger, Self::ClientMetrics, Self::Group];
+
     pub fn name(self) -> &'static str {
         match self {
             ResourceKind::Topic => "topic",
@@ -45,19 +45,21 @@ pub struct Resource {
 }
 
 impl Resource {
-    pub fn shown(&self) -> &str {
+    fn display_name(&self) -> &str {
         if self.name.is_empty() { "default" } else { &self.name }
     }
 
     /// The broker to ask. Only a broker itself knows and changes its own configurations; any broker serves all others.
-    async fn ask(&self, session: &Session) -> Result<Connection, Failure> {
+    async fn connect(&self, session: &Session) -> Result<Connection, Error> {
         match self.kind {
             ResourceKind::Broker | ResourceKind::BrokerLogger if !self.name.is_empty() => {
-                let usage = || Failure::usage(format!("`{}` is no broker id: broker ids are numbers", self.name));
+                let usage =
+                    || Error::invalid_argument(format!("`{}` is no broker id: broker ids are numbers", self.name));
                 let id = self.name.parse().map_err(|_| usage())?;
                 session.client.broker(id, Purpose::General).await.map_err(|error| match error {
-                    client::CallError::NoSuchBroker { id } => Failure::not_found(format!("there is no broker {id}"))
-                        .remedy("`ottla cluster info` lists the brokers"),
+                    CallError::NoSuchBroker { id } => {
+                        Error::not_found(format!("there is no broker {id}")).hint(Hint::ListBrokers)
+                    }
                     error => error.into(),
                 })
             }
@@ -68,28 +70,30 @@ impl Resource {
 
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind.name(), self.shown())
+        write!(f, "{} {}", self.kind.name(), self.display_name())
     }
 }
 
 /// One configuration, as the broker reports it.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Serialize)]
 pub struct ConfigEntry {
     pub key: String,
     /// `None` also if the value is secret.
     pub value: Option<String>,
+    #[serde(rename = "origin", serialize_with = "serialize_origin")]
     source: i8,
-    is_read_only: bool,
-    is_sensitive: bool,
+    read_only: bool,
+    sensitive: bool,
     /// All values that are set for this key, the strongest first. This entry's own value is among them.
     synonyms: Vec<Synonym>,
     documentation: Option<String>,
 }
 
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Serialize)]
 pub struct Synonym {
     key: String,
     value: Option<String>,
+    #[serde(rename = "origin", serialize_with = "serialize_origin")]
     source: i8,
 }
 
@@ -106,9 +110,15 @@ const ORIGINS: [&str; 9] = [
     "DYNAMIC_GROUP_CONFIG",
 ];
 const DEFAULT_CONFIG: i8 = 5;
+/// The text that is shown in place of a password.
+const MASK: &str = "***";
 
 fn origin(source: i8) -> &'static str {
     usize::try_from(source).ok().and_then(|index| ORIGINS.get(index)).copied().unwrap_or("UNKNOWN")
+}
+
+fn serialize_origin<S: Serializer>(source: &i8, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(origin(*source))
 }
 
 impl ConfigEntry {
@@ -120,8 +130,8 @@ impl ConfigEntry {
         origin(self.source)
     }
 
-    pub fn shown(&self) -> Value {
-        if self.is_sensitive { json!("***") } else { json!(self.value) }
+    pub fn masked_value(&self) -> Option<String> {
+        if self.sensitive { Some(MASK.to_owned()) } else { self.value.clone() }
     }
 
     /// The value that would apply without the strongest synonym.
@@ -130,7 +140,7 @@ impl ConfigEntry {
     }
 
     /// The value that applies once this key is reset on a resource of this kind.
-    pub fn without(&self, kind: ResourceKind) -> Value {
+    fn value_after_reset(&self, kind: ResourceKind) -> Option<String> {
         let own: i8 = match kind {
             ResourceKind::Topic => 1,
             ResourceKind::Broker => 2,
@@ -140,24 +150,7 @@ impl ConfigEntry {
         };
         // Settings for all brokers have the source 3, and no setting of a single broker among their synonyms.
         let is_own = |source: i8| source == own || (kind == ResourceKind::Broker && source == 3 && self.source == 3);
-        match self.synonyms.iter().find(|synonym| !is_own(synonym.source)) {
-            Some(synonym) => json!(synonym.value),
-            None => Value::Null,
-        }
-    }
-
-    pub fn to_json(&self) -> Value {
-        let synonym =
-            |synonym: &Synonym| json!({"key": synonym.key, "value": synonym.value, "origin": origin(synonym.source)});
-        json!({
-            "key": self.key,
-            "value": self.value,
-            "origin": self.origin(),
-            "read_only": self.is_read_only,
-            "sensitive": self.is_sensitive,
-            "synonyms": self.synonyms.iter().map(synonym).collect::<Vec<_>>(),
-            "documentation": self.documentation,
-        })
+        self.synonyms.iter().find(|synonym| !is_own(synonym.source))?.value.clone()
     }
 }
 
@@ -179,8 +172,8 @@ impl From<DescribeConfigsResourceResult> for ConfigEntry {
             key: result.name,
             value: result.value,
             source: result.config_source,
-            is_read_only: result.read_only,
-            is_sensitive: result.is_sensitive,
+            read_only: result.read_only,
+            sensitive: result.is_sensitive,
             synonyms: synonyms.collect(),
             documentation: result.documentation,
         }
@@ -193,14 +186,14 @@ pub async fn describe(
     session: &Session,
     resource: &Resource,
     keys: Option<Vec<String>>,
-) -> Result<Vec<ConfigEntry>, Failure> {
+) -> Result<Vec<ConfigEntry>, Error> {
     let asked = DescribeConfigsResource {
         resource_type: resource.kind as i8,
         resource_name: resource.name.clone(),
         configuration_keys: keys,
         ..Default::default()
     };
-    let connection = resource.ask(session).await?;
+    let connection = resource.connect(session).await?;
     let version = connection.version_of(protocol::ApiKey::DescribeConfigs, 1..=4)?;
     let request = DescribeConfigsRequest {
         resources: vec![asked],
@@ -210,11 +203,9 @@ pub async fn describe(
     };
     let response = connection.call_within(&request, version..=version, session.timeout).await?;
     let Some(result) = response.results.into_iter().next() else {
-        return Err(Failure::new(format!("the broker's answer lacks {resource}")));
+        return Err(Error::new(format!("the broker's answer lacks {resource}")));
     };
-    if result.error_code != ErrorCode::None.code() {
-        return Err(Failure::of_code(&resource.to_string(), result.error_code, result.error_message.as_deref()));
-    }
+    Error::check(&resource.to_string(), result.error_code, result.error_message.as_deref())?;
     let mut entries: Vec<ConfigEntry> = result.configs.into_iter().map(ConfigEntry::from).collect();
     entries.sort_by(|left, right| left.key.cmp(&right.key));
     Ok(entries)
@@ -227,8 +218,36 @@ pub struct Change {
     pub value: Option<String>,
 }
 
+/// A config of a resource with its current and its new value.
+#[derive(Serialize)]
+pub struct ChangePreview {
+    #[serde(rename = "type")]
+    pub kind: &'static str,
+    pub name: String,
+    pub key: String,
+    pub old: Option<String>,
+    pub old_origin: Option<&'static str>,
+    pub new: Option<String>,
+}
+
+pub async fn preview(session: &Session, resource: &Resource, changes: &[Change]) -> Result<Vec<ChangePreview>, Error> {
+    let entries = describe(session, resource, Some(changes.iter().map(|change| change.key.clone()).collect())).await?;
+    let preview = |Change { key, value }: &Change| {
+        let entry = entries.iter().find(|entry| entry.key == *key);
+        let new = match value {
+            Some(_) if is_password(key) => Some(MASK.to_owned()),
+            Some(_) => value.clone(),
+            None => entry.and_then(|entry| entry.value_after_reset(resource.kind)),
+        };
+        let (old, old_origin) = (entry.and_then(ConfigEntry::masked_value), entry.map(ConfigEntry::origin));
+        let (kind, name) = (resource.kind.name(), resource.display_name().to_owned());
+        ChangePreview { kind, name, key: key.clone(), old, old_origin, new }
+    };
+    Ok(changes.iter().map(preview).collect())
+}
+
 /// Makes these changes and leaves all other keys as they are (KIP-339).
-pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), Failure> {
+pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), Error> {
     const SET: i8 = 0;
     const DELETE: i8 = 1;
     let config = |change: &Change| AlterableConfig {
@@ -247,18 +266,25 @@ pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], d
         IncrementalAlterConfigsRequest { resources: vec![altered], validate_only: dry_run, ..Default::default() };
     let deadline = session.deadline();
     loop {
-        let connection = resource.ask(session).await?;
+        let connection = resource.connect(session).await?;
         let response = connection.call_within(&request, 0..=1, session.timeout).await?;
         let Some(result) = response.responses.into_iter().next() else {
-            return Err(Failure::new(format!("the broker's answer lacks {resource}")));
+            return Err(Error::new(format!("the broker's answer lacks {resource}")));
         };
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => return Ok(()),
-            Some(ErrorCode::NotController) if session.pause(deadline).await => {}
+            Some(ErrorCode::NotController) if session.backoff(deadline).await => {}
             _ => {
                 let message = result.error_message.as_deref();
-                return Err(Failure::of_code(&resource.to_string(), result.error_code, message));
+                return Err(Error::from_code(&resource.to_string(), result.error_code, message));
             }
         }
     }
+}
+
+/// Goes by the name, since a broker does not describe a key that is not set yet.
+fn is_password(name: &str) -> bool {
+    let is_named =
+        |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    configs::broker_keys().iter().any(|key| key.kind == ConfigType::Password && is_named(key))
 }

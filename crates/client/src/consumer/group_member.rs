@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::{Connection, Topics};
 use protocol::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, ConsumerProtocolAssignmentView, TopicPartition as AssignedTopic,
 };
@@ -12,16 +11,16 @@ use protocol::heartbeat_request::HeartbeatRequest;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::{ApiKey, ErrorCode, decode_with_version, encode_with_version};
 use record::TopicPartition;
 use tokio::sync::mpsc;
 
-use super::assignor::{Subscriptions, range};
-use crate::connect::{Session, is_coordinator_error};
-use crate::failure::Failure;
+use super::range_assignor::{Subscriptions, range};
+use crate::admin::committed_offsets;
+use crate::offsets::Offsets;
+use crate::session::is_coordinator_error;
+use crate::{Connection, Error, Session};
 
 const PROTOCOL_TYPE: &str = "consumer";
 const ASSIGNOR: &str = "range";
@@ -69,7 +68,7 @@ impl Member {
     }
 
     /// Tries to join until it succeeds. Returns the partitions that are assigned to this member.
-    pub async fn join(&mut self, session: &Session) -> Result<Vec<TopicPartition>, Failure> {
+    pub async fn join(&mut self, session: &Session) -> Result<Vec<TopicPartition>, Error> {
         self.heartbeats = None;
         loop {
             let coordinator = session.coordinator(&self.group, session.deadline()).await?;
@@ -85,7 +84,7 @@ impl Member {
         &mut self,
         session: &Session,
         coordinator: &Connection,
-    ) -> Result<Option<Vec<TopicPartition>>, Failure> {
+    ) -> Result<Option<Vec<TopicPartition>>, Error> {
         let subscription = ConsumerProtocolSubscription { topics: self.topics.clone(), ..Default::default() };
         let metadata = encode_with_version(&subscription, SUBSCRIPTION_VERSION).expect("topics have short names");
         let protocol =
@@ -143,19 +142,19 @@ impl Member {
         &self,
         session: &Session,
         joined: &JoinGroupResponse,
-    ) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
+    ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
         let mut subscriptions = Subscriptions::new();
         for member in &joined.members {
             let (_, subscription) = decode_with_version::<ConsumerProtocolSubscriptionView<'_>>(&member.metadata)
-                .map_err(|error| Failure::new(format!("the subscription of {}: {error}", member.member_id)))?;
+                .map_err(|error| Error::new(format!("the subscription of {}: {error}", member.member_id)))?;
             let topics = subscription.topics.iter().map(str::to_owned).collect();
             subscriptions.insert(member.member_id.clone(), topics);
         }
         let mut names: Vec<String> = subscriptions.values().flatten().cloned().collect();
         names.sort();
         names.dedup();
-        let cluster = session.client.metadata(Topics::Named { names: &names, create: false }).await?;
-        let count = |topic: &client::Topic| (topic.name.clone(), topic.partitions.len() as i32);
+        let cluster = session.topics(&names).await?;
+        let count = |topic: &crate::Topic| (topic.name.clone(), topic.partitions.len() as i32);
         let partitions: BTreeMap<String, i32> = cluster.topics.iter().map(count).collect();
         let encode = |(member_id, topics): (String, BTreeMap<String, Vec<i32>>)| {
             let assigned_partitions = topics
@@ -169,12 +168,7 @@ impl Member {
         Ok(range(&subscriptions, &partitions).into_iter().map(encode).collect())
     }
 
-    async fn failed(
-        &mut self,
-        session: &Session,
-        what: &str,
-        code: i16,
-    ) -> Result<Option<Vec<TopicPartition>>, Failure> {
+    async fn failed(&mut self, session: &Session, what: &str, code: i16) -> Result<Option<Vec<TopicPartition>>, Error> {
         if is_coordinator_error(code) {
             return self.pause(session).await;
         }
@@ -182,9 +176,9 @@ impl Member {
             Some(Over::Rejoin) => {}
             Some(Over::Reset) => self.id = String::new(),
             None => {
-                let mut failure = Failure::of_code(&format!("group {}: {what}", self.group), code, None);
+                let mut failure = Error::from_code(&format!("group {}: {what}", self.group), code, None);
                 if ErrorCode::from_code(code) == Some(ErrorCode::InconsistentGroupProtocol) {
-                    failure = failure.remedy("the other members do not use the assignor `range`");
+                    failure = failure.hint("the other members do not use the assignor `range`");
                 }
                 return Err(failure);
             }
@@ -192,8 +186,8 @@ impl Member {
         Ok(None)
     }
 
-    async fn pause(&self, session: &Session) -> Result<Option<Vec<TopicPartition>>, Failure> {
-        session.pause(session.deadline()).await;
+    async fn pause(&self, session: &Session) -> Result<Option<Vec<TopicPartition>>, Error> {
+        session.backoff(session.deadline()).await;
         Ok(None)
     }
 
@@ -230,7 +224,7 @@ impl Member {
     }
 
     /// Completes when this generation is over. Fails if the group will not let this member join again.
-    pub async fn over(&mut self) -> Result<(), Failure> {
+    pub async fn over(&mut self) -> Result<(), Error> {
         loop {
             let event = self.events.recv().await.expect("we hold a sender ourselves");
             if event.generation != self.generation {
@@ -244,61 +238,20 @@ impl Member {
             match over(code) {
                 Some(Over::Rejoin) => {}
                 Some(Over::Reset) => self.id = String::new(),
-                None => return Err(Failure::of_code(&format!("group {}: heartbeat", self.group), code, None)),
+                None => return Err(Error::from_code(&format!("group {}: heartbeat", self.group), code, None)),
             }
             return Ok(());
         }
     }
 
-    /// The committed offset of each partition that has one.
-    pub async fn committed(
-        &self,
-        session: &Session,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-        committed(session, &self.group, Some(partitions)).await
+    /// Fetches the committed offsets of those `partitions` that have one.
+    pub async fn committed(&self, session: &Session, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
+        committed_offsets::fetch(session, &self.group, Some(partitions)).await
     }
 
-    /// Commits what was read. `false` if the generation is over: the partitions' new owners then read those records again.
-    pub async fn commit(&self, session: &Session, offsets: &BTreeMap<TopicPartition, i64>) -> Result<bool, Failure> {
-        if offsets.is_empty() {
-            return Ok(true);
-        }
-        let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (place, offset) in offsets {
-            let partition = OffsetCommitRequestPartition {
-                partition_index: place.partition,
-                committed_offset: *offset,
-                committed_metadata: Some(String::new()),
-                ..Default::default()
-            };
-            match topics.last_mut().filter(|topic| topic.name == *place.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(OffsetCommitRequestTopic {
-                    name: place.topic.to_string(),
-                    partitions: vec![partition],
-                    ..Default::default()
-                }),
-            }
-        }
-        let request = OffsetCommitRequest {
-            group_id: self.group.clone(),
-            generation_id_or_member_epoch: self.generation,
-            member_id: self.id.clone(),
-            topics,
-            ..Default::default()
-        };
-        let error_of = |response: &protocol::offset_commit_response::OffsetCommitResponse| {
-            let codes =
-                response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
-            codes.into_iter().find(|code| *code != 0).unwrap_or(0)
-        };
-        let response = session.ask_coordinator(&self.group, &request, 2..=9, error_of).await?;
-        match error_of(&response) {
-            0 => Ok(true),
-            code if over(code).is_some() => Ok(false),
-            code => Err(Failure::of_code(&format!("group {}: commit", self.group), code, None)),
-        }
+    /// Commits offsets. Returns false if the generation is over; the partitions' new owners then read the records again.
+    pub async fn commit(&self, session: &Session, offsets: &Offsets) -> Result<bool, Error> {
+        committed_offsets::commit(session, &self.group, &self.id, self.generation, offsets).await
     }
 
     /// Leaves the group, so that the other members get the partitions at once. If that fails, they get them later.
@@ -321,54 +274,13 @@ impl Member {
     }
 }
 
-/// The offsets that a group has committed for `partitions`, or for all.
-pub async fn committed(
-    session: &Session,
-    group: &str,
-    partitions: Option<&[TopicPartition]>,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let topics = partitions.map(|partitions| {
-        let mut topics: Vec<OffsetFetchRequestTopic> = Vec::new();
-        for place in partitions {
-            match topics.iter_mut().find(|topic| topic.name == *place.topic) {
-                Some(topic) => topic.partition_indexes.push(place.partition),
-                None => topics.push(OffsetFetchRequestTopic {
-                    name: place.topic.to_string(),
-                    partition_indexes: vec![place.partition],
-                    ..Default::default()
-                }),
-            }
-        }
-        topics
-    });
-    let request = OffsetFetchRequest { group_id: group.to_owned(), topics, ..Default::default() };
-    let error_of = |response: &protocol::offset_fetch_response::OffsetFetchResponse| {
-        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let codes = partitions.map(|partition| partition.error_code).chain([response.error_code]);
-        codes.into_iter().find(|code| *code != 0).unwrap_or(0)
-    };
-    let versions = if partitions.is_none() { 2..=7 } else { 1..=7 };
-    let response = session.ask_coordinator(group, &request, versions, error_of).await?;
-    if error_of(&response) != 0 {
-        return Err(Failure::of_code(&format!("the offsets of group {group}"), error_of(&response), None));
-    }
-    let mut offsets = BTreeMap::new();
-    for topic in response.topics {
-        for partition in topic.partitions.iter().filter(|partition| partition.committed_offset >= 0) {
-            let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-            offsets.insert(place, partition.committed_offset);
-        }
-    }
-    Ok(offsets)
-}
-
 /// Decodes an assignment. The leader may have left this member out: then there are no bytes and no partitions.
-pub fn assigned(bytes: &[u8]) -> Result<Vec<TopicPartition>, Failure> {
+pub fn assigned(bytes: &[u8]) -> Result<Vec<TopicPartition>, Error> {
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
     let (_, assignment) = decode_with_version::<ConsumerProtocolAssignmentView<'_>>(bytes)
-        .map_err(|error| Failure::new(format!("the assignment cannot be read: {error}")))?;
+        .map_err(|error| Error::new(format!("the assignment cannot be read: {error}")))?;
     let mut partitions = Vec::new();
     for topic in assignment.assigned_partitions {
         partitions.extend(topic.partitions.iter().map(|partition| TopicPartition::new(topic.topic, partition)));

@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::{CallError, Purpose, Response, Topics};
 use env::Instant;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::{ApiKey, ErrorCode};
-use record::{BatchError, Batches, Decompressor, Record, Records, TopicPartition};
+use record::{BatchError, Batches, Decompressor, Records, TopicPartition};
 use tokio::sync::mpsc;
 
-use super::offsets;
-use crate::connect::{RETRY, Session};
-use crate::failure::Failure;
+use super::RecordSink;
+use crate::session::{RETRY_BACKOFF, by_topic};
+use crate::{CallError, Error, Hint, Purpose, Response, Session, offsets, partition_name};
 
 /// Versions up to 12 have topic names, later ones topic ids.
 const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
@@ -69,10 +68,10 @@ pub enum Go {
 }
 
 impl Fetcher {
-    pub fn new() -> Fetcher {
+    pub fn new(positions: BTreeMap<TopicPartition, Position>) -> Fetcher {
         let (finished, completions) = mpsc::unbounded_channel();
         Fetcher {
-            positions: BTreeMap::new(),
+            positions,
             busy: BTreeSet::new(),
             generation: 0,
             retry_at: None,
@@ -105,32 +104,18 @@ impl Fetcher {
             return Some(at);
         }
         self.retry_at = None;
-        let cluster = session.client.cluster();
-        let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
-        for (partition, position) in self.positions.iter().filter(|(_, position)| position.is_open()) {
-            let leader = super::leader(&cluster, partition);
-            if self.busy.contains(&leader) {
-                continue;
-            }
-            let asked = FetchPartition {
-                partition: partition.partition,
-                fetch_offset: position.next,
+        let open = self.positions.iter().filter(|(_, position)| position.is_open()).map(|(partition, _)| partition);
+        for (leader, partitions) in session.client.cluster().by_leader(open) {
+            let partition = |one: &TopicPartition| FetchPartition {
+                partition: one.partition,
+                fetch_offset: self.positions[one].next,
                 partition_max_bytes: PARTITION_MAX_BYTES,
                 ..Default::default()
             };
-            let topics = by_leader.entry(leader).or_default();
-            match topics.last_mut().filter(|topic| topic.topic == *partition.topic) {
-                Some(topic) => topic.partitions.push(asked),
-                None => topics.push(FetchTopic {
-                    topic: partition.topic.to_string(),
-                    partitions: vec![asked],
-                    ..Default::default()
-                }),
+            let topic = |topic, partitions| FetchTopic { topic, partitions, ..Default::default() };
+            if self.busy.insert(leader) {
+                self.send(session, leader, by_topic(partitions, partition, topic));
             }
-        }
-        for (leader, topics) in by_leader {
-            self.busy.insert(leader);
-            self.send(session, leader, topics);
         }
         None
     }
@@ -159,14 +144,8 @@ impl Fetcher {
         self.completions.recv().await.expect("we hold a sender ourselves")
     }
 
-    /// Gives the records of a fetch to `reader`, one by one. `warn` gets errors that will pass.
-    pub async fn complete(
-        &mut self,
-        session: &Session,
-        done: Done,
-        reader: &mut impl FnMut(&TopicPartition, &Record<'_>) -> Result<Go, Failure>,
-        warn: impl FnOnce(&str),
-    ) -> Result<Go, Failure> {
+    /// Passes the records of a Fetch response to `sink`, and handles its errors.
+    pub async fn complete(&mut self, session: &Session, done: Done, sink: &mut impl RecordSink) -> Result<Go, Error> {
         if done.generation != self.generation {
             return Ok(Go::On);
         }
@@ -174,18 +153,17 @@ impl Fetcher {
         let troubles = match done.outcome {
             Ok(response) => {
                 self.is_cut_off = false;
-                match self.read(&response, reader)? {
+                match self.read(&response, sink)? {
                     Read::Stopped => return Ok(Go::Stop),
                     Read::All(troubles) => troubles,
                 }
             }
             Err(error) if error.is_retriable() => {
                 if !self.is_cut_off {
-                    warn(&format!("{error}; trying again"));
+                    sink.warn(&format!("{error}; trying again"));
                     self.is_cut_off = true;
                 }
-                self.retry_at = Some(session.env.clock.now() + RETRY);
-                refresh(session, self.positions.keys()).await;
+                self.retry_later(session).await;
                 return Ok(Go::On);
             }
             Err(error) => return Err(error.into()),
@@ -196,15 +174,9 @@ impl Fetcher {
         Ok(Go::On)
     }
 
-    fn read(
-        &mut self,
-        response: &Response<FetchRequest>,
-        reader: &mut impl FnMut(&TopicPartition, &Record<'_>) -> Result<Go, Failure>,
-    ) -> Result<Read, Failure> {
+    fn read(&mut self, response: &Response<FetchRequest>, sink: &mut impl RecordSink) -> Result<Read, Error> {
         let view = response.view()?;
-        if view.error_code != ErrorCode::None.code() {
-            return Err(Failure::of_code("fetch", view.error_code, None));
-        }
+        Error::check("fetch", view.error_code, None)?;
         let mut troubles = Vec::new();
         for topic in view.responses {
             for answer in topic.partitions {
@@ -218,7 +190,7 @@ impl Fetcher {
                     }
                 }
                 let bytes = answer.records.unwrap_or_default();
-                if read_partition(&partition, position, bytes, &mut self.decompressor, reader)? == Go::Stop {
+                if read_partition(&partition, position, bytes, &mut self.decompressor, sink)? == Go::Stop {
                     return Ok(Read::Stopped);
                 }
             }
@@ -226,8 +198,8 @@ impl Fetcher {
         Ok(Read::All(troubles))
     }
 
-    async fn overcome(&mut self, session: &Session, partition: TopicPartition, code: ErrorCode) -> Result<(), Failure> {
-        let place = format!("{}/{}", partition.topic, partition.partition);
+    async fn overcome(&mut self, session: &Session, partition: TopicPartition, code: ErrorCode) -> Result<(), Error> {
+        let place = partition_name(&partition);
         match code {
             ErrorCode::OffsetOutOfRange => {
                 // Retention has deleted the next records, or the log was truncated. Go on with the records that are left.
@@ -240,20 +212,21 @@ impl Fetcher {
             // Asking again does not help, and only the broker knows where the damage ends.
             ErrorCode::CorruptMessage => {
                 let next = self.positions.get(&partition).map_or(0, |position| position.next);
-                let remedy = format!(
-                    "--offset {} continues behind it; choose a larger offset if that one is damaged too",
-                    next + 1
-                );
                 let what = format!("{place}: the log on the broker's disk is damaged at offset {next}");
-                Err(Failure::new(what).remedy(remedy))
+                Err(Error::new(what).hint(Hint::SkipToOffset(next + 1)))
             }
             code if code.is_retriable() => {
-                self.retry_at = Some(session.env.clock.now() + RETRY);
-                refresh(session, self.positions.keys()).await;
+                self.retry_later(session).await;
                 Ok(())
             }
-            code => Err(Failure::of_code(&place, code.code(), None)),
+            code => Err(Error::from_code(&place, code.code(), None)),
         }
+    }
+
+    /// Starts the retry backoff and refreshes the leaders. A metadata error is ignored, since the next fetch reports it.
+    async fn retry_later(&mut self, session: &Session) {
+        self.retry_at = Some(session.env.clock.now() + RETRY_BACKOFF);
+        let _ = session.topics_of(self.positions.keys()).await;
     }
 }
 
@@ -262,22 +235,15 @@ enum Read {
     Stopped,
 }
 
-/// Looks up the present leaders. Errors are ignored, since the next attempt reports them.
-async fn refresh(session: &Session, partitions: impl Iterator<Item = &TopicPartition>) {
-    let mut names: Vec<String> = partitions.map(|partition| partition.topic.to_string()).collect();
-    names.dedup();
-    let _ = session.client.metadata(Topics::Named { names: &names, create: false }).await;
-}
-
 fn read_partition(
     partition: &TopicPartition,
     position: &mut Position,
     bytes: &[u8],
     decompressor: &mut Decompressor,
-    reader: &mut impl FnMut(&TopicPartition, &Record<'_>) -> Result<Go, Failure>,
-) -> Result<Go, Failure> {
+    sink: &mut impl RecordSink,
+) -> Result<Go, Error> {
     let corrupt = |offset: i64, why: String| {
-        Failure::new(format!("{}/{} is damaged at offset {offset}: {why}", partition.topic, partition.partition))
+        Error::new(format!("{}/{} is damaged at offset {offset}: {why}", partition.topic, partition.partition))
     };
     for batch in Batches::new(bytes) {
         let batch = match batch {
@@ -307,7 +273,7 @@ fn read_partition(
                     position.next = record.offset.0;
                     return Ok(Go::On);
                 }
-                let go = reader(partition, &record)?;
+                let go = sink.write(partition, &record)?;
                 position.next = record.offset.0 + 1;
                 if go == Go::Stop {
                     return Ok(Go::Stop);

@@ -1,39 +1,29 @@
 //! Groups of Kafka Streams clients (KIP-1071): their members, with the partitions that their tasks read.
 use std::collections::BTreeMap;
 
-use client::Topics;
-use protocol::ErrorCode;
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequest;
 use protocol::streams_group_describe_response::{DescribedGroup, Member};
 use record::TopicPartition;
 
-use super::{Group, GroupMember};
-use crate::connect::Session;
-use crate::failure::Failure;
+use super::groups::{Group, GroupMember, describe_as, partitions_of};
+use crate::{Error, Session};
 
 /// `None` if there is no such streams group, or the broker serves none.
-pub(super) async fn describe(session: &Session, name: &str) -> Result<Option<Group>, Failure> {
+pub(super) async fn describe(session: &Session, name: &str) -> Result<Option<Group>, Error> {
     let request = StreamsGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
-    let coordinator = session.coordinator(name, session.deadline()).await?;
-    if coordinator.version_of(protocol::ApiKey::StreamsGroupDescribe, 0..=1).is_err() {
-        return Ok(None);
-    }
-    let response = coordinator.call_within(&request, 0..=1, session.timeout).await?;
-    let Some(group) = response.groups.into_iter().next() else { return Ok(None) };
-    match ErrorCode::from_code(group.error_code) {
-        Some(ErrorCode::None) => {}
-        Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => return Ok(None),
-        _ => return Err(Failure::of_code(name, group.error_code, group.error_message.as_deref())),
-    }
+    let group = describe_as(session, name, &request, 0..=1, |response| {
+        response.groups.into_iter().next().map(|group| (group.error_code, group.error_message.clone(), group))
+    });
+    let Some(group) = group.await? else { return Ok(None) };
     let topics = topics_of_subtopologies(&group);
     let mut names: Vec<String> = topics.values().flatten().cloned().collect();
     names.sort();
     names.dedup();
-    let cluster = session.client.metadata(Topics::Named { names: &names, create: false }).await?;
+    let cluster = session.topics(&names).await?;
     let member = |member: Member| {
         // A topic may have fewer partitions than its subtopology has tasks.
         let mut partitions = partitions(&member, &topics);
-        partitions.retain(|place| crate::consume::leader(&cluster, place) >= 0);
+        partitions.retain(|place| cluster.leader(place) >= 0);
         GroupMember { id: member.member_id, client_id: member.client_id, host: member.client_host, partitions }
     };
     Ok(Some(Group {
@@ -58,7 +48,7 @@ fn partitions(member: &Member, topics: &BTreeMap<String, Vec<String>>) -> Vec<To
     let tasks = member.assignment.active_tasks.iter();
     let partitions = tasks.flat_map(|ids| {
         let topics = topics.get(&ids.subtopology_id).into_iter().flatten();
-        topics.flat_map(|topic| ids.partitions.iter().map(|index| TopicPartition::new(topic.as_str(), *index)))
+        topics.flat_map(|topic| partitions_of(topic, &ids.partitions))
     });
     partitions.collect()
 }

@@ -1,17 +1,14 @@
 //! `ottla config` shows and changes configurations of topics, brokers, their loggers, groups and client metrics.
-mod resource;
 
 use clap::{Args, Subcommand};
-use configs::{ConfigKey, ConfigType};
+use client::admin::configs::{self, Change, Resource, ResourceKind};
 use env::Env;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::connect::Connect;
+use crate::connect::{Connect, one_of};
 use crate::console::Console;
-use crate::failure::{Failure, Failures};
-use crate::table::{Output, Table};
-
-pub use resource::{Change, ConfigEntry, Resource, ResourceKind, alter, describe};
+use crate::failure::Failure;
+use crate::table::{Output, Table, to_json};
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
@@ -26,7 +23,7 @@ pub enum ConfigCommand {
 #[derive(Args, Debug)]
 pub struct Get {
     /// Kind of resource
-    #[arg(value_enum)]
+    #[arg(value_parser = one_of(ResourceKind::ALL, ResourceKind::name))]
     kind: ResourceKind,
 
     /// Name or broker id; `default` means the settings for all brokers
@@ -50,7 +47,7 @@ pub struct Get {
 #[derive(Args, Debug)]
 pub struct Set {
     /// Kind of resource
-    #[arg(value_enum)]
+    #[arg(value_parser = one_of(ResourceKind::ALL, ResourceKind::name))]
     kind: ResourceKind,
 
     /// Name or broker id; `default` means the settings for all brokers
@@ -67,7 +64,7 @@ pub struct Set {
 #[derive(Args, Debug)]
 pub struct Unset {
     /// Kind of resource
-    #[arg(value_enum)]
+    #[arg(value_parser = one_of(ResourceKind::ALL, ResourceKind::name))]
     kind: ResourceKind,
 
     /// Name or broker id; `default` means the settings for all brokers
@@ -121,11 +118,11 @@ impl Get {
         let session = self.connect.session(&env, console)?;
         let resource = resource(self.kind, &self.name);
         let keys = (!self.keys.is_empty()).then(|| self.keys.clone());
-        let mut entries = describe(&session, &resource, keys).await?;
-        let mut failures = Failures::default();
+        let mut entries = configs::describe(&session, &resource, keys).await?;
+        let mut failures = Vec::new();
         for key in &self.keys {
             if !entries.iter().any(|entry| entry.key == *key) {
-                failures.add(Failure::not_found(format!("{resource} has no configuration {key}")));
+                failures.push(Failure::not_found(format!("{resource} has no configuration {key}")));
             }
         }
         entries.retain(|entry| self.all || !self.keys.is_empty() || !entry.is_default());
@@ -135,7 +132,7 @@ impl Get {
                 for entry in &entries {
                     table.row(vec![
                         json!(entry.key),
-                        entry.shown(),
+                        json!(entry.masked_value()),
                         json!(entry.origin()),
                         json!(entry.otherwise().map(|synonym| synonym.to_string())),
                     ]);
@@ -145,10 +142,7 @@ impl Get {
                     console.say("nothing is set; --all shows the defaults");
                 }
             }
-            Output::Json => {
-                let entries = entries.iter().map(ConfigEntry::to_json).collect();
-                console.print(&Value::Array(entries).to_string())?;
-            }
+            Output::Json => console.print(&to_json(entries).to_string())?,
         }
         console.end(failures)
     }
@@ -164,56 +158,27 @@ impl ChangeOptions {
         console: &mut Console,
     ) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
-        let mut table = Table::new(&["TYPE", "NAME", "KEY", "OLD", "OLD_ORIGIN", "NEW"]);
-        let mut failures = Failures::default();
-        let mut found = Vec::new();
+        let (mut previews, mut found, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         for resource in resources {
-            let keys = changes.iter().map(|change| change.key.clone()).collect();
-            let entries = match describe(&session, &resource, Some(keys)).await {
-                Ok(entries) => entries,
-                Err(failure) => {
-                    failures.add(failure);
-                    continue;
+            match configs::preview(&session, &resource, &changes).await {
+                Ok(preview) => {
+                    previews.extend(preview);
+                    found.push(resource);
                 }
-            };
-            for Change { key, value } in &changes {
-                let entry = entries.iter().find(|entry| entry.key == *key);
-                let new = match (value, entry) {
-                    (Some(_), _) if is_password(key) => json!("***"),
-                    (Some(value), _) => json!(value),
-                    (None, Some(entry)) => entry.without(resource.kind),
-                    (None, None) => Value::Null,
-                };
-                let (old, origin) = entry.map_or((Value::Null, None), |entry| (entry.shown(), Some(entry.origin())));
-                table.row(vec![
-                    json!(resource.kind.name()),
-                    json!(resource.shown()),
-                    json!(key),
-                    old,
-                    json!(origin),
-                    new,
-                ]);
+                Err(error) => failures.push(error),
             }
-            found.push(resource);
         }
-        table.print(self.output, console)?;
+        Table::of(&["TYPE", "NAME", "KEY", "OLD", "OLD_ORIGIN", "NEW"], previews).print(self.output, console)?;
         console.flush()?;
         for resource in found {
-            match alter(&session, &resource, &changes, self.dry_run).await {
+            match configs::alter(&session, &resource, &changes, self.dry_run).await {
                 Ok(()) if self.dry_run => console.say(&format!("the change to {resource} is valid")),
                 Ok(()) => console.say(&format!("changed {resource}")),
-                Err(failure) => failures.add(failure),
+                Err(failure) => failures.push(failure),
             }
         }
         console.end(failures)
     }
-}
-
-/// Goes by the name, since a broker does not describe a key that is not set yet.
-fn is_password(name: &str) -> bool {
-    let is_named =
-        |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    configs::broker_keys().iter().any(|key| key.kind == ConfigType::Password && is_named(key))
 }
 
 /// `KEY=VALUE`.

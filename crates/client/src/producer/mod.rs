@@ -1,22 +1,27 @@
-//! Sends batches: several requests per leader at a time, each with one batch per partition, in the order of the input. After
-//! a batch that was not acknowledged, its partition waits for the answers that are due, then sends all unacknowledged
-//! batches again. Their sequences stay the same, so no batch overtakes another and the broker recognises those that it has.
+//! A producer for one topic. It batches records and pipelines Produce requests, each with one batch per partition. After a
+//! failed batch, its partition waits for the outstanding responses and then resends all unacknowledged batches. They keep
+//! their sequence numbers, so they stay in order and the broker recognizes duplicates.
+mod partitioner;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{CallError, Purpose, Topics};
 use env::Instant;
+use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::produce_response::{PartitionProduceResponse, ProduceResponse};
 use protocol::{ApiKey, ErrorCode};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
-use super::input::Input;
-use crate::connect::{RETRY, Session};
-use crate::failure::{Exit, Failure};
-use crate::table::counted;
+use crate::admin::topics::no_such_partition;
+use crate::session::{METADATA_PROPAGATION_MAX, RETRY_BACKOFF};
+use crate::{CallError, Error, ErrorKind, Hint, Purpose, Session, Topics};
+use partitioner::Partitioner;
+
+/// The producer has no capacity for more records while it buffers this many bytes (Kafka's `buffer.memory`).
+const BUFFERED_BYTES_MAX: usize = 32 << 20;
 
 const REQUEST_BYTES: usize = 8 << 20;
 /// Most requests per leader, the default `max.in.flight.requests.per.connection` of Kafka's producer, and most batches per
@@ -29,20 +34,43 @@ const HEADER_OVERHEAD_BYTES: usize = 10;
 /// Versions up to 12 have topic names, later ones topic ids.
 const PRODUCE_VERSIONS: std::ops::RangeInclusive<i16> = 3..=12;
 
-/// When a batch is sent.
 #[derive(Clone, Copy, Debug)]
-pub struct Batching {
-    /// A batch is full at this size before compression.
-    pub bytes: usize,
-    /// How long a batch waits for more records.
+pub struct ProducerConfig {
+    pub acks: i16,
+    /// A batch is full at this size, measured before compression.
+    pub batch_bytes: usize,
+    pub compression: Compression,
+    /// Whether to use a producer id and sequence numbers. Only `acks=-1` allows that.
+    pub is_idempotent: bool,
     pub linger: Duration,
+    /// The partition of every record. By default the partitioner chooses.
+    pub partition: Option<i32>,
 }
 
-impl Default for Batching {
-    /// Topics take batches of 1 MiB by default, measured after compression.
-    fn default() -> Batching {
-        Batching { bytes: 512 * 1024, linger: Duration::from_millis(5) }
+impl Default for ProducerConfig {
+    /// The batch size stays well below the default `max.message.bytes` of 1 MiB.
+    fn default() -> ProducerConfig {
+        let (batch_bytes, linger) = (512 * 1024, Duration::from_millis(5));
+        ProducerConfig {
+            acks: -1,
+            batch_bytes,
+            compression: Compression::None,
+            is_idempotent: true,
+            linger,
+            partition: None,
+        }
     }
+}
+
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct ProducerRecord {
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub key: Option<Vec<u8>>,
+    /// The caller's number for the record, which must increase. Errors name records by this number.
+    pub number: u64,
+    /// The record's timestamp. By default it is the current time.
+    pub timestamp_ms: Option<i64>,
+    pub value: Option<Vec<u8>>,
 }
 
 /// A batch that the broker has acknowledged.
@@ -53,13 +81,12 @@ pub struct Acknowledged {
     pub records: i32,
 }
 
-pub struct Sender {
+pub struct Producer {
     session: Session,
     topic: String,
-    acks: i16,
-    compression: Compression,
+    config: ProducerConfig,
     identity: Option<(ProducerId, ProducerEpoch)>,
-    batching: Batching,
+    partitioner: Partitioner,
     partitions: Vec<Partition>,
     /// The requests under way, by leader.
     pipelines: BTreeMap<i32, Pipeline>,
@@ -124,24 +151,22 @@ pub struct Done {
     outcome: Result<Option<ProduceResponse>, CallError>,
 }
 
-impl Sender {
-    pub fn new(
-        session: Session,
-        topic: String,
-        partitions: i32,
-        acks: i16,
-        compression: Compression,
-        identity: Option<(ProducerId, ProducerEpoch)>,
-        batching: Batching,
-    ) -> Sender {
+impl Producer {
+    /// Fetches the topic's metadata, which may create the topic, and gets a producer id if the producer is idempotent.
+    pub async fn open(session: Session, topic: String, config: ProducerConfig) -> Result<Producer, Error> {
+        let partitions = partition_count(&session, &topic).await?;
+        if let Some(partition) = config.partition.filter(|index| !(0..partitions).contains(index)) {
+            return Err(no_such_partition(&topic, partition, partitions as usize));
+        }
+        let identity =
+            if config.is_idempotent && config.acks == -1 { Some(init_producer_id(&session).await?) } else { None };
         let (finished, completions) = mpsc::unbounded_channel();
-        Sender {
+        Ok(Producer {
             session,
             topic,
-            acks,
-            compression,
+            config,
             identity,
-            batching,
+            partitioner: Partitioner::new(partitions, config.partition),
             partitions: (0..partitions).map(|_| Partition::default()).collect(),
             pipelines: BTreeMap::new(),
             acknowledged: 0,
@@ -149,7 +174,7 @@ impl Sender {
             retry_at: None,
             finished,
             completions,
-        }
+        })
     }
 
     pub fn topic(&self) -> &str {
@@ -164,18 +189,32 @@ impl Sender {
         self.buffered_bytes
     }
 
+    /// Whether the caller may append more records now.
+    pub fn has_capacity(&self) -> bool {
+        self.buffered_bytes < BUFFERED_BYTES_MAX
+    }
+
     /// Whether every record that was appended is acknowledged.
     pub fn is_empty(&self) -> bool {
         self.partitions.iter().all(Partition::is_empty)
     }
 
+    /// Buffers a record for the partition that the partitioner chooses, and returns that partition.
+    pub fn append(&mut self, record: &ProducerRecord, now: Instant) -> i32 {
+        let partition = self.partitioner.choose(record.key.as_deref(), &*self.session.env.rng);
+        if self.append_to(partition, record, now) {
+            self.partitioner.sealed(partition, &*self.session.env.rng);
+        }
+        partition
+    }
+
     /// Puts a record into the partition's batch, or into a new one if it would grow too large. Returns whether the batch is
     /// full now: it has no room for another record of this size.
-    pub fn append(&mut self, partition: i32, input: &Input, now: Instant) -> bool {
+    pub fn append_to(&mut self, partition: i32, input: &ProducerRecord, now: Instant) -> bool {
         let timestamp = Timestamp(input.timestamp_ms.unwrap_or_else(|| self.session.env.clock.wall_ms()));
         let headers: Vec<(&[u8], Option<&[u8]>)> =
             input.headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect();
-        let compression = self.compression;
+        let compression = self.config.compression;
         let bytes = RECORD_OVERHEAD_BYTES
             + input.key.as_ref().map_or(0, Vec::len)
             + input.value.as_ref().map_or(0, Vec::len)
@@ -183,7 +222,7 @@ impl Sender {
                 .iter()
                 .map(|(name, value)| HEADER_OVERHEAD_BYTES + name.len() + value.map_or(0, <[u8]>::len))
                 .sum::<usize>();
-        let lacks_room = |building: &Building| building.batch.size_bytes() + bytes > self.batching.bytes;
+        let lacks_room = |building: &Building| building.batch.size_bytes() + bytes > self.config.batch_bytes;
         if self.partitions[partition as usize].building.as_ref().is_some_and(lacks_room) {
             self.seal(partition, now);
         }
@@ -194,7 +233,7 @@ impl Sender {
         building.batch.append_with_headers(timestamp, input.key.as_deref(), input.value.as_deref(), &headers);
         let after = building.batch.size_bytes();
         self.buffered_bytes += after - before;
-        let is_full = after + bytes > self.batching.bytes;
+        let is_full = after + bytes > self.config.batch_bytes;
         if is_full {
             self.seal(partition, now);
         }
@@ -225,7 +264,7 @@ impl Sender {
         self.retry_at = None;
         for index in 0..self.partitions.len() {
             let Some(building) = &self.partitions[index].building else { continue };
-            let due = building.since + self.batching.linger;
+            let due = building.since + self.config.linger;
             if flush || due <= now {
                 self.seal(index as i32, now);
             } else {
@@ -277,7 +316,8 @@ impl Sender {
             ..Default::default()
         };
         let timeout_ms = self.session.timeout_ms();
-        let request = ProduceRequest { acks: self.acks, timeout_ms, topic_data: vec![topic], ..Default::default() };
+        let request =
+            ProduceRequest { acks: self.config.acks, timeout_ms, topic_data: vec![topic], ..Default::default() };
         let client = self.session.client.clone();
         let (finished, timeout) = (self.finished.clone(), self.session.timeout);
         let pipeline = self.pipelines.entry(leader).or_default();
@@ -310,7 +350,7 @@ impl Sender {
     }
 
     /// Handles the end of a request. Returns the batches that are acknowledged.
-    pub async fn complete(&mut self, done: Done) -> Result<Vec<Acknowledged>, Failure> {
+    pub async fn complete(&mut self, done: Done) -> Result<Vec<Acknowledged>, Error> {
         let Done { leader, batches, outcome } = done;
         self.pipelines.get_mut(&leader).expect("it was sent there").in_flight -= 1;
         let mut acknowledged = Vec::new();
@@ -326,13 +366,13 @@ impl Sender {
             let mut base_offset = -1;
             let error = match (&outcome, answer) {
                 (Ok(None), _) => None, // With acks=0 there is no answer.
-                (Ok(Some(_)), None) => Some(Failure::new("the broker's answer lacks a partition")),
+                (Ok(Some(_)), None) => Some(Error::new("the broker's answer lacks a partition")),
                 (Ok(Some(_)), Some(answer)) => {
                     base_offset = answer.base_offset;
                     self.refused(index, &batch, answer)?
                 }
-                (Err(error), _) if error.is_retriable() => Some(Failure::from(error.clone())),
-                (Err(error), _) => return Err(self.lost(&batch, Failure::from(error.clone()))),
+                (Err(error), _) if error.is_retriable() => Some(Error::from(error.clone())),
+                (Err(error), _) => return Err(self.lost(&batch, Error::from(error.clone()))),
             };
             let again = match error {
                 None => {
@@ -341,32 +381,27 @@ impl Sender {
                     self.buffered_bytes = self.buffered_bytes.saturating_sub(batch.bytes.len());
                     None
                 }
-                Some(failure) if self.session.env.clock.now() + RETRY > batch.deadline => {
-                    return Err(self.lost(&batch, Failure { exit: Exit::Unreachable, ..failure }));
+                Some(failure) if self.session.env.clock.now() + RETRY_BACKOFF > batch.deadline => {
+                    return Err(self.lost(&batch, Error { kind: ErrorKind::Unreachable, ..failure }));
                 }
                 Some(_) => Some(batch),
             };
             begin_again |= self.partitions[index as usize].came_back(again);
         }
         if begin_again {
-            self.retry_at = Some(self.session.env.clock.now() + RETRY);
+            self.retry_at = Some(self.session.env.clock.now() + RETRY_BACKOFF);
             // Look up the present leader. Errors are ignored, since the next attempt reports them.
             let names = [self.topic.clone()];
-            let _ = self.session.client.metadata(Topics::Named { names: &names, create: false }).await;
+            let _ = self.session.topics(&names).await;
         }
         Ok(acknowledged)
     }
 
     /// `None` if the batch was taken; the reason if it may be taken later; an error if never.
-    fn refused(
-        &self,
-        index: i32,
-        batch: &Batch,
-        answer: &PartitionProduceResponse,
-    ) -> Result<Option<Failure>, Failure> {
+    fn refused(&self, index: i32, batch: &Batch, answer: &PartitionProduceResponse) -> Result<Option<Error>, Error> {
         let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let place = format!("{}/{index}", self.topic);
-        let failure = || Failure::of_code(&place, answer.error_code, answer.error_message.as_deref());
+        let failure = || Error::from_code(&place, answer.error_code, answer.error_message.as_deref());
         match code {
             // The broker has it from an earlier attempt whose answer was lost.
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(None),
@@ -380,20 +415,17 @@ impl Sender {
                 if let Some(record) = answer.record_errors.first() {
                     let number = batch.first_number + u64::try_from(record.batch_index).unwrap_or(0);
                     let why = record.batch_index_error_message.as_deref().unwrap_or("refused");
-                    failure.what = format!("{}; record {number}: {why}", failure.what);
+                    failure.message = format!("{}; record {number}: {why}", failure.message);
                 }
                 Err(self.lost(batch, failure))
             }
         }
     }
 
-    fn lost(&self, batch: &Batch, mut failure: Failure) -> Failure {
-        failure.what = format!(
-            "{}; {} written, record {} and perhaps others not",
-            failure.what,
-            counted(self.acknowledged, "record"),
-            batch.first_number
-        );
+    fn lost(&self, batch: &Batch, mut failure: Error) -> Error {
+        let (count, number) = (self.acknowledged, batch.first_number);
+        let plural = if count == 1 { "" } else { "s" };
+        failure.message += &format!("; {count} record{plural} written, record {number} and perhaps others not");
         failure
     }
 }
@@ -436,5 +468,49 @@ impl Partition {
             self.pace = Pace::Alone;
         }
         begins_again
+    }
+}
+
+/// How many partitions the topic has. Creates a missing topic, if the broker allows that.
+async fn partition_count(session: &Session, topic: &str) -> Result<i32, Error> {
+    let names = [topic.to_owned()];
+    let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
+    loop {
+        let cluster = session.client.metadata(Topics::Named { names: &names, create: true }).await?;
+        let Some(found) = cluster.topic(topic) else {
+            return Err(Error::not_found(format!("there is no topic {topic}")));
+        };
+        let error = match found.error {
+            ErrorCode::None if !found.partitions.is_empty() => return Ok(found.partitions.len() as i32),
+            error => error,
+        };
+        let may_come =
+            matches!(error, ErrorCode::None | ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable);
+        if !may_come || !session.backoff(deadline).await {
+            let failure = Error::from_code(topic, error.code(), None);
+            return Err(match error {
+                ErrorCode::UnknownTopicOrPartition => failure.hint(Hint::CreateTopic(topic.to_owned())),
+                _ => failure,
+            });
+        }
+    }
+}
+
+/// A producer id, with which the broker tells a repeated request from a new one.
+async fn init_producer_id(session: &Session) -> Result<(ProducerId, ProducerEpoch), Error> {
+    let request =
+        InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
+    let deadline = session.deadline();
+    loop {
+        let response = session.call_any(&request, 0..=4).await?;
+        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        match code {
+            ErrorCode::None => return Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch))),
+            code if code.is_retriable() && session.backoff(deadline).await => {}
+            code => {
+                let failure = Error::from_code("a producer id", code.code(), None);
+                return Err(failure.hint(Hint::DisableIdempotence));
+            }
+        }
     }
 }

@@ -1,0 +1,98 @@
+//! `ottla consume` prints the records of topics, with or without a consumer group. Without one it commits no offsets.
+use std::io::{self, Write};
+
+use clap::Args;
+use client::admin::topics;
+use client::consumer::fetcher::Go;
+use client::consumer::{Consumer, RecordSink};
+use client::offsets::{Point, Range};
+use env::Env;
+use record::{Record, TopicPartition};
+
+use crate::connect::Connect;
+use crate::console::Console;
+use crate::failure::Failure;
+use crate::format::Format;
+
+#[derive(Args, Debug)]
+pub struct Consume {
+    /// Which topics to read
+    #[arg(required = true, add = crate::completions::topics())]
+    topics: Vec<String>,
+
+    /// Where to start, or START:STOP: start, end, 42, +10, -10, @-1h, @2026-11-26, -10:end; with --group it applies to
+    /// partitions without a committed offset [default: start]
+    #[arg(short, long, value_parser = crate::offset_syntax::parse_range, allow_hyphen_values = true)]
+    offset: Option<Range>,
+
+    /// Read only these partitions, separated by commas
+    #[arg(short, long, value_delimiter = ',', conflicts_with = "group")]
+    partition: Vec<i32>,
+
+    /// Read as a member of this group, and commit what was read
+    #[arg(short, long, add = crate::completions::groups())]
+    group: Option<String>,
+
+    /// Stop after this many records
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    num: Option<u64>,
+
+    /// Stop at the present end of each partition
+    #[arg(short, long)]
+    exit: bool,
+
+    /// How to print a record: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T time, %K %V sizes; or json
+    #[arg(short, long, default_value = "%v\\n", value_parser = Format::parse)]
+    format: Format,
+
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Formatted records are written to stdout in chunks of about this size.
+const OUT_BYTES: usize = 64 * 1024;
+
+pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<(), Failure> {
+    let session = consume.connect.session(&env, console)?;
+    let partitions = topics::select_partitions(&session, &consume.topics, &consume.partition).await?;
+    let mut range = consume.offset.unwrap_or(Range { start: Point::Start, end: None });
+    range.end = range.end.or(consume.exit.then_some(Point::End));
+    let interrupted = console.interrupted();
+    let printer = RecordPrinter { console, format: consume.format, left: consume.num, out: Vec::new() };
+    let consumer = Consumer::new(session, range, printer, interrupted);
+    Ok(match consume.group {
+        Some(group) => consumer.consume_in_group(group, consume.topics).await,
+        None => consumer.consume_partitions(partitions).await,
+    }?)
+}
+
+struct RecordPrinter<'a> {
+    console: &'a mut Console,
+    format: Format,
+    /// How many more records to print, if `--num` sets a limit.
+    left: Option<u64>,
+    /// Formatted records that are not yet written to stdout.
+    out: Vec<u8>,
+}
+
+impl RecordSink for RecordPrinter<'_> {
+    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Go> {
+        self.format.put(&partition.topic, partition.partition, record, &mut self.out);
+        if self.out.len() >= OUT_BYTES {
+            self.console.output().write_all(&self.out)?;
+            self.out.clear();
+        }
+        self.left = self.left.map(|left| left - 1);
+        Ok(if self.left == Some(0) { Go::Stop } else { Go::On })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.console.output().write_all(&self.out)?;
+        self.out.clear();
+        self.console.flush_output()
+    }
+
+    fn warn(&mut self, message: &str) {
+        self.console.say(&format!("ottla: {message}"));
+    }
+}

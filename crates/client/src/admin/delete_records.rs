@@ -1,0 +1,71 @@
+//! Deletes the records of partitions before an offset or a time, with DeleteRecords.
+use std::collections::BTreeSet;
+
+use protocol::ErrorCode;
+use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use record::TopicPartition;
+use serde::Serialize;
+
+use crate::offsets::{self, Bounds, Offsets, Point};
+use crate::session::by_topic;
+use crate::{Error, Session, partition_name};
+
+/// A partition with its current and its new log start offset.
+#[derive(Serialize)]
+pub struct RecordDeletion {
+    pub topic: String,
+    pub partition: i32,
+    pub start: i64,
+    pub new_start: i64,
+    pub end: i64,
+    #[serde(rename = "goes")]
+    pub deleted_offsets: i64,
+}
+
+pub async fn plan(session: &Session, partitions: &[TopicPartition], to: Point) -> Result<Vec<RecordDeletion>, Error> {
+    let bounds = offsets::bounds(session, partitions).await?;
+    let deletion = |(partition, new_start): (TopicPartition, i64)| {
+        let Bounds { start, end } = bounds[&partition];
+        let (topic, partition) = (partition.topic.to_string(), partition.partition);
+        RecordDeletion { topic, partition, start, new_start, end, deleted_offsets: new_start - start }
+    };
+    Ok(offsets::resolve(session, partitions, to, &bounds).await?.into_iter().map(deletion).collect())
+}
+
+/// Sends DeleteRecords to each leader, and retries while leaders change. Returns the errors of single partitions.
+pub async fn execute(session: &Session, plan: &[RecordDeletion]) -> Result<Vec<Error>, Error> {
+    let plan = plan.iter().filter(|it| it.deleted_offsets > 0);
+    let mut starts: Offsets =
+        plan.map(|it| (TopicPartition::new(it.topic.as_str(), it.partition), it.new_start)).collect();
+    let deadline = session.deadline();
+    loop {
+        let (mut errors, mut retriable) = (Vec::new(), BTreeSet::new());
+        for (leader, partitions) in session.client.cluster().by_leader(starts.keys()) {
+            let topics = by_topic(
+                partitions,
+                |one| DeleteRecordsPartition {
+                    partition_index: one.partition,
+                    offset: starts[one],
+                    ..Default::default()
+                },
+                |name, partitions| DeleteRecordsTopic { name, partitions, ..Default::default() },
+            );
+            let request = DeleteRecordsRequest { topics, timeout_ms: session.timeout_ms(), ..Default::default() };
+            for topic in session.call_broker(leader, &request, 0..=2).await?.topics {
+                for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
+                    let partition = TopicPartition::new(topic.name.as_str(), result.partition_index);
+                    errors.push(Error::from_code(&partition_name(&partition), result.error_code, None));
+                    if ErrorCode::from_code(result.error_code).is_some_and(ErrorCode::is_retriable) {
+                        retriable.insert(partition);
+                    }
+                }
+            }
+        }
+        // Retry only if every error is retriable. The records that are deleted by now stay deleted.
+        if retriable.is_empty() || retriable.len() < errors.len() || !session.backoff(deadline).await {
+            return Ok(errors);
+        }
+        starts.retain(|partition, _| retriable.contains(partition));
+        session.topics_of(starts.keys()).await?;
+    }
+}

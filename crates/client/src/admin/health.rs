@@ -1,0 +1,200 @@
+//! Checks the health of a cluster's controllers, brokers, disks and replicas. Without an active controller nobody fences
+//! dead brokers and the metadata is stale, so the check then connects to each broker itself.
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::describe_cluster_request::DescribeClusterRequest;
+use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
+use protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use protocol::describe_topic_partitions_request::{Cursor, DescribeTopicPartitionsRequest, TopicRequest};
+use protocol::{ApiKey, TaggedField};
+use record::TopicPartition;
+use serde::Serialize;
+
+use super::{cluster, quorum};
+use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, known_voters};
+
+/// How long to wait for the active controller, and then for the brokers. A controller election ends within this time.
+const RESPONSE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Default, Serialize)]
+pub struct HealthReport {
+    pub healthy: bool,
+    pub majority_missing: bool,
+    pub brokers_away: Vec<i32>,
+    pub controllers_away: Vec<i32>,
+    pub disks_failing: Vec<FailingDisk>,
+    pub partitions_leaderless: Vec<String>,
+    pub partitions_out_of_sync: Vec<String>,
+    pub brokers_with_records_set_aside: Vec<i32>,
+    /// The replicas on running brokers that cannot become leader, each as `topic-partition@broker`.
+    pub replicas_unelectable: Vec<String>,
+    pub elections_waiting: Option<WaitingElections>,
+    /// What each broker in `brokers_with_records_set_aside` reports, in the same order.
+    #[serde(skip)]
+    pub set_aside_notices: Vec<String>,
+    /// The voters of the metadata quorum. Without an active controller, only Ottla's brokers report them.
+    #[serde(skip)]
+    pub voters: Option<Vec<i32>>,
+    #[serde(skip)]
+    pub broker_count: usize,
+    #[serde(skip)]
+    pub partition_count: usize,
+}
+
+#[derive(Serialize)]
+pub struct FailingDisk {
+    pub broker: i32,
+    pub directory: String,
+    pub problem: String,
+    pub demoted: bool,
+}
+
+/// The leaderless partitions that have a running replica, and the brokers whose offline replicas the controller waits for.
+#[derive(Serialize)]
+pub struct WaitingElections {
+    pub partitions: usize,
+    pub brokers: BTreeSet<i32>,
+    #[serde(skip)]
+    pub first: TopicPartition,
+}
+
+/// The decoders of Ottla's private tagged fields, which crates of higher layers define. Kafka's brokers send no such fields.
+pub struct TaggedFieldDecoders {
+    /// Reads the failing disks from a DescribeCluster response.
+    pub failing_disks: fn(&[TaggedField]) -> Vec<FailingDisk>,
+    /// Reads a log directory's notice of records that it has set aside, instead of deleting them, when it truncated a log.
+    pub set_aside: fn(&DescribeLogDirsResult) -> Option<String>,
+}
+
+pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<HealthReport, Error> {
+    let cluster = session.client.metadata(Topics::All).await?;
+    let brokers = cluster::brokers(session).await?;
+    let mut report = HealthReport {
+        broker_count: brokers.len(),
+        partition_count: cluster.partitions().count(),
+        ..Default::default()
+    };
+    let mut running: Vec<i32> = brokers.iter().filter(|broker| broker.state == "active").map(|it| it.id).collect();
+    let unreachable = check_controllers(session, &running, &mut report).await?;
+    running.retain(|id| !unreachable.contains(id));
+    report.brokers_away = brokers.iter().map(|broker| broker.id).filter(|id| !running.contains(id)).collect();
+    for (topic, Partition { index, leader, isr, replicas, .. }) in cluster.partitions() {
+        if *leader < 0 || unreachable.contains(leader) {
+            report.partitions_leaderless.push(format!("{}-{index}", topic.name));
+        } else if isr.len() < replicas.len() {
+            report.partitions_out_of_sync.push(format!("{}-{index}", topic.name));
+        }
+    }
+    check_elections(session, &cluster, &mut report).await;
+    report.disks_failing = (decoders.failing_disks)(&tagged_fields(session, Vec::new()).await?);
+    let notices = set_aside_notices(session, &running, decoders.set_aside).await;
+    (report.brokers_with_records_set_aside, report.set_aside_notices) = notices.into_iter().unzip();
+    let nodes = [&report.brokers_away, &report.controllers_away, &report.brokers_with_records_set_aside];
+    let partitions = [&report.partitions_leaderless, &report.partitions_out_of_sync, &report.replicas_unelectable];
+    report.healthy = !report.majority_missing
+        && report.disks_failing.is_empty()
+        && nodes.into_iter().all(Vec::is_empty)
+        && partitions.into_iter().all(Vec::is_empty);
+    Ok(report)
+}
+
+/// Checks the metadata quorum. If it has no leader, returns those `unfenced` brokers that accept no connection.
+async fn check_controllers(session: &Session, unfenced: &[i32], report: &mut HealthReport) -> Result<Vec<i32>, Error> {
+    let (clock, timeout) = (&session.env.clock, session.timeout.min(RESPONSE_MAX));
+    // A DescribeQuorum request without a response blocks its connection, so it must not share one with the other checks.
+    let detached = Session { client: session.client.detached(), ..session.clone() };
+    tokio::select! { biased;
+        () = clock.sleep_until(clock.now() + timeout) => {}
+        quorum = quorum::describe(&detached) => match quorum {
+            Err(Error { kind: ErrorKind::Unreachable, .. }) => {}
+            quorum => {
+                let quorum = quorum?;
+                let voters = quorum.iter().flat_map(|quorum| &quorum.voter_states);
+                report.controllers_away = voters.filter(|voter| voter.state == "away").map(|voter| voter.id).collect();
+                report.voters = quorum.map(|quorum| quorum.voters);
+                return Ok(Vec::new());
+            }
+        },
+    }
+    let reachable = session.call_each(unfenced.iter().map(|id| (*id, |_| async { Some(()) })), timeout).await;
+    let unreachable: Vec<i32> = unfenced.iter().copied().filter(|id| !reachable.contains_key(id)).collect();
+    report.majority_missing = true;
+    report.voters = known_voters::find(&tagged_fields(session, vec![known_voters::request()]).await?);
+    report.controllers_away = report.voters.iter().flatten().copied().filter(|id| unreachable.contains(id)).collect();
+    Ok(unreachable)
+}
+
+/// Sends DescribeCluster with these tagged fields and returns those of the response, if the broker serves the request.
+async fn tagged_fields(session: &Session, unknown_tagged_fields: Vec<TaggedField>) -> Result<Vec<TaggedField>, Error> {
+    let connection = session.client.any().await?;
+    if connection.version_of(ApiKey::DescribeCluster, 0..=2).is_err() {
+        return Ok(Vec::new());
+    }
+    let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
+    Ok(connection.call_within(&request, 0..=2, session.timeout).await?.unknown_tagged_fields)
+}
+
+/// Returns the set-aside notices by broker id. A broker sends them only to a client that may describe the cluster.
+async fn set_aside_notices(
+    session: &Session,
+    brokers: &[i32],
+    decode: fn(&DescribeLogDirsResult) -> Option<String>,
+) -> BTreeMap<i32, String> {
+    let timeout = session.timeout.min(RESPONSE_MAX);
+    let describe = move |connection: Connection| async move {
+        let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
+        // Version 2 is the first that has tagged fields.
+        let response = connection.call_within(&request, 2..=4, timeout).await.ok()?;
+        response.results.iter().filter_map(decode).reduce(|all, next| format!("{all}; {next}"))
+    };
+    session.call_each(brokers.iter().map(|id| (*id, describe)), timeout).await
+}
+
+/// Finds the running replicas that cannot be elected, and the elections that wait for offline replicas.
+async fn check_elections(session: &Session, cluster: &Cluster, report: &mut HealthReport) {
+    // A broker that cannot describe the ELR belongs to a cluster that has none.
+    let eligible = eligible(session, cluster).await.unwrap_or_default();
+    let is_running = |broker: &&i32| cluster.brokers.contains_key(broker);
+    for (topic, partition) in cluster.partitions() {
+        let is_leaderless = partition.leader < 0;
+        let elr = is_leaderless.then(|| eligible.get(&(topic.name.clone(), partition.index))).flatten();
+        for broker in partition.replicas.iter().filter(is_running) {
+            let is_eligible = partition.isr.contains(broker) || elr.is_some_and(|elr| elr.contains(broker));
+            if partition.offline.contains(broker) || is_leaderless && !is_eligible {
+                report.replicas_unelectable.push(format!("{}-{}@{broker}", topic.name, partition.index));
+            }
+        }
+        if is_leaderless && partition.replicas.iter().any(|broker| is_running(&broker)) {
+            let first = TopicPartition::new(topic.name.as_str(), partition.index);
+            let none = WaitingElections { partitions: 0, brokers: BTreeSet::new(), first };
+            let waiting = report.elections_waiting.get_or_insert(none);
+            waiting.partitions += 1;
+            waiting.brokers.extend(&partition.offline);
+        }
+    }
+}
+
+/// The eligible leader replicas (KIP-966) of partitions that have no leader.
+type Eligible = BTreeMap<(String, i32), Vec<i32>>;
+
+async fn eligible(session: &Session, cluster: &Cluster) -> Result<Eligible, Error> {
+    let leaderless = cluster.partitions().filter(|(_, partition)| partition.leader < 0);
+    let names: BTreeSet<&String> = leaderless.map(|(topic, _)| &topic.name).collect();
+    let topics = names.into_iter().map(|name| TopicRequest { name: name.clone(), ..Default::default() }).collect();
+    let mut request = DescribeTopicPartitionsRequest { topics, ..Default::default() };
+    let (mut eligible, deadline) = (Eligible::new(), session.deadline());
+    while !request.topics.is_empty() && session.env.clock.now() < deadline {
+        let response = session.call_any(&request, 0..=0).await?;
+        for topic in response.topics {
+            for partition in topic.partitions {
+                let id = (topic.name.clone().unwrap_or_default(), partition.partition_index);
+                eligible.insert(id, partition.eligible_leader_replicas.unwrap_or_default());
+            }
+        }
+        let Some(next) = response.next_cursor else { break };
+        request.cursor =
+            Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index, ..Default::default() });
+    }
+    Ok(eligible)
+}

@@ -1,0 +1,24 @@
+//! Admin operations, as functions of a [`Session`](crate::Session). Their results serialize to the JSON that the commands
+//! print. A destructive operation has two steps, a plan that can be shown to the user and its execution.
+pub mod acls;
+pub mod cluster;
+pub mod committed_offsets;
+pub mod configs;
+pub mod delete_records;
+pub mod elections;
+pub mod groups;
+pub mod health;
+mod log_end_offsets;
+pub mod offset_reset;
+pub mod open_transactions;
+pub mod quorum;
+pub mod reassignments;
+mod share_groups;
+mod streams_groups;
+pub mod topics;
+pub mod transactions;
+
+use crate::Error;
+
+/// What an operation on several resources returns: the results of those that succeeded, and the errors of the others.
+pub type PartialResult<T> = Result<(Vec<T>, Vec<Error>), Error>;

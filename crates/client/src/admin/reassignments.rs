@@ -1,0 +1,157 @@
+//! Changes the replication factor of topics, with AlterPartitionReassignments. Replicas that remain do not move.
+use std::collections::BTreeMap;
+
+use protocol::ErrorCode;
+use protocol::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use serde::Serialize;
+
+use super::PartialResult;
+use crate::{Broker, Error, Partition, Session, Topics};
+
+/// A partition with its current and its new replicas.
+#[derive(Serialize)]
+pub struct Reassignment {
+    pub topic: String,
+    pub partition: i32,
+    pub old: Vec<i32>,
+    pub new: Vec<i32>,
+}
+
+/// Plans the reassignments that give each partition of the named topics `wanted` replicas.
+pub async fn plan(session: &Session, names: &[String], wanted: usize) -> PartialResult<Reassignment> {
+    // New replicas go to the brokers that have the fewest, so the replicas of all topics count.
+    let cluster = session.client.metadata(Topics::All).await?;
+    let brokers = cluster.brokers.len();
+    if wanted > brokers {
+        return Err(Error::new(format!("{wanted} replicas need as many brokers, and the cluster has {brokers}")));
+    }
+    let mut spread = Spread::of(&cluster.brokers, cluster.topics.iter().flat_map(|topic| &topic.partitions));
+    let (mut plan, mut errors) = (Vec::new(), Vec::new());
+    for name in names {
+        let Some(topic) = cluster.topic(name).filter(|topic| !topic.error.is_error()) else {
+            errors.push(Error::from_code(name, ErrorCode::UnknownTopicOrPartition.code(), None));
+            continue;
+        };
+        for partition in topic.partitions.iter().filter(|partition| partition.replicas.len() != wanted) {
+            let (old, new) = (partition.replicas.clone(), spread.replicas(partition, wanted));
+            plan.push(Reassignment { topic: name.clone(), partition: partition.index, old, new });
+        }
+    }
+    Ok((plan, errors))
+}
+
+/// Starts the reassignments. Returns the errors of those that the controller rejects.
+pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error>, Error> {
+    let partition = |it: &Reassignment| ReassignablePartition {
+        partition_index: it.partition,
+        replicas: Some(it.new.clone()),
+        ..Default::default()
+    };
+    let topics = plan.chunk_by(|left, right| left.topic == right.topic).map(|of_topic| {
+        let partitions = of_topic.iter().map(partition).collect();
+        ReassignableTopic { name: of_topic[0].topic.clone(), partitions, ..Default::default() }
+    });
+    let (topics, timeout_ms) = (topics.collect(), session.timeout_ms());
+    let request = AlterPartitionReassignmentsRequest { topics, timeout_ms, ..Default::default() };
+    let response = session.call_controller(&request, 0..=1, |response| response.error_code).await?;
+    Error::check("the cluster", response.error_code, response.error_message.as_deref())?;
+    let mut errors = Vec::new();
+    for topic in response.responses {
+        for partition in topic.partitions {
+            let name = format!("{}-{}", topic.name, partition.partition_index);
+            errors.extend(Error::check(&name, partition.error_code, partition.error_message.as_deref()).err());
+        }
+    }
+    Ok(errors)
+}
+
+/// How many replicas each broker has.
+struct Spread<'a> {
+    brokers: &'a BTreeMap<i32, Broker>,
+    counts: BTreeMap<i32, usize>,
+}
+
+impl<'a> Spread<'a> {
+    fn of<'p>(brokers: &'a BTreeMap<i32, Broker>, partitions: impl Iterator<Item = &'p Partition>) -> Self {
+        let mut counts: BTreeMap<i32, usize> = brokers.keys().map(|id| (*id, 0)).collect();
+        for replica in partitions.flat_map(|partition| &partition.replicas) {
+            *counts.entry(*replica).or_default() += 1;
+        }
+        Self { brokers, counts }
+    }
+
+    /// The order of the replicas stays, since the first is the preferred leader. New ones go to other racks if possible, and to
+    /// the brokers with the fewest.
+    fn replicas(&mut self, partition: &Partition, wanted: usize) -> Vec<i32> {
+        let mut replicas = partition.replicas.clone();
+        while replicas.len() > wanted {
+            // Remove replicas that are out of sync first, and the leader last.
+            let is_late = |id: &i32| !partition.isr.contains(id) && *id != partition.leader;
+            let late = replicas.iter().rposition(is_late);
+            let place = late.or_else(|| replicas.iter().rposition(|id| *id != partition.leader)).unwrap_or(0);
+            let gone = replicas.remove(place);
+            self.counts.entry(gone).and_modify(|count| *count -= 1);
+        }
+        while replicas.len() < wanted {
+            let rack = |id: &i32| self.brokers.get(id).and_then(|broker| broker.rack.clone());
+            let racks: Vec<_> = replicas.iter().filter_map(rack).collect();
+            let free = self.brokers.keys().filter(|id| !replicas.contains(id));
+            let shares_rack = |id: &i32| rack(id).is_some_and(|rack| racks.contains(&rack));
+            let next = free.min_by_key(|id| (shares_rack(id), self.counts[*id], **id));
+            let next = *next.expect("there are as many brokers as replicas");
+            *self.counts.get_mut(&next).expect("all brokers are counted") += 1;
+            replicas.push(next);
+        }
+        replicas
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Address;
+
+    use super::*;
+
+    fn partition(leader: i32, replicas: &[i32], isr: &[i32]) -> Partition {
+        Partition {
+            index: 0,
+            error: ErrorCode::None,
+            leader,
+            leader_epoch: 0,
+            replicas: replicas.to_vec(),
+            isr: isr.to_vec(),
+            offline: Vec::new(),
+        }
+    }
+
+    fn brokers(racks: &[Option<&str>]) -> BTreeMap<i32, Broker> {
+        let broker =
+            |rack: &Option<&str>| Broker { address: Address::new("localhost", 9092), rack: rack.map(str::to_owned) };
+        (1..).zip(racks.iter().map(broker)).collect()
+    }
+
+    #[test]
+    fn new_replicas_go_where_the_fewest_are() {
+        let (brokers, before) = (brokers(&[None; 4]), [partition(1, &[1], &[1]), partition(2, &[2], &[2])]);
+        let mut spread = Spread::of(&brokers, before.iter());
+        assert_eq!(spread.replicas(&before[0], 2), [1, 3]);
+        assert_eq!(spread.replicas(&before[1], 3), [2, 4, 1]);
+    }
+
+    #[test]
+    fn new_replicas_go_to_other_racks_first() {
+        let (brokers, before) = (brokers(&[Some("a"), Some("a"), Some("b")]), partition(1, &[1], &[1]));
+        let mut spread = Spread::of(&brokers, [&partition(3, &[3], &[3]), &before].into_iter());
+        assert_eq!(spread.replicas(&before, 2), [1, 3]);
+        assert_eq!(spread.replicas(&before, 3), [1, 3, 2]);
+    }
+
+    #[test]
+    fn who_is_late_goes_first_and_the_leader_last() {
+        let (brokers, before) = (brokers(&[None; 3]), partition(3, &[1, 2, 3], &[1, 3]));
+        let replicas = |wanted| Spread::of(&brokers, [&before].into_iter()).replicas(&before, wanted);
+        assert_eq!((replicas(2), replicas(1)), (vec![1, 3], vec![3]));
+    }
+}

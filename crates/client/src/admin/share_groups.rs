@@ -1,0 +1,101 @@
+//! Share groups (KIP-932): their members, and their progress in each partition.
+use std::collections::BTreeMap;
+
+use protocol::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
+use protocol::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
+use protocol::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
+use protocol::share_group_describe_request::ShareGroupDescribeRequest;
+use record::TopicPartition;
+
+use super::groups::{Group, GroupMember, describe_as, partitions_of};
+use super::offset_reset::Goals;
+use crate::offsets::{Bounds, Offsets};
+use crate::session::{by_topic, first_error};
+use crate::{Error, Session};
+
+pub const KIND: &str = "share";
+
+/// Kafka's start offset for a partition that nobody has consumed yet.
+const NOWHERE: i64 = -1;
+
+/// The progress of a group in one partition: all records below `start` are done, and `lag` records above are left.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ShareProgress {
+    pub start: Option<i64>,
+    pub lag: Option<i64>,
+}
+
+/// `None` if there is no such share group, or the broker serves none.
+pub async fn describe(session: &Session, name: &str) -> Result<Option<Group>, Error> {
+    let request = ShareGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
+    let group = describe_as(session, name, &request, 1..=1, |response| {
+        response.groups.into_iter().next().map(|group| (group.error_code, group.error_message.clone(), group))
+    });
+    let Some(group) = group.await? else { return Ok(None) };
+    let members = group.members.into_iter().map(|it| {
+        let topics = it.assignment.topic_partitions.iter();
+        let partitions = topics.flat_map(|topic| partitions_of(&topic.topic_name, &topic.partitions)).collect();
+        GroupMember { id: it.member_id, client_id: it.client_id, host: it.client_host, partitions }
+    });
+    let (name, state, assignor) = (group.group_id, group.group_state, group.assignor_name);
+    Ok(Some(Group { name, state, kind: KIND, assignor, members: members.collect() }))
+}
+
+/// The progress in every partition of which the group has a state.
+pub async fn progress(session: &Session, name: &str) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
+    let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None, ..Default::default() };
+    let request = DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() };
+    let error_of =
+        |response: &DescribeShareGroupOffsetsResponse| response.groups.first().map_or(0, |group| group.error_code);
+    let response = session.call_coordinator(name, &request, 0..=1, error_of).await?;
+    let mut places = BTreeMap::new();
+    for group in response.groups {
+        Error::check(&format!("the offsets of group {name}"), group.error_code, group.error_message.as_deref())?;
+        for topic in group.topics {
+            for partition in topic.partitions {
+                let known = |number: i64| (number >= 0 && partition.error_code == 0).then_some(number);
+                let place = ShareProgress { start: known(partition.start_offset), lag: known(partition.lag) };
+                places.insert(TopicPartition::new(topic.topic_name.as_str(), partition.partition_index), place);
+            }
+        }
+    }
+    Ok(places)
+}
+
+/// The offset below which the group has finished all records, in each partition that it has consumed. The stored start
+/// offset trails the last acknowledgement, so a group without lag is at the end. `bounds` must be older than this call,
+/// or records that came in between would count as finished.
+pub async fn positions(
+    session: &Session,
+    name: &str,
+    bounds: &BTreeMap<TopicPartition, Bounds>,
+) -> Result<Offsets, Error> {
+    let position = |(place, progress): (TopicPartition, ShareProgress)| {
+        let finished = bounds.get(&place).filter(|_| progress.lag == Some(0)).map(|bounds| bounds.end);
+        Some((place, progress.start.max(finished)?))
+    };
+    Ok(progress(session, name).await?.into_iter().filter_map(position).collect())
+}
+
+/// Sets where the group goes on. Without an offset, its `share.auto.offset.reset` decides. The group must have no members.
+pub async fn seek(session: &Session, name: &str, goals: &Goals) -> Result<(), Error> {
+    let partition = |one: &TopicPartition| {
+        let (partition_index, start_offset) = (one.partition, goals[one].unwrap_or(NOWHERE));
+        AlterShareGroupOffsetsRequestPartition { partition_index, start_offset, ..Default::default() }
+    };
+    let topic =
+        |topic_name, partitions| AlterShareGroupOffsetsRequestTopic { topic_name, partitions, ..Default::default() };
+    let topics = by_topic(goals.keys(), partition, topic);
+    let request = AlterShareGroupOffsetsRequest { group_id: name.to_owned(), topics, ..Default::default() };
+    let error_of = |response: &AlterShareGroupOffsetsResponse| {
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        first_error([response.error_code].into_iter().chain(partitions.map(|partition| partition.error_code)))
+    };
+    let response = session.call_coordinator(name, &request, 0..=0, error_of).await?;
+    Error::check(&format!("group {name}: moving its offsets"), error_of(&response), None)
+}

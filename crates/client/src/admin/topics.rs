@@ -1,0 +1,280 @@
+//! Creates, lists, describes and deletes topics, and adds partitions to them.
+use std::collections::BTreeMap;
+
+use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
+use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use protocol::{ApiKey, ErrorCode};
+use record::TopicPartition;
+use serde::Serialize;
+
+use super::configs::{self, Resource, ResourceKind};
+use super::{PartialResult, log_end_offsets};
+use crate::session::METADATA_PROPAGATION_MAX;
+use crate::{Cluster, Error, Partition, Session, Topic, Topics};
+
+/// The settings of new topics. `None` stands for the broker's default.
+pub struct TopicSettings {
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    pub configs: Vec<(String, String)>,
+}
+
+#[derive(Serialize)]
+pub struct TopicListing {
+    pub topic: String,
+    pub partitions: usize,
+    pub replicas: usize,
+}
+
+#[derive(Serialize)]
+pub struct TopicDescription {
+    pub topic: String,
+    pub id: String,
+    pub internal: bool,
+    pub partitions: Vec<PartitionDescription>,
+    pub configs: BTreeMap<String, Option<String>>,
+}
+
+#[derive(Serialize)]
+pub struct PartitionDescription {
+    pub partition: i32,
+    pub leader: Option<i32>,
+    pub leader_epoch: i32,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    pub offline: Vec<i32>,
+    pub replica_states: Vec<ReplicaState>,
+}
+
+#[derive(Serialize)]
+pub struct ReplicaState {
+    pub id: i32,
+    pub log_end: Option<i64>,
+    pub lag: Option<i64>,
+}
+
+/// A topic with its current and its new partition count.
+#[derive(Serialize)]
+pub struct PartitionIncrease {
+    pub topic: String,
+    pub old: i32,
+    pub new: i32,
+}
+
+/// The name of each topic in a response, and whether the operation succeeded for it.
+pub type TopicResults = Vec<(String, Result<(), Error>)>;
+
+fn topic_result(name: String, code: i16, message: Option<String>) -> (String, Result<(), Error>) {
+    let result = Error::check(&name, code, message.as_deref());
+    (name, result)
+}
+
+pub async fn create(
+    session: &Session,
+    names: &[String],
+    settings: &TopicSettings,
+    validate_only: bool,
+) -> Result<TopicResults, Error> {
+    let config =
+        |(name, value): (String, String)| CreatableTopicConfig { name, value: Some(value), ..Default::default() };
+    let topic = |name: &String| CreatableTopic {
+        name: name.clone(),
+        num_partitions: settings.partitions.unwrap_or(-1),
+        replication_factor: settings.replicas.unwrap_or(-1),
+        configs: settings.configs.iter().cloned().map(config).collect(),
+        ..Default::default()
+    };
+    let topics = names.iter().map(topic).collect();
+    let request = CreateTopicsRequest { topics, timeout_ms: session.timeout_ms(), validate_only, ..Default::default() };
+    // Only version 4 and later accept -1 for the broker's default (KIP-464).
+    let versions = if settings.partitions.is_none() || settings.replicas.is_none() { 4..=7 } else { 2..=7 };
+    let response =
+        session.call_controller(&request, versions, |it| it.topics.first().map_or(0, |it| it.error_code)).await?;
+    Ok(response.topics.into_iter().map(|it| topic_result(it.name, it.error_code, it.error_message)).collect())
+}
+
+pub async fn delete(session: &Session, names: &[String]) -> Result<TopicResults, Error> {
+    let version = session.client.controller().await?.version_of(ApiKey::DeleteTopics, 1..=6)?;
+    let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
+    let mut request = DeleteTopicsRequest { timeout_ms: session.timeout_ms(), ..Default::default() };
+    match version {
+        6 => request.topics = names.iter().map(state).collect(),
+        _ => request.topic_names = names.to_vec(),
+    }
+    let response = session
+        .call_controller(&request, version..=version, |it| it.responses.first().map_or(0, |it| it.error_code))
+        .await?;
+    let results = response.responses.into_iter();
+    Ok(results.map(|it| topic_result(it.name.unwrap_or_default(), it.error_code, it.error_message)).collect())
+}
+
+/// Lists the topics, sorted by name.
+pub async fn list(session: &Session, include_internal: bool) -> Result<Vec<TopicListing>, Error> {
+    let cluster = session.client.metadata(Topics::All).await?;
+    let listing = |topic: &Topic| {
+        let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
+        TopicListing { topic: topic.name.clone(), partitions: topic.partitions.len(), replicas }
+    };
+    let mut topics: Vec<_> =
+        cluster.topics.iter().filter(|it| include_internal || !it.is_internal).map(listing).collect();
+    topics.sort_by(|left, right| left.topic.cmp(&right.topic));
+    Ok(topics)
+}
+
+/// Describes topics, with the configs that differ from the defaults or with all.
+pub async fn describe(session: &Session, names: &[String], all_configs: bool) -> PartialResult<TopicDescription> {
+    let (topics, errors) = look_up(session, names).await?;
+    let mut configs = Vec::new();
+    for topic in &topics {
+        let resource = Resource { kind: ResourceKind::Topic, name: topic.name.clone() };
+        configs.push(configs::describe(session, &resource, None).await?);
+    }
+    let ends = log_end_offsets::fetch(session, &topics).await;
+    let described = topics.into_iter().zip(configs).map(|(topic, configs)| {
+        let partition = |Partition { index, leader, leader_epoch, replicas, isr, offline, .. }| {
+            let end = |id: i32| ends.get(&(TopicPartition::new(topic.name.as_str(), index), id)).copied();
+            // A follower may have responded later than its leader, and so be ahead of it.
+            let lag = |id: i32| Some((end(leader)? - end(id)?).max(0));
+            let replica_states =
+                replicas.iter().map(|&id| ReplicaState { id, log_end: end(id), lag: lag(id) }).collect();
+            let leader = (leader >= 0).then_some(leader);
+            PartitionDescription { partition: index, leader, leader_epoch, replicas, isr, offline, replica_states }
+        };
+        let configs = configs.iter().filter(|config| all_configs || !config.is_default());
+        TopicDescription {
+            partitions: topic.partitions.into_iter().map(partition).collect(),
+            configs: configs.map(|config| (config.key.clone(), config.masked_value())).collect(),
+            topic: topic.name,
+            id: topic.id.to_string(),
+            internal: topic.is_internal,
+        }
+    });
+    Ok((described.collect(), errors))
+}
+
+async fn look_up(session: &Session, names: &[String]) -> PartialResult<Topic> {
+    let cluster = session.topics(names).await?;
+    let (mut topics, mut errors) = (Vec::new(), Vec::new());
+    for topic in names.iter().filter_map(|name| cluster.topic(name)) {
+        match Error::check(&topic.name, topic.error.code(), None) {
+            Ok(()) => topics.push(topic.clone()),
+            Err(error) => errors.push(error),
+        }
+    }
+    Ok((topics, errors))
+}
+
+/// Plans to add partitions. `new_count` maps a topic's current partition count to its new one.
+pub async fn plan_partitions(
+    session: &Session,
+    names: &[String],
+    new_count: impl Fn(i32) -> i32,
+) -> PartialResult<PartitionIncrease> {
+    let (topics, errors) = look_up(session, names).await?;
+    let increase = |topic: Topic| {
+        let old = topic.partitions.len() as i32;
+        PartitionIncrease { topic: topic.name, old, new: new_count(old) }
+    };
+    Ok((topics.into_iter().map(increase).collect(), errors))
+}
+
+pub async fn create_partitions(
+    session: &Session,
+    plan: &[PartitionIncrease],
+    validate_only: bool,
+) -> Result<TopicResults, Error> {
+    let topic = |it: &PartitionIncrease| CreatePartitionsTopic {
+        name: it.topic.clone(),
+        count: it.new,
+        assignments: None,
+        ..Default::default()
+    };
+    let (topics, timeout_ms) = (plan.iter().map(topic).collect(), session.timeout_ms());
+    let request = CreatePartitionsRequest { topics, timeout_ms, validate_only, ..Default::default() };
+    let response =
+        session.call_controller(&request, 0..=3, |it| it.results.first().map_or(0, |it| it.error_code)).await?;
+    Ok(response.results.into_iter().map(|it| topic_result(it.name, it.error_code, it.error_message)).collect())
+}
+
+/// Waits until brokers know the topics, each with at least this many partitions, a moment after the controller.
+pub async fn await_created(session: &Session, topics: &[(String, i32)]) -> Result<(), Error> {
+    let names: Vec<String> = topics.iter().map(|(name, _)| name.clone()).collect();
+    await_metadata(session, &names, |cluster| {
+        topics.iter().all(|(name, count)| {
+            cluster.topic(name).is_none_or(|topic| {
+                let with_leader = topic.partitions.iter().filter(|partition| partition.leader >= 0).count();
+                topic.error != ErrorCode::UnknownTopicOrPartition
+                    && with_leader == topic.partitions.len()
+                    && with_leader >= *count as usize
+            })
+        })
+    })
+    .await
+}
+
+/// Waits until brokers know that the topics are deleted, a moment after the controller.
+pub async fn await_deleted(session: &Session, names: &[String]) -> Result<(), Error> {
+    await_metadata(session, names, |cluster| {
+        let mut topics = names.iter().filter_map(|name| cluster.topic(name));
+        topics.all(|topic| topic.error == ErrorCode::UnknownTopicOrPartition)
+    })
+    .await
+}
+
+/// Waits a little until `holds` is true of a broker's metadata, since the next command may ask that broker.
+async fn await_metadata(session: &Session, names: &[String], holds: impl Fn(&Cluster) -> bool) -> Result<(), Error> {
+    let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
+    loop {
+        let cluster = session.topics(names).await?;
+        if holds(&cluster) || !session.backoff(deadline).await {
+            return Ok(());
+        }
+    }
+}
+
+pub async fn check_exist(session: &Session, topics: &[String]) -> Result<(), Error> {
+    let cluster = session.topics(topics).await?;
+    for name in topics {
+        let code = cluster.topic(name).map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error);
+        if code.is_error() && code != ErrorCode::LeaderNotAvailable {
+            return Err(Error::from_code(name, code.code(), None));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the `wanted` partitions of the named topics, or all if none is wanted. Fails if a topic or partition is missing.
+pub async fn select_partitions(
+    session: &Session,
+    topics: &[String],
+    wanted: &[i32],
+) -> Result<Vec<TopicPartition>, Error> {
+    check_exist(session, topics).await?;
+    let (cluster, mut partitions) = (session.client.cluster(), Vec::new());
+    for topic in topics.iter().filter_map(|name| cluster.topic(name)) {
+        let existing: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
+        if let Some(missing) = wanted.iter().find(|index| !existing.contains(index)) {
+            return Err(no_such_partition(&topic.name, *missing, existing.len()));
+        }
+        let indexes = if wanted.is_empty() { &existing } else { wanted };
+        partitions.extend(indexes.iter().map(|index| TopicPartition::new(topic.name.as_str(), *index)));
+    }
+    partitions.sort();
+    partitions.dedup();
+    Ok(partitions)
+}
+
+/// Returns those `partitions` that exist and have a leader.
+pub(super) async fn with_leader(
+    session: &Session,
+    partitions: impl Iterator<Item = &TopicPartition> + Clone,
+) -> Result<Vec<TopicPartition>, Error> {
+    let cluster = session.topics_of(partitions.clone()).await?;
+    Ok(partitions.filter(|partition| cluster.leader(partition) >= 0).cloned().collect())
+}
+
+pub(crate) fn no_such_partition(topic: &str, index: i32, count: usize) -> Error {
+    let hint = format!("its partitions are 0 to {}", count.saturating_sub(1));
+    Error::not_found(format!("{topic} has no partition {index}")).hint(hint)
+}

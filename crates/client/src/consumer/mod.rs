@@ -1,0 +1,220 @@
+//! A consumer, which passes the records of an offset range to a [`RecordSink`]. It reads either a fixed set of partitions
+//! and commits nothing, or the partitions that it is assigned as a member of a classic consumer group.
+pub mod fetcher;
+pub(crate) mod group_member;
+mod range_assignor;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use env::{BoxFuture, Instant};
+use record::{Record, TopicPartition};
+
+use crate::offsets::{self, Offsets, Point, Range};
+use crate::{Error, ErrorKind, Session};
+use fetcher::{Fetcher, Go, Position};
+use group_member::Member;
+
+/// How often a group member commits its offsets: the default `auto.commit.interval.ms`.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The destination of consumed records.
+pub trait RecordSink {
+    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Go>;
+
+    /// Is called after each Fetch response, so that no offset commit runs ahead of the written records.
+    fn flush(&mut self) -> io::Result<()>;
+
+    /// Reports an error after which the consumer retries.
+    fn warn(&mut self, message: &str);
+}
+
+pub struct Consumer<S> {
+    session: Session,
+    range: Range,
+    sink: S,
+    fetcher: Fetcher,
+    interrupted: BoxFuture<()>,
+}
+
+/// The event that ended a wait.
+enum Turn {
+    Interrupted,
+    /// The group's generation is over.
+    Over(Result<(), Error>),
+    Fetched(fetcher::Done),
+    Time,
+}
+
+impl<S: RecordSink> Consumer<S> {
+    /// Creates a consumer that stops at the end of `range`, when `sink` has enough, or when `interrupted` completes.
+    pub fn new(session: Session, range: Range, sink: S, interrupted: BoxFuture<()>) -> Consumer<S> {
+        Consumer { session, range, sink, fetcher: Fetcher::new(BTreeMap::new()), interrupted }
+    }
+
+    /// Consumes `topics` as a member of `group`, and leaves the group at the end.
+    pub async fn consume_in_group(mut self, group: String, topics: Vec<String>) -> Result<(), Error> {
+        let mut member = Member::new(group, topics);
+        let result = self.as_member(&mut member).await;
+        member.leave(&self.session).await;
+        result
+    }
+
+    /// Consumes `partitions` without a group.
+    pub async fn consume_partitions(mut self, partitions: Vec<TopicPartition>) -> Result<(), Error> {
+        let positions = positions(&self.session, self.range, &partitions, &BTreeMap::new()).await?;
+        self.fetcher.assign(positions);
+        while !self.fetcher.is_at_end() {
+            match self.next_event(None, None).await {
+                Turn::Interrupted => break,
+                Turn::Fetched(done) => {
+                    if self.deliver(done).await? == Go::Stop {
+                        break;
+                    }
+                }
+                Turn::Over(_) | Turn::Time => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn as_member(&mut self, member: &mut Member) -> Result<(), Error> {
+        let mut deadline = self.session.deadline();
+        loop {
+            let committed = tokio::select! {
+                biased;
+                () = &mut self.interrupted => return Ok(()),
+                joined = join(&self.session, member) => joined,
+            };
+            let failure = match committed {
+                Ok((assigned, committed)) => {
+                    let end = self.consume_assignment(member, &assigned, committed).await;
+                    deadline = self.session.deadline();
+                    match end {
+                        Ok(Go::On) => continue, // A rebalance.
+                        Ok(Go::Stop) => return Ok(()),
+                        Err(failure) => failure,
+                    }
+                }
+                Err(failure) => failure,
+            };
+            // The coordinator is gone. It may come back soon, or another broker may take over.
+            if failure.kind != ErrorKind::Unreachable || !self.session.backoff(deadline).await {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// Reads the assigned partitions until the generation is over (`On`) or everything is read (`Stop`).
+    async fn consume_assignment(
+        &mut self,
+        member: &mut Member,
+        assigned: &[TopicPartition],
+        mut committed: Offsets,
+    ) -> Result<Go, Error> {
+        let positions = positions(&self.session, self.range, assigned, &committed).await?;
+        self.fetcher.assign(positions);
+        let end = self.consume_generation(member, &mut committed).await;
+        // Records that were printed are committed, even if an error is returned.
+        let commit = self.commit(member, &mut committed).await;
+        let go = end?;
+        commit.map(|()| go)
+    }
+
+    async fn consume_generation(&mut self, member: &mut Member, committed: &mut Offsets) -> Result<Go, Error> {
+        let mut commit_at = self.session.env.clock.now() + COMMIT_INTERVAL;
+        loop {
+            if self.range.end.is_some() && self.fetcher.is_at_end() {
+                return Ok(Go::Stop);
+            }
+            match self.next_event(Some(member), Some(commit_at)).await {
+                Turn::Interrupted => return Ok(Go::Stop),
+                Turn::Over(over) => return over.map(|()| Go::On),
+                Turn::Fetched(done) => {
+                    if self.deliver(done).await? == Go::Stop {
+                        return Ok(Go::Stop);
+                    }
+                }
+                Turn::Time => {}
+            }
+            if self.session.env.clock.now() >= commit_at {
+                self.commit(member, committed).await?;
+                commit_at = self.session.env.clock.now() + COMMIT_INTERVAL;
+            }
+        }
+    }
+
+    /// Sends the fetches that are due and waits for the next event.
+    async fn next_event(&mut self, member: Option<&mut Member>, at: Option<Instant>) -> Turn {
+        let retry = self.fetcher.dispatch(&self.session, self.session.env.clock.now());
+        let wake = retry.into_iter().chain(at).min();
+        let over = async {
+            match member {
+                Some(member) => member.over().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = &mut self.interrupted => Turn::Interrupted,
+            over = over => Turn::Over(over),
+            done = self.fetcher.completion() => Turn::Fetched(done),
+            () = self.session.env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => Turn::Time,
+        }
+    }
+
+    /// Passes the records of a Fetch response to the sink, and flushes it.
+    async fn deliver(&mut self, done: fetcher::Done) -> Result<Go, Error> {
+        let go = self.fetcher.complete(&self.session, done, &mut self.sink).await?;
+        self.sink.flush()?;
+        Ok(go)
+    }
+
+    async fn commit(&mut self, member: &Member, committed: &mut Offsets) -> Result<(), Error> {
+        let mut offsets: Offsets = BTreeMap::new();
+        for (partition, position) in self.fetcher.positions() {
+            if committed.get(partition) != Some(&position.next) {
+                offsets.insert(partition.clone(), position.next);
+            }
+        }
+        if member.commit(&self.session, &offsets).await? {
+            committed.extend(offsets);
+        }
+        Ok(())
+    }
+}
+
+/// Where to start and to stop in each partition. A committed offset overrides the start of `range`.
+pub async fn positions(
+    session: &Session,
+    range: Range,
+    partitions: &[TopicPartition],
+    committed: &Offsets,
+) -> Result<BTreeMap<TopicPartition, Position>, Error> {
+    let bounds = offsets::bounds(session, partitions).await?;
+    let fresh: Vec<TopicPartition> =
+        partitions.iter().filter(|partition| !committed.contains_key(*partition)).cloned().collect();
+    let starts = offsets::resolve(session, &fresh, range.start, &bounds).await?;
+    let ends = match range.end {
+        Some(Point::Offset(_)) | None => BTreeMap::new(), // The offset need not exist yet.
+        Some(end) => offsets::resolve(session, partitions, end, &bounds).await?,
+    };
+    let position = |partition: &TopicPartition| {
+        let end = match range.end {
+            Some(Point::Offset(end)) => Some(end),
+            _ => ends.get(partition).copied(),
+        };
+        let next = committed.get(partition).or_else(|| starts.get(partition)).copied();
+        (partition.clone(), Position { next: next.unwrap_or(bounds[partition].start), end })
+    };
+    Ok(partitions.iter().map(position).collect())
+}
+
+/// Joins the group. Returns the assigned partitions, and the offsets that the group has committed for them.
+async fn join(session: &Session, member: &mut Member) -> Result<(Vec<TopicPartition>, Offsets), Error> {
+    let assigned = member.join(session).await?;
+    session.topics_of(&assigned).await?;
+    let committed = member.committed(session, &assigned).await?;
+    Ok((assigned, committed))
+}

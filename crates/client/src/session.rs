@@ -1,0 +1,212 @@
+//! A client with a timeout, and what all operations share: routing a request to a broker, the controller or a group
+//! coordinator, retrying it with backoff, and grouping its partitions by topic.
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Env, Instant};
+use protocol::{ErrorCode, Request};
+use record::TopicPartition;
+use tokio::sync::oneshot;
+
+use crate::{Address, CallError, Client, Cluster, Connection, ConnectionOptions, Error, Purpose, Topics};
+
+#[derive(Clone)]
+pub struct Session {
+    pub(crate) client: Client,
+    pub(crate) env: Env,
+    /// The timeout of each request, and of the retries of each operation.
+    pub(crate) timeout: Duration,
+}
+
+/// Longest wait until brokers know that a topic was created or deleted.
+pub(crate) const METADATA_PROPAGATION_MAX: Duration = Duration::from_secs(5);
+
+/// Pause between two attempts at a request that may soon succeed.
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+impl Session {
+    pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Session {
+        Session { timeout: options.request_timeout, client: Client::new(env.clone(), bootstrap, options), env }
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        self.env.clock.now() + self.timeout
+    }
+
+    pub(crate) fn timeout_ms(&self) -> i32 {
+        i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// Sleeps for the retry backoff. Returns false at once if the backoff would end after `deadline`.
+    pub(crate) async fn backoff(&self, deadline: Instant) -> bool {
+        let then = self.env.clock.now() + RETRY_BACKOFF;
+        if then > deadline {
+            return false;
+        }
+        self.env.clock.sleep_until(then).await;
+        true
+    }
+
+    /// Fetches the metadata of the named topics, without creating missing ones.
+    pub(crate) async fn topics(&self, names: &[String]) -> Result<Arc<Cluster>, CallError> {
+        self.client.metadata(Topics::Named { names, create: false }).await
+    }
+
+    /// Fetches the metadata of the topics that `partitions` belong to.
+    pub(crate) async fn topics_of(
+        &self,
+        partitions: impl IntoIterator<Item = &TopicPartition>,
+    ) -> Result<Arc<Cluster>, CallError> {
+        let names: BTreeSet<&str> = partitions.into_iter().map(|partition| &*partition.topic).collect();
+        self.topics(&names.into_iter().map(str::to_owned).collect::<Vec<_>>()).await
+    }
+
+    pub(crate) async fn call_any<R: Request>(
+        &self,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<R::Response, CallError> {
+        self.client.any().await?.call_within(request, versions, self.timeout).await
+    }
+
+    pub(crate) async fn call_broker<R: Request>(
+        &self,
+        id: i32,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<R::Response, CallError> {
+        self.client.broker(id, Purpose::General).await?.call_within(request, versions, self.timeout).await
+    }
+
+    /// Connects to all `brokers` concurrently and runs `call` on each connection. Returns the results that arrive within
+    /// `timeout`, by broker id.
+    pub(crate) async fn call_each<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+        &self,
+        brokers: impl IntoIterator<Item = (i32, impl FnOnce(Connection) -> F + Send + 'static)>,
+        timeout: Duration,
+    ) -> BTreeMap<i32, T> {
+        let deadline = self.env.clock.now() + timeout;
+        let mut pending = Vec::new();
+        for (id, call) in brokers {
+            let (client, clock) = (self.client.clone(), self.env.clock.clone());
+            let (sender, receiver) = oneshot::channel();
+            let task = async move {
+                let _ = sender.send(tokio::select! { biased;
+                    result = async { call(client.broker(id, Purpose::General).await.ok()?).await } => result,
+                    () = clock.sleep_until(deadline) => None,
+                });
+            };
+            self.env.spawn.task("call broker", Box::pin(task));
+            pending.push((id, receiver));
+        }
+        let mut results = BTreeMap::new();
+        for (id, receiver) in pending {
+            results.extend(receiver.await.ok().flatten().map(|result| (id, result)));
+        }
+        results
+    }
+
+    /// Asks the controller. Repeats the request while `error_of` says that another broker is the controller, or that it is not
+    /// ready.
+    pub(crate) async fn call_controller<R: Request>(
+        &self,
+        request: &R,
+        versions: RangeInclusive<i16>,
+        error_of: fn(&R::Response) -> i16,
+    ) -> Result<R::Response, Error> {
+        let deadline = self.deadline();
+        loop {
+            let connection = self.client.controller().await?;
+            let response = connection.call_within(request, versions.clone(), self.timeout).await?;
+            let retry = matches!(
+                ErrorCode::from_code(error_of(&response)),
+                Some(ErrorCode::NotController | ErrorCode::BrokerNotAvailable)
+            );
+            if !retry || !self.backoff(deadline).await {
+                return Ok(response);
+            }
+            self.client.metadata(Topics::None).await?;
+        }
+    }
+
+    /// Asks the coordinator of `group`. Repeats the request while the coordinator is unknown or loading.
+    pub(crate) async fn call_coordinator<R: Request>(
+        &self,
+        group: &str,
+        request: &R,
+        versions: RangeInclusive<i16>,
+        error_of: fn(&R::Response) -> i16,
+    ) -> Result<R::Response, Error> {
+        let deadline = self.deadline();
+        loop {
+            let connection = self.coordinator(group, deadline).await?;
+            let answer = connection.call_within(request, versions.clone(), self.timeout).await;
+            let retry = match &answer {
+                Ok(response) => is_coordinator_error(error_of(response)),
+                Err(error) => error.is_retriable() && !matches!(error, CallError::Timeout { .. }),
+            };
+            if !retry || !self.backoff(deadline).await {
+                return Ok(answer?);
+            }
+        }
+    }
+
+    /// The coordinator of `group`. Waits until there is one.
+    pub(crate) async fn coordinator(&self, group: &str, deadline: Instant) -> Result<Connection, Error> {
+        loop {
+            let failure = match self.client.coordinator(group).await {
+                Ok(Ok(connection)) => return Ok(connection),
+                Ok(Err(error)) => {
+                    let failure = Error::from_code(&format!("the coordinator of group {group}"), error.code(), None);
+                    if !is_coordinator_error(error.code()) {
+                        return Err(failure);
+                    }
+                    failure
+                }
+                Err(error) if self.may_come_back(&error) => error.into(),
+                Err(error) => return Err(error.into()),
+            };
+            if !self.backoff(deadline).await {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// A cluster that has answered before may be restarting. If it never did, the address is more likely wrong.
+    fn may_come_back(&self, error: &CallError) -> bool {
+        error.is_retriable() && !self.client.cluster().brokers.is_empty()
+    }
+}
+
+/// Whether to look up the coordinator again and then repeat the request.
+pub(crate) fn is_coordinator_error(code: i16) -> bool {
+    matches!(
+        ErrorCode::from_code(code),
+        Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator)
+    )
+}
+
+/// Returns the first error code that is not NONE, or else NONE.
+pub(crate) fn first_error(codes: impl IntoIterator<Item = i16>) -> i16 {
+    codes.into_iter().find(|code| *code != 0).unwrap_or(0)
+}
+
+/// Builds the topic list of a request: `partition` builds the entry of each partition, and `topic` that of each topic.
+pub(crate) fn by_topic<'a, P, T>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    partition: impl Fn(&TopicPartition) -> P,
+    topic: impl Fn(String, Vec<P>) -> T,
+) -> Vec<T> {
+    let mut topics: BTreeMap<&str, Vec<P>> = BTreeMap::new();
+    for one in partitions {
+        topics.entry(&one.topic).or_default().push(partition(one));
+    }
+    topics.into_iter().map(|(name, partitions)| topic(name.to_owned(), partitions)).collect()
+}
+
+/// Formats a partition for messages and results, as in `orders/3`.
+pub fn partition_name(partition: &TopicPartition) -> String {
+    format!("{}/{}", partition.topic, partition.partition)
+}
