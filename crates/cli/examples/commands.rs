@@ -1,4 +1,4 @@
-//! The commands without the broker: `cargo run -p cli --example commands -- topic list`.
+//! Runs the client commands without building the broker: `cargo run -p cli --example commands -- topic list`.
 use clap::Parser;
 
 #[derive(Parser)]

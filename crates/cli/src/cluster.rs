@@ -15,7 +15,8 @@ use health::Health;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show brokers, controllers, the state of partitions, and features; with --apis also the requests that all brokers serve
+    /// Show brokers, controllers, partition counts and features; with --apis also the API versions that all brokers
+    /// support
     Info(Info),
     /// Check brokers, controllers and replicas; the exit code is 10 if there is a problem
     Health(Health),
@@ -26,11 +27,11 @@ pub enum ClusterCommand {
 
 #[derive(Args, Debug)]
 pub struct Info {
-    /// Show which APIs all brokers serve, and in which versions
+    /// Show the API versions that all brokers support
     #[arg(short, long)]
     apis: bool,
 
-    /// Print a table for people or JSON for programs; JSON always has the APIs
+    /// Output format: a table or JSON; JSON always includes the API versions
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

@@ -1,5 +1,5 @@
-//! `ottla completions` prints the script with which a shell completes commands, options, and the names of existing topics,
-//! groups and transactional ids. At each Tab the shell runs `ottla` (`answer`), which has one second to ask the cluster.
+//! `ottla completions` prints a shell completion script for commands, options, topics, groups and transactional ids. At
+//! each Tab the script runs `ottla`, which has one second to fetch the names from the cluster.
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::login::secured;
 
 #[derive(Args, Debug)]
 pub struct Completions {
-    /// Shell that reads the script, for example: source <(ottla completions bash)
+    /// Shell to print the script for, as in: source <(ottla completions bash)
     #[arg(value_enum)]
     shell: Shell,
 }
@@ -29,9 +29,9 @@ enum Shell {
     Zsh,
 }
 
-/// A shell sets this variable when it wants candidates, not a command.
+/// The completion script sets this environment variable when it runs `ottla` to get candidates.
 const VARIABLE: &str = "COMPLETE";
-/// Longest wait for the cluster after somebody has pressed Tab.
+/// The longest wait for the cluster when the user presses Tab.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
 pub fn run(completions: &Completions, console: &mut Console) -> Result<(), Failure> {
@@ -47,12 +47,12 @@ pub fn run(completions: &Completions, console: &mut Console) -> Result<(), Failu
     console.write(&script)
 }
 
-/// Answers a shell that asks for candidates. False if the process was started to run a command.
+/// Prints completion candidates if the shell started the process for that. Returns false for a normal command.
 pub fn answer(command: fn() -> clap::Command, arguments: Vec<OsString>) -> Result<bool, clap::Error> {
     CompleteEnv::with_factory(command).var(VARIABLE).try_complete(arguments, Some(Path::new(".")))
 }
 
-/// The names that a cluster can complete.
+/// The kinds of names that shell completion fetches from the cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Names {
     Groups,
@@ -72,14 +72,15 @@ pub(crate) fn transactional_ids() -> ArgValueCompleter {
     ArgValueCompleter::new(|start: &OsStr| candidates(Names::TransactionalIds, start))
 }
 
-/// Any failure yields no names, since a shell that waits for Tab has no place for an error.
+/// Returns the names that begin with `start`. Any error yields none, since a shell cannot show errors during
+/// completion.
 fn candidates(names: Names, start: &OsStr) -> Vec<CompletionCandidate> {
     let Some(start) = start.to_str() else { return Vec::new() };
     let (bootstrap, Ok(runtime)) = (bootstrap(), env::real::Runtime::new(1)) else { return Vec::new() };
     let found = runtime.block_on(async {
         let env = env::real::env();
         match written(&["--command-config"], "KAFKA_COMMAND_CONFIG") {
-            // This environment has no TLS, so names from a cluster that needs it are not completed.
+            // Completion runs without TLS support, so it gets no names from a cluster that requires TLS.
             Some(file) => match secured(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
                 Ok(env) => live(env, &bootstrap, names).await,
                 Err(_) => Vec::new(),
@@ -95,7 +96,7 @@ fn bootstrap() -> String {
     written(&names, "KAFKA_BOOTSTRAP_SERVERS").unwrap_or_else(|| "localhost:9092".to_owned())
 }
 
-/// The value that the command would use: that of the option if the line has it already, else that of the variable.
+/// Returns an option's value from the command line being completed, or else from its environment variable.
 fn written(names: &[&str], variable: &str) -> Option<String> {
     let words: Vec<String> =
         env::process::arguments().into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -105,7 +106,7 @@ fn written(names: &[&str], variable: &str) -> Option<String> {
     option.or_else(joined).or_else(|| of_variable().map(|(_, value)| value))
 }
 
-/// The names that exist now; none if the cluster does not answer in time.
+/// Fetches the current names from the cluster. Returns none if the cluster does not respond in time.
 pub async fn live(env: Env, bootstrap: &str, names: Names) -> Vec<String> {
     let Ok(addresses) = Address::parse_list(bootstrap) else { return Vec::new() };
     let options =

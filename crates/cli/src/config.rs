@@ -22,11 +22,11 @@ pub enum ConfigCommand {
 
 #[derive(Args, Debug)]
 pub struct Get {
-    /// Kind of resource
+    /// Resource type
     #[arg(value_parser = one_of(ResourceKind::ALL, ResourceKind::name))]
     kind: ResourceKind,
 
-    /// Name or broker id; `default` means the settings for all brokers
+    /// Resource name or broker id; `default` means the cluster-wide broker default
     name: String,
 
     /// Keys to show [default: all that are set]
@@ -36,7 +36,7 @@ pub struct Get {
     #[arg(short, long, conflicts_with = "keys")]
     all: bool,
 
-    /// Print a table for people or JSON for programs; JSON also has documentation and synonyms
+    /// Output format: a table or JSON; JSON also includes documentation and synonyms
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -46,11 +46,11 @@ pub struct Get {
 
 #[derive(Args, Debug)]
 pub struct Set {
-    /// Kind of resource
+    /// Resource type
     #[arg(value_parser = one_of(ResourceKind::ALL, ResourceKind::name))]
     kind: ResourceKind,
 
-    /// Name or broker id; `default` means the settings for all brokers
+    /// Resource name or broker id; `default` means the cluster-wide broker default
     name: String,
 
     /// Configurations to set
@@ -63,11 +63,11 @@ pub struct Set {
 
 #[derive(Args, Debug)]
 pub struct Unset {
-    /// Kind of resource
+    /// Resource type
     #[arg(value_parser = one_of(ResourceKind::ALL, ResourceKind::name))]
     kind: ResourceKind,
 
-    /// Name or broker id; `default` means the settings for all brokers
+    /// Resource name or broker id; `default` means the cluster-wide broker default
     name: String,
 
     /// Configurations to reset
@@ -85,7 +85,7 @@ pub struct ChangeOptions {
     #[arg(short = 'd', long)]
     dry_run: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -93,7 +93,8 @@ pub struct ChangeOptions {
     connect: Connect,
 }
 
-/// In requests, an empty name stands for all brokers.
+/// Builds a config resource. The broker name `default` becomes the empty name, which stands for the cluster-wide
+/// default.
 fn resource(kind: ResourceKind, name: &str) -> Resource {
     let name = if kind == ResourceKind::Broker && name == "default" { "" } else { name };
     Resource { kind, name: name.to_owned() }
@@ -149,7 +150,7 @@ impl Get {
 }
 
 impl ChangeOptions {
-    /// Shows what changes, then changes it. `topic alter` uses this too.
+    /// Prints the old and new values of the configs, and then applies the changes. `topic alter` uses this too.
     pub async fn change(
         &self,
         resources: impl IntoIterator<Item = Resource>,
@@ -181,7 +182,7 @@ impl ChangeOptions {
     }
 }
 
-/// `KEY=VALUE`.
+/// Parses a `KEY=VALUE` argument.
 pub fn pair(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or_else(|| format!("`{text}` is not of the form KEY=VALUE"))?;
     Ok((name.to_owned(), value.to_owned()))

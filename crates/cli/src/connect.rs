@@ -1,4 +1,5 @@
-//! How a command finds its cluster, and how long it waits.
+//! The options with which a command connects to its cluster, and parsers of argument values that several commands
+//! share.
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::login::secured;
 /// Options of every command that contacts a cluster.
 #[derive(Args, Clone, Debug)]
 pub struct Connect {
-    /// Brokers to ask first, host:port separated by commas [default: KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]
+    /// Bootstrap servers, as comma-separated host:port [default: KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]
     #[arg(short, long, value_name = "HOST:PORT", visible_alias = "bootstrap", aliases = ["bootstrap-servers", "brokers"])]
     bootstrap_server: Option<String>,
 
@@ -22,7 +23,7 @@ pub struct Connect {
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// How long to wait for the cluster, such as 10s
+    /// Timeout of requests and their retries, such as 10s
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     timeout: Duration,
 }
@@ -60,7 +61,7 @@ pub fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     PossibleValuesParser::new(all.map(name)).map(move |text| by_name(text).expect("clap has validated the value"))
 }
 
-/// `10s`, `500ms`, `2m`, `1h`, `3d`.
+/// Parses a duration such as `500ms`, `10s`, `2m`, `1h` or `3d`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);

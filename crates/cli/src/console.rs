@@ -1,4 +1,4 @@
-//! Stdin, stdout, stderr and Ctrl-C, as a command has them. Tests bring their own.
+//! A command's stdin, stdout, stderr and Ctrl-C signal, which tests can replace with their own.
 use std::io::{self, BufWriter, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ pub struct Console {
     pub output_is_terminal: bool,
     pub errors_are_terminal: bool,
     interrupted: Option<BoxFuture<()>>,
-    /// Whether the command waits for `interrupted`.
+    /// Whether the command handles Ctrl-C itself. If it does not, Ctrl-C ends the process.
     handles_interrupts: Arc<AtomicBool>,
     output_is_unread: fn() -> bool,
     warnings: Vec<String>,
@@ -25,15 +25,15 @@ pub struct Console {
     pub variables: Vec<(String, String)>,
 }
 
-/// Stdin is read in pieces of this size.
+/// Stdin is read in chunks of this size.
 const INPUT_BYTES: usize = 64 * 1024;
-/// Stdin is read at most this many pieces ahead.
+/// The most chunks of stdin that are read ahead.
 const INPUT_PIECES: usize = 16;
 const OUTPUT_BYTES: usize = 64 * 1024;
 
 impl Console {
-    /// The console of the process. Must be called in a task. Ctrl-C ends the process at once, unless the command waits for
-    /// Ctrl-C: then the second one does.
+    /// Creates the console of the process, and must be called inside the async runtime. Ctrl-C ends the process at
+    /// once, unless the command handles Ctrl-C; then the second Ctrl-C does.
     pub fn standard(env: &Env) -> io::Result<Console> {
         let mut termination = env::process::termination()?;
         let (signalled, mut signals) = mpsc::channel(1);
@@ -62,7 +62,7 @@ impl Console {
         Ok(console)
     }
 
-    /// A console for tests, without terminals and without variables.
+    /// Creates a console for tests, which is no terminal and has no environment variables.
     pub fn new(
         input: Box<dyn Read + Send>,
         output: Box<dyn Write + Send>,
@@ -86,7 +86,7 @@ impl Console {
         }
     }
 
-    /// Stdin in pieces. A thread of its own reads it, since that waits for people. The channel ends where stdin does.
+    /// Returns a channel of stdin's chunks, which closes at EOF. A separate thread reads stdin, since reading blocks.
     pub fn input(&mut self, env: &Env) -> mpsc::Receiver<io::Result<Bytes>> {
         let (sender, receiver) = mpsc::channel(INPUT_PIECES);
         let input = self.input.take().expect("a command reads stdin once");
@@ -94,13 +94,13 @@ impl Console {
         receiver
     }
 
-    /// Completes at Ctrl-C.
+    /// Returns a future that completes when the user presses Ctrl-C.
     pub fn interrupted(&mut self) -> BoxFuture<()> {
         self.handles_interrupts.store(true, Ordering::SeqCst);
         self.interrupted.take().expect("a command waits for Ctrl-C in one place")
     }
 
-    /// One line of stdin, for a yes or no.
+    /// Reads one line of stdin, as the reply to a confirmation prompt.
     async fn line(&mut self, env: &Env) -> Result<String, Failure> {
         let mut input = self.input(env);
         let mut line = Vec::new();
@@ -113,7 +113,7 @@ impl Console {
         Ok(String::from_utf8_lossy(&line).lines().next().unwrap_or_default().to_owned())
     }
 
-    /// All of stdin as text.
+    /// Reads all of stdin as text.
     pub async fn all_input(&mut self, env: &Env, bytes_max: usize) -> Result<String, Failure> {
         let mut input = self.input(env);
         let mut text = Vec::new();
@@ -126,8 +126,8 @@ impl Console {
         crate::text::decode(&text, "stdin")
     }
 
-    /// Asks a person for confirmation. If stdin is no terminal, the author of the script has decided already. `yes` skips the
-    /// question. `refused` is the error after any other answer than yes.
+    /// Prompts the user for confirmation, unless `yes` is set or stdin is not a terminal. Any reply but yes fails with
+    /// the message `refused`.
     pub async fn confirm(&mut self, env: &Env, yes: bool, question: &str, refused: &str) -> Result<(), Failure> {
         if yes || !self.input_is_terminal {
             return Ok(());
@@ -149,7 +149,7 @@ impl Console {
         self.write(b"\n")
     }
 
-    /// Fails if nobody reads stdout any more, even if there was nothing to write.
+    /// Flushes stdout. Fails if the reader has closed the pipe, even if there was nothing to write.
     pub fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.flush_output()?)
     }
@@ -163,7 +163,7 @@ impl Console {
         &mut self.output
     }
 
-    /// Reports all failures except the first, which it returns: `run` reports that one.
+    /// Prints all failures except the first, which is returned so that the caller prints it and uses its exit code.
     pub fn end(&mut self, failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
         let mut failures = failures.into_iter().map(Into::into);
         let Some(first) = failures.next() else { return Ok(()) };
@@ -184,7 +184,7 @@ impl Console {
         }
     }
 
-    /// Shows or renews the progress line. Only a terminal gets it.
+    /// Shows or updates the progress line, if stderr is a terminal.
     pub fn progress(&mut self, line: &str) {
         if self.errors_are_terminal {
             let _ = write!(self.errors, "\r\x1b[K{line}");
@@ -223,7 +223,7 @@ impl Worker for InputReader {
         };
         match self.sender.blocking_send(piece) {
             Ok(()) => next,
-            Err(_) => Next::Stop, // The command has ended.
+            Err(_) => Next::Stop, // The command has ended and dropped the receiver.
         }
     }
 }

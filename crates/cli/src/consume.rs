@@ -16,7 +16,7 @@ use crate::format::Format;
 
 #[derive(Args, Debug)]
 pub struct Consume {
-    /// Which topics to read
+    /// Topics to read
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
@@ -37,7 +37,7 @@ pub struct Consume {
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     num: Option<u64>,
 
-    /// Stop at the present end of each partition
+    /// Stop at the current end offset of each partition
     #[arg(short, long)]
     exit: bool,
 

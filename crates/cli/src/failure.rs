@@ -1,10 +1,10 @@
-//! Why a command failed, for people and for scripts: what happened, what to do about it, and an exit code.
+//! The failure of a command: an error message, an optional remedy, and an exit code.
 use std::fmt;
 use std::io;
 
 use client::{Error, ErrorKind, Hint};
 
-/// Exit codes. Documented, so scripts may rely on them.
+/// The exit codes of the commands. They are documented, so scripts may rely on them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[repr(u8)]
 pub enum Exit {
@@ -14,9 +14,9 @@ pub enum Exit {
     Usage = 2,
     NotFound = 3,
     NotAuthorized = 4,
-    /// No broker answers, or not in time.
+    /// No broker responds, or a request has timed out.
     Unreachable = 5,
-    /// The command has found damage or another problem.
+    /// The command has found corrupt data or an unhealthy cluster.
     Unhealthy = 10,
     Interrupted = 130,
 }
@@ -26,7 +26,7 @@ pub struct Failure {
     pub what: String,
     pub remedy: Option<String>,
     pub exit: Exit,
-    /// Nothing is printed: nobody reads stdout any more, or the output has said it already.
+    /// Whether to print no error message, because stdout's reader has gone or the output already explains the failure.
     pub silent: bool,
 }
 
@@ -67,7 +67,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Words a hint of the client library in terms of commands and flags.
+/// Converts a hint from the client library to advice that names commands and flags.
 fn remedy(hint: Hint) -> String {
     let text = match hint {
         Hint::CheckBootstrapServers => "is a broker running there? -b host:port names another; `ottla` starts one",
@@ -99,7 +99,7 @@ fn remedy(hint: Hint) -> String {
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
-        // A reader that has enough, as in `ottla consume | head`, is no error.
+        // A closed pipe, as in `ottla consume | head`, is not an error.
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Failure { exit: Exit::Done, silent: true, ..Failure::new("nobody reads on") };
         }

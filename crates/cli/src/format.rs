@@ -1,8 +1,8 @@
-//! How records are printed: with the `%` verbs that kcat and rpk share, or as one JSON object each.
+//! Formats consumed records, either with the `%` placeholders that kcat and rpk use, or as one JSON object each.
 use record::Record;
 use serde_json::{Value, json};
 
-/// A parsed `--format`.
+/// The parsed value of the `--format` option of `ottla consume`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Format {
     Json,
@@ -24,7 +24,7 @@ pub enum Piece {
 }
 
 impl Format {
-    /// A parser for clap, which wants the error as one sentence.
+    /// Parses the value of `--format`. The error is a message for clap to print.
     pub fn parse(text: &str) -> Result<Format, String> {
         if text == "json" {
             return Ok(Format::Json);
@@ -75,7 +75,7 @@ impl Format {
         Ok(Format::Template(pieces))
     }
 
-    /// Appends one record to `out`.
+    /// Formats one record and appends it to `out`.
     pub fn put(&self, topic: &str, partition: i32, record: &Record<'_>, out: &mut Vec<u8>) {
         match self {
             Format::Json => {
@@ -117,8 +117,8 @@ fn put_piece(piece: &Piece, topic: &str, partition: i32, record: &Record<'_>, ou
     }
 }
 
-/// A record as JSON, which `ottla produce --format json` reads. Bytes that are not UTF-8 are in base64, under a name that
-/// says so.
+/// Converts a record to the JSON that `ottla produce --format json` reads. A key or value that is not UTF-8 goes into
+/// `key_base64` or `value_base64`.
 fn object(topic: &str, partition: i32, record: &Record<'_>) -> Value {
     let mut object = json!({
         "topic": topic,
@@ -147,7 +147,7 @@ fn put_bytes(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
     }
 }
 
-/// What follows a backslash: `\n`, `\t`, `\r`, `\0`, `\\`, `\xNN`.
+/// Parses the rest of a backslash escape: `\n`, `\t`, `\r`, `\0`, `\\` or `\xNN`.
 fn escape(letters: &mut std::str::Chars<'_>, out: &mut Vec<u8>) -> Result<(), String> {
     out.push(match letters.next() {
         Some('n') => b'\n',
@@ -181,7 +181,7 @@ pub fn separator(text: &str) -> Result<Vec<u8>, String> {
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// RFC 4648, padded.
+/// Encodes bytes as padded base64 (RFC 4648).
 pub fn base64(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for chunk in bytes.chunks(3) {
@@ -194,7 +194,7 @@ pub fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// The counterpart of [`base64`]. `None` if `text` is not base64.
+/// Decodes padded base64. Returns `None` if `text` is not valid.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
     let bare = text.trim_end_matches('=');
     if !text.len().is_multiple_of(4) || text.len() - bare.len() > 2 {

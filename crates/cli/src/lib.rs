@@ -1,5 +1,5 @@
-//! The commands of `ottla`, which work with any Kafka cluster. Each is a client like any other and knows nothing of a
-//! broker's insides, except `log`, which reads the directory of a stopped broker. Data goes to stdout, messages to stderr.
+//! The `ottla` commands: argument parsing, confirmation prompts and printing. The `client` crate does the work, against
+//! any Kafka cluster; only `log` and `security` work on local files. Data goes to stdout, and messages go to stderr.
 
 mod acl;
 mod bench;
@@ -42,26 +42,26 @@ pub use security::SecurityCommand;
 pub use topic::TopicCommand;
 pub use transaction::TransactionCommand;
 
-/// What `ottla` can do besides being a broker.
+/// The client commands and offline tools of `ottla`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show and change who is allowed to do what
+    /// List, add and remove ACLs
     #[command(subcommand)]
     Acl(Box<AclCommand>),
-    /// Measure how fast a cluster takes and returns records
+    /// Measure a cluster's produce and consume throughput and latency
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Show the cluster's members and features, and check its health
+    /// Show the cluster's nodes and features, and check its health
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Print a script with which a shell completes commands, topics and groups
+    /// Print a shell completion script for commands, topics and groups
     Completions(Completions),
     /// Show and change configurations of topics, brokers, groups and client metrics
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Read records and print them
+    /// Consume records and print them
     Consume(Consume),
-    /// Show groups, move their offsets and delete them
+    /// Show groups, reset their offsets and delete them
     #[command(subcommand)]
     Group(GroupCommand),
     /// Inspect the data directory of a stopped broker
@@ -70,7 +70,7 @@ pub enum Command {
     /// Elect leaders of partitions
     #[command(subcommand)]
     Partition(PartitionCommand),
-    /// Write records from stdin
+    /// Produce records from stdin
     Produce(Produce),
     /// Create certificates and settings for a secured cluster
     #[command(subcommand)]
@@ -78,7 +78,7 @@ pub enum Command {
     /// Create, list, describe, change, trim and delete topics
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Show transactions, and abort those that hang
+    /// Show transactions, and abort hanging ones
     #[command(subcommand)]
     Transaction(TransactionCommand),
 }
@@ -103,7 +103,7 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
     finish(done, console)
 }
 
-/// Reports how a command has ended. Returns the exit code.
+/// Flushes the output, prints the command's failure if there is one, and returns the exit code.
 pub fn finish(done: Result<(), Failure>, mut console: Console) -> u8 {
     let flushed = console.flush();
     match done.and(flushed) {

@@ -1,5 +1,5 @@
-//! How a command logs in: with a file such as Kafka's own tools take with `--command-config`. librdkafka's names for the
-//! properties work too.
+//! Reads TLS and SASL settings from the properties file of `--command-config`, which has the format that Kafka's own
+//! tools take. librdkafka's property names work too.
 mod client_properties;
 mod pem_stores;
 
@@ -18,7 +18,7 @@ use security::tls::tls_settings;
 use crate::failure::Failure;
 use client_properties::ClientProperties;
 
-/// Kafka's defaults for clients.
+/// The defaults that Kafka's Java client has for these properties.
 const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.enabled.protocols", "TLSv1.2,TLSv1.3"),
     ("ssl.endpoint.identification.algorithm", "https"),
@@ -26,7 +26,8 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.truststore.type", "JKS"),
 ];
 
-/// A copy of `env` that secures every connection as `file` says. `warnings` gets what the user must be told about the file.
+/// Returns a copy of `env` whose connections use the TLS and SASL settings in `file`. Adds warnings about the file to
+/// `warnings`.
 pub fn secured(
     env: &Env,
     file: &Path,
@@ -78,7 +79,7 @@ fn login(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Log
 
 fn settings(host: Host<'_>, properties: &ClientProperties) -> Result<TlsSettings, String> {
     let value = |key: &str| match properties.written(key) {
-        // Java switches the check of host names off by an empty value, and librdkafka by `none`.
+        // Java disables host name verification with an empty value, and librdkafka with `none`.
         Some(value) if key == "ssl.endpoint.identification.algorithm" && value.trim().eq_ignore_ascii_case("none") => {
             None
         }
@@ -93,7 +94,8 @@ fn settings(host: Host<'_>, properties: &ClientProperties) -> Result<TlsSettings
     Ok(settings)
 }
 
-/// Errors about stores name Java's keys. This adds the keys of librdkafka that stand for them in the file.
+/// Adds librdkafka's property names to a keystore or truststore error if the file uses them, since the error names
+/// Java's.
 fn with_librdkafkas_names(error: String, properties: &ClientProperties) -> String {
     let keys = ["ssl.ca", "ssl.certificate", "ssl.key"].map(|key| [format!("{key}.location"), format!("{key}.pem")]);
     let given: Vec<String> = keys.into_iter().flatten().filter(|key| properties.given(key).is_some()).collect();
@@ -131,7 +133,7 @@ fn parse(text: &str) -> Result<jaas::Login, String> {
     jaas::Login::parse(text).map_err(|why| format!("sasl.jaas.config is not valid: {why}"))
 }
 
-/// Finds a login module in the JAAS file that `KAFKA_OPTS` names. It counts only if `sasl.jaas.config` is not set.
+/// Finds a login module in the JAAS file that `KAFKA_OPTS` names. It is used only if `sasl.jaas.config` is not set.
 fn login_in_jaas_file(host: Host<'_>, module: Module) -> Result<jaas::Login, String> {
     let missing = "sasl.jaas.config is missing, or sasl.username and sasl.password";
     let file = host.variable("KAFKA_OPTS").and_then(|options| JaasFile::named_in(options, |path| host.read_text(path)));
@@ -142,13 +144,14 @@ fn login_in_jaas_file(host: Host<'_>, module: Module) -> Result<jaas::Login, Str
     })
 }
 
-/// What librdkafka calls otherwise than Java.
+/// OAuth properties that have different names in Java and in librdkafka, as pairs in that order.
 const TOKEN_KEYS: [(&str, &str); 3] = [
     ("sasl.oauthbearer.assertion.template.file", "sasl.oauthbearer.assertion.jwt.template.file"),
     ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"),
     ("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"),
 ];
-/// A provider that gives no token must be told before the command gives up the connection to the broker, which is after 10 s.
+/// The token request must time out before the broker connection does, after 10 s, so that the error names the OAuth
+/// provider.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: Duration = Duration::from_secs(4);
 const JWT_BEARER_RETRIEVER: &str = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
@@ -156,7 +159,7 @@ const TOKEN_LOGIN: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBea
 
 fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
     let given = |key: &str| properties.given(key);
-    // librdkafka asks a provider only with the method `oidc`. Ottla has no other method.
+    // librdkafka contacts an OAuth provider only with the method `oidc`, which is the only method that Ottla has.
     if given("sasl.oauthbearer.method").is_some_and(|method| !["default", "oidc"].contains(&&*method.to_lowercase())) {
         return Err("sasl.oauthbearer.method must be oidc".to_owned());
     }

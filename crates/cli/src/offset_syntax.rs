@@ -1,17 +1,17 @@
-//! The grammar of `--offset`: where to start and where to stop. It is that of rpk, with kcat's words.
+//! Parses the offsets and offset ranges of `--offset` and `--to`. The syntax is rpk's, and kcat's keywords work too.
 
 use client::offsets::{Point, Range};
 
-/// Parses `START` or `START:STOP`.
+/// Parses an offset range of the form `START` or `START:STOP`.
 pub fn parse_range(text: &str) -> Result<Range, String> {
     if let Some(start) = point(text) {
         return Ok(Range { start, end: None });
     }
-    // Times contain colons too, so each colon may be the separator.
+    // Timestamps contain colons too, so try each colon as the separator.
     for (at, _) in text.match_indices(':') {
         let (left, right) = (&text[..at], &text[at + 1..]);
         let right = if left.starts_with('@') && !right.starts_with('@') && point(right).is_none() {
-            format!("@{right}") // `@t1:t2`
+            format!("@{right}") // In `@t1:t2`, the `@` also applies to the second time.
         } else {
             right.to_owned()
         };
@@ -56,14 +56,14 @@ fn time(text: &str) -> Option<Point> {
         return Some(Point::Ago(i64::try_from(span.as_millis()).ok()?));
     }
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        // Ten digits are seconds until the year 2286, thirteen are milliseconds since 2001.
+        // A number of up to ten digits is in seconds (enough until the year 2286), and a longer one is in milliseconds.
         let number: i64 = text.parse().ok()?;
         return Some(Point::Time(if text.len() <= 10 { number * 1000 } else { number }));
     }
     rfc3339_ms(text).map(Point::Time)
 }
 
-/// `2026-11-26`, `2026-11-26T10:00Z`, `2026-11-26T10:00:00.5Z`, `...+01:00`. A date is its first moment in UTC.
+/// Parses a time such as `2026-11-26T10:00Z` or `2026-11-26T10:00:00.5+01:00`. A date alone means midnight UTC.
 fn rfc3339_ms(text: &str) -> Option<i64> {
     let (date, time) = text.split_once('T').unwrap_or((text, "00:00Z"));
     let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
@@ -100,7 +100,8 @@ fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> O
     parts.next().is_none().then_some(numbers)
 }
 
-/// Days in the proleptic Gregorian calendar: years begin in March, so that the leap day is their last.
+/// Converts a Gregorian date to days since 1970. The calculation starts each year in March, so that the leap day comes
+/// last.
 fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);

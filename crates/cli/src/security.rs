@@ -1,5 +1,5 @@
-//! `ottla security init` creates certificates, a first user, and the settings with which brokers and clients use them. It
-//! writes files and contacts nobody. `env::tls` makes the keys.
+//! `ottla security init` generates a CA, certificates, a first user, and the matching broker and client settings. It
+//! only writes local files. `env::tls` generates the keys.
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
@@ -32,7 +32,7 @@ pub struct Init {
     #[arg(long, value_name = "NAME", default_value = "admin", value_parser = user)]
     user: String,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -42,7 +42,7 @@ const NODE_PORT: u16 = 9093;
 const CONTROLLER_PORT: u16 = 9094;
 const PASSWORD_BYTES: usize = 16;
 
-/// Checks a host, which becomes part of a certificate and of a file name.
+/// Validates a host name, which becomes part of a certificate and of a file name.
 fn host(text: &str) -> Result<String, String> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || "-_.:".contains(letter);
     match !text.is_empty() && !text.starts_with(['.', '-']) && text.chars().all(is_part) {
@@ -51,7 +51,7 @@ fn host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Checks a user name, which becomes part of a key in `sasl.jaas.config`.
+/// Validates a user name, which becomes part of an option name in `sasl.jaas.config`.
 fn user(text: &str) -> Result<String, String> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     match !text.is_empty() && text.chars().all(is_part) {
@@ -66,7 +66,7 @@ pub fn run(command: SecurityCommand, env: &Env, console: &mut Console) -> Result
     }
 }
 
-/// The purpose, the name and the content of a file.
+/// A file to generate: its description, its name and its content.
 type NewFile = (&'static str, String, String);
 
 impl Init {
@@ -167,7 +167,7 @@ impl Init {
                 )
             }
         };
-        // Kafka's defaults for internal topics need three brokers.
+        // Kafka's default replication factor for internal topics is 3, which a smaller cluster cannot satisfy.
         let replicas = hosts.len().min(3);
         let in_sync = replicas.div_ceil(2);
         format!(
@@ -197,7 +197,7 @@ impl Init {
         )
     }
 
-    /// The first user, and in a cluster every node, named by the subject of its certificate.
+    /// Builds the value of `super.users`: the first user, and in a cluster the certificate subject of every node.
     fn super_users(&self) -> String {
         let nodes = if self.hosts.len() > 1 { &self.hosts[..] } else { &[] };
         let names = nodes.iter().map(|host| format!(";User:CN={host}"));
@@ -253,12 +253,12 @@ impl Init {
     }
 }
 
-/// An IPv6 address needs brackets before a port.
+/// Formats `host:port`, with brackets around an IPv6 address.
 fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// A path with the escapes that a properties file needs.
+/// Escapes a path for a Java properties file.
 fn written(path: &Path) -> String {
     path.display().to_string().replace('\\', "\\\\")
 }

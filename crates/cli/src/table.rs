@@ -1,4 +1,4 @@
-//! Prints lists: columns for people, JSON for programs. Both come from the same rows, so neither lacks anything.
+//! Prints rows of results as an aligned table or as JSON.
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -14,7 +14,7 @@ pub enum Output {
     Json,
 }
 
-/// Rows under named columns. Names have no blanks, so that `awk` can split them.
+/// A table with named columns. Column names have no spaces, so that `awk` can split the heading line.
 #[derive(Debug)]
 pub struct Table {
     columns: &'static [&'static str],
@@ -58,7 +58,7 @@ impl Table {
         }
     }
 
-    /// Makes each column as wide as its widest cell, with numbers on the right.
+    /// Formats the table's lines. Each column is as wide as its widest cell, and numbers are right-aligned.
     fn lines(&self) -> Vec<String> {
         let head: Vec<String> = self.columns.iter().map(|column| heading_and_key(column).0.to_owned()).collect();
         let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
@@ -103,7 +103,7 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// "1 record", "2 records".
+/// Formats a count with its noun, as in "1 record" or "2 records".
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

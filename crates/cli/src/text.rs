@@ -1,11 +1,10 @@
-//! Decodes text files as editors of all systems save them: UTF-8 with or without a byte-order mark, or UTF-16. Refuses other
-//! encodings, with the name of the file.
+//! Decodes text files in UTF-8, with or without a byte-order mark, or in UTF-16. Rejects other encodings.
 use crate::failure::Failure;
 
 /// The byte-order mark of UTF-8.
 pub const MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Decodes a text file. `what` is its name in errors.
+/// Decodes a text file. Error messages refer to the file as `what`.
 pub fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
     let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
@@ -21,7 +20,7 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
     }
 }
 
-/// The failure for text of an unknown encoding.
+/// Builds the error for input that is not UTF-8, with advice on how to convert it.
 pub fn not_utf_8(what: String) -> Failure {
     Failure::new(what).remedy("if it comes from an older Windows, convert it: iconv -f CP1252 -t UTF-8")
 }

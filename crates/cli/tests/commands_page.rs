@@ -1,4 +1,4 @@
-//! `docs/commands.md` is what `--help` says. OTTLA_UPDATE=1 writes it anew.
+//! Checks that `docs/commands.md` matches the output of `--help`. With OTTLA_UPDATE=1, the test regenerates the page.
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -29,7 +29,7 @@ fn commands_page_says_what_help_says() {
     assert!(written == page, "docs/commands.md is stale; OTTLA_UPDATE=1 cargo test -p cli --test commands_page");
 }
 
-/// A command that has others is described by those.
+/// Appends a command's help to the page. A command with subcommands is represented by the help of each subcommand.
 fn describe(command: &mut Command, page: &mut String) {
     if command.has_subcommands() {
         for below in command.get_subcommands_mut().filter(|below| below.get_name() != "help") {

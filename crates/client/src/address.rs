@@ -1,8 +1,8 @@
-//! Addresses of the form host:port, as bootstrap lists and metadata have them.
+//! Parses and formats `host:port` addresses, as in bootstrap lists and in metadata.
 use std::fmt;
 use std::str::FromStr;
 
-/// A place to connect to. The host may be a name, an IPv4 or an IPv6 address.
+/// A host and a port. The host may be a name, an IPv4 address or an IPv6 address.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Address {
     pub host: String,
@@ -19,7 +19,7 @@ impl Address {
         Address { host: host.into(), port }
     }
 
-    /// `host:port,host:port`, blanks and empty elements aside. At least one.
+    /// Parses a comma-separated list of at least one address. Ignores spaces and empty elements.
     pub fn parse_list(text: &str) -> Result<Vec<Address>, BadAddress> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let addresses = parts.map(str::parse).collect::<Result<Vec<Address>, _>>()?;
@@ -32,7 +32,8 @@ impl FromStr for Address {
 
     fn from_str(text: &str) -> Result<Address, BadAddress> {
         let bad = || BadAddress { text: text.to_owned() };
-        let bare = text.split_once("://").map_or(text, |(_, bare)| bare); // A pasted listener has a protocol.
+        // Accept a listener URL such as `PLAINTEXT://host:9092`, which users often paste.
+        let bare = text.split_once("://").map_or(text, |(_, bare)| bare);
         let (host, port) = bare.rsplit_once(':').ok_or_else(bad)?;
         let name = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(bad)?;

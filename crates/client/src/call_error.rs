@@ -1,4 +1,4 @@
-//! Why a request got no answer. The caller must read the error codes inside an answer itself.
+//! The reasons why a request gets no response. Error codes inside a response are left to the caller.
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -7,34 +7,35 @@ use protocol::{ApiKey, DecodeError, EncodeError};
 
 use crate::address::Address;
 
-/// Cloneable, since all requests on a connection share its end.
+/// The reason why a request got no response. It can be cloned because a closed connection fails all its requests.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum CallError {
-    /// The connection ended before the answer came. Whether the request was carried out is unknown.
+    /// The connection closed before the response arrived. The broker may or may not have processed the request.
     Closed { peer: String, reason: String },
-    /// No connection to any address of this host.
+    /// The client could not connect to any address of this host.
     Connect { address: Address, reason: String, kind: ConnectFailure },
-    /// The answer cannot be read.
+    /// The response cannot be decoded.
     Decode { api_key: ApiKey, version: i16, error: DecodeError },
-    /// The request has content that this version cannot express.
+    /// The request has a field that this API version cannot encode.
     Encode { api_key: ApiKey, version: i16, error: EncodeError },
-    /// No broker of this id is in the metadata.
+    /// The metadata has no broker with this id.
     NoSuchBroker { id: i32 },
-    /// No answer within the time. The connection is closed then, as Kafka's clients do.
+    /// The request timed out. The connection is then closed, as Kafka's clients do.
     Timeout { api_key: ApiKey, peer: String, after: Duration },
-    /// There is no version that both sides know. `theirs` is `None` if the broker lacks the API.
+    /// Client and broker have no API version in common. `theirs` is `None` if the broker does not support the API at
+    /// all.
     Unsupported { api_key: ApiKey, ours: RangeInclusive<i16>, theirs: Option<RangeInclusive<i16>> },
 }
 
-/// At which step a connection has failed.
+/// The step at which connecting failed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ConnectFailure {
     Authentication,
-    /// TLS has failed, or the peer speaks another security protocol.
+    /// The TLS handshake failed, or the peer uses another security protocol.
     Handshake,
     Lookup,
     Network,
-    /// The host exists, but nobody listens at any of its addresses.
+    /// Every address of the host refused the connection.
     Refused,
     Timeout,
 }

@@ -1,5 +1,5 @@
-//! A cluster seen from outside: where its brokers are, who leads what, and one connection per broker and purpose.
-//! Keeps the last metadata, and asks again only when told to: the caller is the first to notice that the metadata is wrong.
+//! Caches a cluster's metadata, and keeps one connection per broker and purpose. The metadata is refreshed only when
+//! the caller requests it, since the caller is the first to notice that it is stale.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::connection::Connection;
 use crate::race::first_success;
 use crate::socket::ConnectionOptions;
 
-/// Cheap to clone; all clones share connections and metadata.
+/// A client of one cluster. Clones are cheap, and share the connections and the metadata cache.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -30,27 +30,28 @@ struct Shared {
     bootstrap: Vec<Address>,
     options: ConnectionOptions,
     cluster: Mutex<Arc<Cluster>>,
-    // At most one for each broker and purpose.
+    // The connection pool, with at most one connection per broker address and purpose.
     connections: Mutex<BTreeMap<(Address, Purpose), Slot>>,
 }
 
-/// The lock is held while connecting, so that two who want the same connection make one.
+/// An entry of the connection pool. Its lock is held while connecting, so concurrent callers share one new connection.
 type Slot = Arc<AsyncMutex<Option<Connection>>>;
 
-/// Requests that may wait long at the broker go over a connection of their own, since Kafka answers in order.
+/// What a connection is used for. Requests that may wait long get their own connection, since a broker responds in
+/// order.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Purpose {
-    /// Groups: heartbeats must not wait behind a fetch.
+    /// Group requests get their own connection, so that heartbeats do not wait behind a Fetch.
     Coordinator,
     Fetch,
     General,
 }
 
-/// The last answer to Metadata.
+/// The contents of a Metadata response.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Cluster {
     pub brokers: BTreeMap<i32, Broker>,
-    /// Kafka names any live broker; it passes on what only a controller can do.
+    /// The broker that takes controller requests. With KRaft this is any live broker, which forwards them.
     pub controller_id: i32,
     pub id: Option<String>,
     pub topics: Vec<Topic>,
@@ -68,7 +69,7 @@ pub struct Topic {
     pub id: Uuid,
     pub is_internal: bool,
     pub name: String,
-    /// Sorted by index.
+    /// The topic's partitions, sorted by index.
     pub partitions: Vec<Partition>,
 }
 
@@ -77,36 +78,36 @@ pub struct Partition {
     pub error: ErrorCode,
     pub index: i32,
     pub isr: Vec<i32>,
-    /// -1 while the partition has no leader.
+    /// The leader's broker id, or -1 while the partition has no leader.
     pub leader: i32,
     pub leader_epoch: i32,
     pub offline: Vec<i32>,
     pub replicas: Vec<i32>,
 }
 
-/// The topics that Metadata is asked for.
+/// The topics to include in a Metadata request.
 #[derive(Clone, Copy, Debug)]
 pub enum Topics<'a> {
     All,
     Named {
         names: &'a [String],
-        /// Create missing topics, if the broker allows it.
+        /// Whether to create missing topics, if the broker allows auto-creation.
         create: bool,
     },
     None,
 }
 
-/// Version 13 only adds the error REBOOTSTRAP_REQUIRED, which would need no special care. Version 0 cannot ask for no topics.
+/// Metadata version 0 cannot request an empty topic list. Version 13 only adds the error REBOOTSTRAP_REQUIRED.
 const METADATA_VERSIONS: std::ops::RangeInclusive<i16> = 1..=12;
 
-/// Up to version 3 the request names one key, later several.
+/// FindCoordinator has a single key up to version 3, and a list of keys after that.
 const FIND_COORDINATOR_VERSIONS: std::ops::RangeInclusive<i16> = 0..=3;
 
-/// How long one broker is tried alone when any will do.
+/// When any broker will do, the client tries one broker for this long before it also tries the next.
 const NEXT_BROKER_AFTER: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Connects to nobody yet.
+    /// Creates a client. It opens its connections only when they are needed.
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Client {
         assert!(!bootstrap.is_empty(), "a client needs somebody to ask");
         let shared = Shared { env, bootstrap, options, cluster: Mutex::default(), connections: Mutex::default() };
@@ -126,12 +127,12 @@ impl Client {
         &self.shared.options
     }
 
-    /// The last answer to Metadata.
+    /// Returns the cached metadata.
     pub fn cluster(&self) -> Arc<Cluster> {
         self.shared.cluster.lock().clone()
     }
 
-    /// Asks for metadata and keeps the answer. `Topics::None` learns the brokers only; what is known of topics stays.
+    /// Fetches metadata and caches it. With `Topics::None` only the brokers are updated, and the cached topics stay.
     pub async fn metadata(&self, topics: Topics<'_>) -> Result<Arc<Cluster>, CallError> {
         let named = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
         let only_brokers = matches!(topics, Topics::None);
@@ -142,7 +143,7 @@ impl Client {
         };
         let connection = self.any().await?;
         let version = connection.version_of(ApiKey::Metadata, METADATA_VERSIONS)?;
-        // Before version 4 every request creates missing topics.
+        // Before version 4, a Metadata request always allows the auto-creation of topics.
         let allow_auto_topic_creation = create || version < 4;
         let request = MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() };
         let timeout = self.shared.options.request_timeout;
@@ -156,7 +157,8 @@ impl Client {
         Ok(known.clone())
     }
 
-    /// A connection to whichever broker answers first: known ones, then the bootstrap list.
+    /// Returns a connection to the first broker that responds. Tries the known brokers first, then the bootstrap
+    /// servers.
     pub async fn any(&self) -> Result<Connection, CallError> {
         let known = self.cluster();
         let brokers = known.brokers.values().map(|broker| &broker.address);
@@ -168,7 +170,7 @@ impl Client {
         outcome.map_err(|mut errors| errors.pop().expect("the bootstrap list is not empty"))
     }
 
-    /// A connection to the broker of this id, as the last metadata has it.
+    /// Returns a connection to the broker with this id, at its address in the cached metadata.
     pub async fn broker(&self, id: i32, purpose: Purpose) -> Result<Connection, CallError> {
         let address = self.cluster().brokers.get(&id).map(|broker| broker.address.clone());
         let address = match address {
@@ -192,7 +194,7 @@ impl Client {
         }
     }
 
-    /// The broker to ask for changes that only the controller can make.
+    /// Returns a connection to the broker that the metadata names as controller.
     pub async fn controller(&self) -> Result<Connection, CallError> {
         let known = self.cluster();
         if known.brokers.contains_key(&known.controller_id) {
@@ -205,7 +207,8 @@ impl Client {
         }
     }
 
-    /// The broker that coordinates a group, or the error code with which the question was answered.
+    /// Returns a connection to a group's coordinator. The inner error is the error code of the FindCoordinator
+    /// response.
     pub async fn coordinator(&self, group: &str) -> Result<Result<Connection, ErrorCode>, CallError> {
         let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
         let connection = self.any().await?;

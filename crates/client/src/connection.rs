@@ -1,4 +1,4 @@
-//! One connection to one broker. Requests keep the order in which they are sent, and several may be under way at a time.
+//! A connection to one broker. Several requests may be in flight, and they keep the order in which they were sent.
 use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::call_error::CallError;
 use crate::negotiate::Versions;
 use crate::socket::{ConnectionOptions, Sent, Socket};
 
-/// The longest that a request waits for a new login.
+/// The longest time that a request waits for the socket to be replaced by a newly authenticated one.
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
 
-/// Cheap to clone; the socket closes with the last clone.
+/// A connection to a broker. Clones are cheap, and the socket closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct Connection {
     line: Arc<Line>,
@@ -26,27 +26,27 @@ pub struct Connection {
 
 struct Line {
     address: Address,
-    /// The socket in use. Before the login on it ends, another socket takes its place.
+    /// The current socket. It is replaced by a new one before its SASL session expires.
     socket: Mutex<Arc<Socket>>,
-    /// Held while that other socket is made.
+    /// This lock is held while the replacement socket is opened.
     renewing: AsyncMutex<()>,
 }
 
 impl Connection {
-    /// Connects to the first address of the host that answers, and asks which versions are served.
+    /// Connects to the first address of the host that accepts, and negotiates the API versions.
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Connection, CallError> {
         let socket = Arc::new(Socket::open(env, address, options).await?);
         let line = Line { address: address.clone(), socket: Mutex::new(socket), renewing: AsyncMutex::new(()) };
         Ok(Connection { line: Arc::new(line) })
     }
 
-    /// Sends a request in the highest version that both sides know, and waits for the answer.
+    /// Sends a request in the highest version that both sides support, and waits for the response.
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
         let timeout = self.socket().options.request_timeout;
         self.call_within(request, R::KEY.stable_versions(), timeout).await
     }
 
-    /// Sends a request in the highest of `versions` that the broker knows, and waits for the answer.
+    /// Sends a request in the highest of `versions` that the broker supports, and waits for the response.
     pub async fn call_within<R: Request>(
         &self,
         request: &R,
@@ -57,7 +57,7 @@ impl Connection {
         self.send(request, version, timeout).await?.response().await?.into_owned()
     }
 
-    /// Sends without waiting for the answer. Waits while `in_flight_max` requests are under way.
+    /// Sends a request without waiting for the response. Waits first if `in_flight_max` requests are in flight.
     pub async fn send<R: Request>(
         &self,
         request: &R,
@@ -71,12 +71,12 @@ impl Connection {
                     return Ok(Pending { socket, answer, version, timeout, deadline, request: PhantomData });
                 }
                 Err(error) if !self.has_successor(&socket) => return Err(error),
-                Err(_) => {} // The request has not left.
+                Err(_) => {} // The request was not sent, so it is safe to retry it on the new socket.
             }
         }
     }
 
-    /// Sends a request without an answer, such as Produce with acks=0, and waits until it is written.
+    /// Sends a request that has no response, such as Produce with acks=0, and waits until it is written.
     pub async fn tell<R: Request>(&self, request: &R, version: i16, timeout: Duration) -> Result<(), CallError> {
         loop {
             let socket = self.renewed(timeout).await;
@@ -87,7 +87,7 @@ impl Connection {
         }
     }
 
-    /// The highest of `ours` that the broker knows.
+    /// Returns the highest API version in `ours` that the broker supports.
     pub fn version_of(&self, api_key: ApiKey, ours: RangeInclusive<i16>) -> Result<i16, CallError> {
         self.socket().versions.choose(api_key, ours)
     }
@@ -108,8 +108,8 @@ impl Connection {
         !Arc::ptr_eq(&self.socket(), socket)
     }
 
-    /// The socket for the next request. If the login on it ends soon, another socket takes its place first. Until the login has ended, the
-    /// old socket serves too, so nobody waits long for the new one.
+    /// Returns the socket for the next request, after replacing it if its SASL session expires soon. If the replacement
+    /// takes long, the old socket is used, since its session is still valid.
     async fn renewed(&self, timeout: Duration) -> Arc<Socket> {
         let socket = self.socket();
         if !socket.must_end() {
@@ -127,7 +127,7 @@ impl Connection {
         }
     }
 
-    /// Replaces the socket once nothing is under way on it, so that the order of requests stays and none is lost.
+    /// Replaces the socket once it has no request in flight, so that no request is lost or reordered.
     async fn renew(&self) -> Arc<Socket> {
         let _alone = self.line.renewing.lock().await;
         let socket = self.socket();
@@ -155,7 +155,7 @@ impl Connection {
     }
 }
 
-/// A request under way. Dropping it forgets the answer, not the request.
+/// A request in flight. Dropping this value discards the response, but does not cancel the request.
 pub struct Pending<R> {
     socket: Arc<Socket>,
     answer: oneshot::Receiver<Bytes>,
@@ -175,7 +175,7 @@ impl<R: Request> Pending<R> {
     }
 }
 
-/// An answer in its received bytes. [`Self::view`] reads them in place, [`Self::into_owned`] copies them.
+/// An undecoded response. [`Self::view`] decodes it without copying, and [`Self::into_owned`] decodes a copy.
 pub struct Response<R> {
     body: Bytes,
     pub version: i16,
@@ -191,7 +191,7 @@ impl<R: Request> Response<R> {
         R::Response::decode(self.version, &self.body).map_err(|error| self.error(error))
     }
 
-    /// The bytes that views borrow from: `body().slice_ref(records)` keeps a part of them without a copy.
+    /// Returns the response's bytes. `body().slice_ref(records)` keeps a part of them without copying.
     pub fn body(&self) -> &Bytes {
         &self.body
     }

@@ -1,5 +1,4 @@
-//! The error of the producer, the consumer and the admin operations: a message for a person, a kind for a program, and
-//! perhaps a hint at what to do.
+//! The error type of the producer, the consumer and the admin operations, with an optional hint for the user.
 use std::{fmt, io};
 
 use protocol::ErrorCode;
@@ -27,7 +26,8 @@ pub enum ErrorKind {
     Unreachable,
 }
 
-/// What the user can do about an error. The caller words every hint but `Text`, because only it knows its own interface.
+/// What the user can do about an error. Except for `Text`, the caller supplies the wording, which may name its own
+/// commands.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Hint {
     CheckBootstrapServers,

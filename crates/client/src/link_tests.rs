@@ -1,4 +1,4 @@
-//! Tests the setup of connections and the reports about failing links, in simulated time.
+//! Tests connection setup timeouts and the reporting of failing connections between nodes, in simulated time.
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Resolves every name to the addresses that the test has set.
+/// A simulated network whose DNS resolves every name to the addresses that the test has set.
 struct Names {
     net: Arc<dyn Net>,
     addresses: Arc<Mutex<Vec<SocketAddr>>>,
@@ -35,7 +35,7 @@ impl Net for Names {
     }
 }
 
-/// A client, a machine that listens, and one that is cut off. At first the name stands for the last.
+/// A client host, a listening host and an unreachable host. At first, DNS resolves to the unreachable one.
 struct Hosts {
     world: World,
     env: Env,
@@ -98,7 +98,7 @@ fn the_setup_timeout_doubles_up_to_its_limit_until_a_connection_is_made() {
     });
 }
 
-/// Counts warnings.
+/// A `tracing` subscriber that counts the logged warnings.
 struct Warnings(Arc<AtomicUsize>);
 
 impl Subscriber for Warnings {
@@ -123,7 +123,7 @@ impl Subscriber for Warnings {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// No other test may log the warning: `tracing` remembers for all threads whether anybody listens to a line.
+/// No other test may log this warning, because `tracing` caches across threads whether a call site is enabled.
 #[test]
 fn a_lasting_failure_is_reported_once_a_minute_until_the_link_works_or_is_unused() {
     let warnings = Arc::new(AtomicUsize::new(0));

@@ -1,6 +1,6 @@
-//! The links of a node to other nodes: how long the setup of a connection may take, and which links keep failing. A link is
-//! one purpose at one address. Its failure is reported once it has lasted, by one warning a minute for each peer and in the
-//! node's health, until the link works or is no longer used. Keeps no connection, and repeats no request.
+//! Tracks a node's links to other nodes, where a link is one purpose (such as heartbeats) at one address. Applies the
+//! connection setup timeout, and reports a link that keeps failing: in the node's health, and by one warning per minute
+//! and peer. The callers own the connections and do the retries.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::connection::Connection;
 use crate::remedy;
 use crate::socket::ConnectionOptions;
 
-/// Cheap to clone; all clones share what they know.
+/// The state of a node's connection attempts and requests to its peers. Clones are cheap and share that state.
 #[derive(Clone, Debug, Default)]
 pub struct Links {
     setup_timeout: SetupTimeout,
@@ -23,16 +23,17 @@ pub struct Links {
     peers: Arc<Mutex<BTreeMap<PeerKey, Arc<Mutex<Peer>>>>>,
 }
 
-/// How long the setup of a connection may take. As in Kafka, the time doubles with each timeout in a row (KIP-601).
+/// The timeout of connection setup. As in Kafka, it doubles with each consecutive timeout (KIP-601).
 #[derive(Clone, Copy, Debug)]
 pub struct SetupTimeout {
-    /// `socket.connection.setup.timeout.ms`
+    /// The value of `socket.connection.setup.timeout.ms`.
     pub initial: Duration,
-    /// `socket.connection.setup.timeout.max.ms`
+    /// The value of `socket.connection.setup.timeout.max.ms`.
     pub max: Duration,
 }
 
-/// One use of a link. An attempt that is dropped without an outcome says nothing about the link.
+/// One attempt to connect or send a request to a peer. Dropping it without an outcome records neither success nor
+/// failure.
 pub struct Attempt {
     clock: Arc<dyn Clock>,
     setup_timeout: SetupTimeout,
@@ -46,7 +47,7 @@ pub struct Attempt {
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum PeerKey {
     Address(Address),
-    /// A broker that has no address for this node.
+    /// A broker that does not advertise this node's inter-broker listener.
     Unlisted(i32),
 }
 
@@ -56,16 +57,16 @@ struct Peer {
     links: BTreeMap<&'static str, Link>,
     used_at: Instant,
     connected_at: Instant,
-    /// How many setups in a row have timed out.
+    /// The number of consecutive connection setup timeouts.
     timeouts: u32,
     warned_at: Option<Instant>,
-    /// Whether the last line in the log about this peer is a warning.
+    /// Whether a failure of this peer has been logged, and its recovery has not.
     has_warned: bool,
 }
 
 #[derive(Debug, Default)]
 struct Link {
-    /// How many attempts are under way.
+    /// The number of attempts in progress.
     attempts: usize,
     succeeded_at: Instant,
     failure: Option<Failure>,
@@ -74,7 +75,7 @@ struct Link {
 #[derive(Debug)]
 struct Failure {
     node: Option<i32>,
-    /// The cause and the remedy.
+    /// The cause of the failure and its remedy, as a message for the operator.
     cause: String,
     kind: FailureKind,
     since: Instant,
@@ -83,20 +84,20 @@ struct Failure {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum FailureKind {
-    /// Time does not help, so the failure is reported at once. The request may be a rare one.
+    /// Retrying cannot help, so the failure is reported at once: the request may not be sent again for a long time.
     Permanent,
     Request,
-    /// No connection could be made. Any connection to the peer ends this failure.
+    /// Connecting failed. Any later connection to the peer clears this failure.
     Setup,
     Timeout,
 }
 
-/// A shorter failure is not reported, since an election or the restart of a node may take this long.
+/// A failure is reported only after this time, since an election or the restart of a node may take that long.
 pub const LASTING_AFTER: Duration = Duration::from_secs(5);
-/// A link that has not been tried for this long is no longer needed.
+/// A failure is forgotten if the request has not been attempted again for this long.
 const UNUSED_AFTER: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// How many peers [`Links::problem`] describes. The log has all of them.
+/// The most peers that [`Links::problem`] describes. The log reports all failing peers.
 const PEERS_SHOWN_MAX: usize = 3;
 
 impl Links {
@@ -104,7 +105,7 @@ impl Links {
         Self { setup_timeout, ..Self::default() }
     }
 
-    /// Links with the same timeouts, whose failures are logged at debug level only.
+    /// Returns a new tracker with the same timeouts, which logs failures only at debug level.
     pub fn unreported(&self) -> Self {
         Self { is_unreported: true, ..Self::new(self.setup_timeout) }
     }
@@ -114,14 +115,14 @@ impl Links {
         self.begin(env, node, PeerKey::Address(address.clone()), purpose)
     }
 
-    /// Notes that a registered broker cannot be reached because it lacks the listener that this node uses.
+    /// Records that a registered broker is unreachable because it lacks this node's inter-broker listener.
     pub fn lacks_listener(&self, env: &Env, node: i32, purpose: &'static str) {
         let cause = "it does not advertise the listener that this node has as inter.broker.listener.name; add that \
                      listener to its listeners and advertised.listeners";
         self.begin(env, Some(node), PeerKey::Unlisted(node), purpose).failed_because(cause.to_owned());
     }
 
-    /// Describes the failures that have lasted, with peer, cause and remedy.
+    /// Describes the persistent failures for the node's health report, each with its peer, cause and remedy.
     pub fn problem(&self, now: Instant) -> Option<String> {
         let mut problems: Vec<String> =
             self.peers.lock().values().filter_map(|peer| peer.lock().problem(now)).collect();
@@ -158,7 +159,7 @@ impl Default for SetupTimeout {
 }
 
 impl Attempt {
-    /// Opens a connection within the setup timeout. A failure is noted.
+    /// Opens a connection within the setup timeout, and records a failure.
     pub async fn connect(
         &self,
         env: &Env,
@@ -169,12 +170,13 @@ impl Attempt {
         self.set_up(Box::pin(Connection::open(env, address, &options)).await)
     }
 
-    /// As [`Self::connect`], for a connection on which no request is sent.
+    /// Like [`Self::connect`], but opens a raw connection, on which no Kafka request is sent.
     pub async fn reach(&self, env: &Env, address: &Address) -> Result<env::Connection, CallError> {
         self.set_up(crate::reach(env, address, self.timeout()).await)
     }
 
-    /// Notes the outcome of a request. Of the errors in a response only a missing permission is a failure of the link.
+    /// Records the outcome of a request. Among the error codes of a response, only an authorization failure counts as a
+    /// failure.
     pub fn ended<M: Message>(&self, outcome: &Result<M, CallError>) {
         let response = match outcome {
             Ok(response) => response,
@@ -210,13 +212,13 @@ impl Attempt {
         self.note(kind, remedy::of_failure(error));
     }
 
-    /// Notes that the peer has responded with an error.
+    /// Records that the peer has responded with an error code.
     pub fn refused(&self, error: ErrorCode) {
         let kind = if remedy::is_denial(error) { FailureKind::Permanent } else { FailureKind::Request };
         self.note(kind, remedy::of_refusal(error));
     }
 
-    /// Notes a failure that only the caller can explain. `cause` ends with the remedy.
+    /// Records a failure that the caller explains. `cause` must end with the remedy.
     pub fn failed_because(&self, cause: String) {
         self.note(FailureKind::Request, cause);
     }
@@ -235,7 +237,7 @@ impl Attempt {
                     link.failure.take_if(|failure| failure.kind == FailureKind::Setup);
                 }
             }
-            // A newer attempt has connected meanwhile.
+            // Ignore the failure, because a newer attempt has connected in the meantime.
             Err(CallError::Connect { .. }) if self.began < peer.connected_at => {}
             Err(error) => {
                 let is_timeout = matches!(error, CallError::Connect { kind: ConnectFailure::Timeout, .. });
@@ -292,7 +294,7 @@ impl Peer {
         }
     }
 
-    /// Describes the oldest of the lasting failures, and names all links that have its cause.
+    /// Describes this peer's oldest persistent failure, and lists all kinds of request that fail for the same cause.
     fn problem(&self, now: Instant) -> Option<String> {
         let failures = self.links.iter().filter_map(|(purpose, link)| Some((*purpose, link.current_failure(now)?)));
         let lasting = failures.filter(|(_, failure)| failure.is_lasting());

@@ -1,5 +1,4 @@
-//! Which versions of each API the broker serves, learned from ApiVersions before anything else is asked (KIP-35,
-//! KIP-511).
+//! Negotiates API versions with the ApiVersions request that opens each connection (KIP-35, KIP-511).
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -8,16 +7,16 @@ use protocol::{ApiKey, DecodeError, ErrorCode, View};
 
 use crate::call_error::CallError;
 
-/// The versions that one broker serves.
+/// The versions of each API that one broker supports.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Versions {
     by_key: BTreeMap<i16, RangeInclusive<i16>>,
 }
 
-/// A broker's answer to ApiVersions.
+/// The outcome of an ApiVersions request.
 pub(crate) enum Greeting {
     Versions(Versions),
-    /// The broker does not know the version of the request, but knows this one.
+    /// The broker does not support this version of ApiVersions, so the client must retry with the given lower version.
     AskAt(i16),
     Refused(ErrorCode),
 }
@@ -27,12 +26,12 @@ impl Versions {
         self.by_key.get(&api_key.code()).cloned()
     }
 
-    /// All APIs that the broker serves, by number, also those that are unknown here.
+    /// Iterates over all APIs that the broker supports, by API key, including those that this client does not know.
     pub fn iter(&self) -> impl Iterator<Item = (i16, RangeInclusive<i16>)> {
         self.by_key.iter().map(|(key, versions)| (*key, versions.clone()))
     }
 
-    /// The highest version that both sides know.
+    /// Returns the highest version of an API that both the client and the broker support.
     pub fn choose(&self, api_key: ApiKey, ours: RangeInclusive<i16>) -> Result<i16, CallError> {
         let theirs = self.of(api_key);
         let highest = theirs.as_ref().map(|theirs| *theirs.end().min(ours.end()));
@@ -43,11 +42,12 @@ impl Versions {
     }
 }
 
-/// Reads the body of an answer to ApiVersions that was asked at `version`.
+/// Decodes the response to an ApiVersions request that was sent in `version`.
 pub(crate) fn greeting(version: i16, body: &[u8]) -> Result<Greeting, DecodeError> {
     let error = body.first_chunk().map(|code| i16::from_be_bytes(*code));
     if error == Some(ErrorCode::UnsupportedVersion.code()) {
-        // The body has version 0 then, whatever was asked, and names only the versions of ApiVersions itself, or nothing.
+        // An UNSUPPORTED_VERSION response is always encoded in version 0, and lists at most the versions of ApiVersions
+        // itself.
         let response = ApiVersionsResponseView::decode(0, body)?;
         let own = response.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions.code());
         return Ok(match own.map_or(0, |api| api.max_version) {

@@ -8,37 +8,37 @@ use record::TopicPartition;
 use crate::session::by_topic;
 use crate::{Error, Session, partition_name};
 
-/// One side of a range.
+/// A position in a partition, which ListOffsets resolves to an offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Point {
-    /// Before the first record that exists now.
+    /// The current log start offset.
     Start,
-    /// Behind the last record that exists now.
+    /// The current end offset, just after the last record.
     End,
-    /// `+N`: N behind the start.
+    /// This many offsets after the log start offset.
     FromStart(i64),
-    /// `-N`: N before the end.
+    /// This many offsets before the end offset.
     FromEnd(i64),
     Offset(i64),
-    /// Milliseconds since the epoch: the first record of that time or later.
+    /// The first record at or after this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
-    /// Milliseconds before now: the first record of that time or later.
+    /// The first record that is at most this many milliseconds old.
     Ago(i64),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Range {
     pub start: Point,
-    /// `None` means to read on for ever.
+    /// The position at which reading stops, or `None` to read without end.
     pub end: Option<Point>,
 }
 
-/// `ListOffsetsRequest.LATEST_TIMESTAMP` and `EARLIEST_TIMESTAMP`.
+/// The special timestamps with which ListOffsets requests the latest and the earliest offset.
 pub const LATEST: i64 = -1;
 
 const EARLIEST: i64 = -2;
 
-/// The first offset of a partition, and the one behind its last record.
+/// A partition's log start offset, and the offset after its last record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Bounds {
     pub start: i64,
@@ -78,8 +78,8 @@ pub async fn bounds(
     Ok(starts.into_iter().map(bounds).collect())
 }
 
-/// The offset of `point` in each partition. An offset that was deleted becomes the start. One that does not exist yet is an
-/// error, since waiting for it would look like success.
+/// Resolves `point` to an offset in each partition. An offset below the log start becomes the log start offset. An
+/// offset beyond the end is an error, since waiting for it would look like success.
 pub async fn resolve(
     session: &Session,
     partitions: &[TopicPartition],
@@ -110,7 +110,7 @@ pub async fn resolve(
             }
             Point::Offset(offset) => offset.max(start),
             Point::Time(_) | Point::Ago(_) => match of_time[partition] {
-                -1 => end, // No record is that recent.
+                -1 => end, // No record is at or after the timestamp.
                 offset => offset,
             },
         };

@@ -1,4 +1,5 @@
-//! Tries alternatives in their order, without letting one that hangs hold up the others (RFC 8305).
+//! Starts connection attempts one after another with a delay, so that one that hangs does not block the others ("Happy
+//! Eyeballs", RFC 8305).
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::Poll;

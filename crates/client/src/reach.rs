@@ -1,4 +1,4 @@
-//! Connects to a host that may have several addresses, of which some may be dead.
+//! Resolves a host name and connects to one of its addresses, even if some of them are unreachable.
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::address::Address;
 use crate::call_error::{CallError, ConnectFailure};
 use crate::race::first_success;
 
-/// How long one address of a host is tried alone.
+/// The client tries one address of a host for this long before it also tries the next.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(500);
-/// How often a second attempt is started beside one that hangs. The kernel repeats its SYN ever less often, and the host may
-/// have a new address by now.
+/// The interval at which a new connection attempt starts beside one that hangs. The kernel backs off its SYN
+/// retransmissions, and the host may have a new address by now.
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Connects to the first address of the host that accepts. `timeout` limits the lookup, and then the setup of the connection,
@@ -69,7 +69,7 @@ async fn look_up(env: &Env, address: &Address) -> Result<Vec<SocketAddr>, CallEr
 async fn connect(env: &Env, address: &Address, sockets: Vec<SocketAddr>) -> Result<Connection, CallError> {
     let attempts: Vec<_> = sockets.into_iter().map(|socket| env.net.connect(socket)).collect();
     first_success(&*env.clock, NEXT_ADDRESS_AFTER, attempts).await.map_err(|errors| {
-        // An address at which somebody has responded says the most.
+        // Prefer the error from an address that responded, since it is the most informative.
         let error = errors.iter().max_by_key(|error| has_responded(error)).expect("the host has an address");
         let kind = match kind_of(error) {
             ConnectFailure::Refused if errors.iter().any(|other| other.kind() != error.kind()) => {
@@ -89,7 +89,7 @@ fn kind_of(error: &io::Error) -> ConnectFailure {
     use io::ErrorKind::*;
     match error.kind() {
         ConnectionRefused => ConnectFailure::Refused,
-        // The kernel gives the same kind of error if a firewall of this machine forbids the connection.
+        // An EACCES or EPERM from the kernel means that a local firewall blocks the connection, not that SASL failed.
         PermissionDenied if error.raw_os_error().is_none() => ConnectFailure::Authentication,
         BrokenPipe | ConnectionAborted | ConnectionReset | InvalidData | UnexpectedEof => ConnectFailure::Handshake,
         _ => ConnectFailure::Network,

@@ -1,4 +1,4 @@
-//! The cause and the remedy of a failed request between nodes, in words for the operator.
+//! Error messages for failed requests between nodes, each with the cause and a remedy for the operator.
 use protocol::ErrorCode;
 
 use crate::call_error::{CallError, ConnectFailure};
@@ -38,7 +38,7 @@ pub fn of_failure(error: &CallError) -> String {
     format!("{error}; {remedy}")
 }
 
-/// Explains an error in a response.
+/// Explains the error code in another node's response, and suggests a remedy.
 pub fn of_refusal(error: ErrorCode) -> String {
     let remedy = match error {
         _ if is_denial(error) => {
@@ -57,7 +57,7 @@ pub fn of_refusal(error: ErrorCode) -> String {
     format!("it responds with {error}; {remedy}")
 }
 
-/// Whether the error says that the sender lacks a permission.
+/// Whether the error code is an authorization failure.
 pub(crate) fn is_denial(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
 }

@@ -1,5 +1,5 @@
-//! A network that encrypts every connection, logs in on it, or both, before the caller gets it. The code that uses the
-//! connection need not know.
+//! Wraps the network so that each outgoing connection does its TLS handshake and SASL authentication before the caller
+//! gets it.
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -16,14 +16,14 @@ use protocol::{ErrorCode, Request, View, decode_response_header};
 use security::sasl::{ClientExchange, Mechanism};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// How one side secures its connections to others.
+/// The TLS and SASL settings of outgoing connections.
 #[derive(Clone, Default)]
 pub struct Login {
     pub tls: Option<Arc<dyn TlsClient>>,
     pub sasl: Option<Credentials>,
 }
 
-/// By what one side proves who it is.
+/// The credentials for SASL authentication.
 #[derive(Clone)]
 pub enum Credentials {
     Password {
@@ -31,21 +31,21 @@ pub enum Credentials {
         user: String,
         password: Secret,
     },
-    /// SCRAM
+    /// A delegation token, which authenticates with SCRAM.
     DelegationToken {
         mechanism: Mechanism,
         id: String,
         hmac: Secret,
     },
-    /// OAUTHBEARER
+    /// An OAuth token, which authenticates with SASL/OAUTHBEARER.
     Token {
         current: Arc<TokenOf>,
-        /// Names and values that the server gets with the token.
+        /// The SASL extensions (KIP-342) that are sent with the token.
         extensions: Vec<(String, Secret)>,
     },
 }
 
-/// Finds the token that counts now. An error is a sentence without secrets.
+/// A function that returns the current OAuth token. Its error messages must not contain secrets.
 pub type TokenOf = dyn Fn() -> BoxFuture<Result<Secret, String>> + Send + Sync;
 
 impl Credentials {
@@ -73,7 +73,7 @@ impl Credentials {
 }
 
 impl Login {
-    /// A copy of `env` with secured connections.
+    /// Returns a copy of `env` whose outgoing connections use these TLS and SASL settings.
     pub fn secure(self, env: &Env) -> Env {
         if self.tls.is_none() && self.sasl.is_none() {
             return env.clone();
@@ -86,15 +86,16 @@ impl Login {
 struct SecuredNet {
     env: Env,
     login: Login,
-    /// The host name for which each address was found. The certificate must have that name.
+    /// The host name that each address was resolved from, against which TLS verifies the server's certificate.
     hosts: Arc<Mutex<BTreeMap<SocketAddr, String>>>,
 }
 
-/// Most names that are kept. All are forgotten when there are more, since each connection looks up its host again.
+/// The most entries in the map of host names. A full map is cleared, which is safe because each connection resolves its
+/// host again.
 const HOSTS_MAX: usize = 10_000;
-/// The longest answer in a login.
+/// The size limit of a response during SASL authentication.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
-/// Kafka knows this version since 2.2.
+/// Kafka supports SaslAuthenticate version 1 since release 2.2.
 const AUTHENTICATE_VERSION: i16 = 1;
 const HANDSHAKE_VERSION: i16 = 1;
 
@@ -117,7 +118,8 @@ impl Net for SecuredNet {
                 let exchange = credentials.exchange().await?;
                 let [chance, random @ ..] = random;
                 let lasts = log_in(&mut connection, exchange, credentials.mechanism(), random).await?;
-                // Kafka's clients log in again after 85 to 95 % of the time, each after another part, so that not all come at once.
+                // Like Kafka's clients, re-authenticate at a random point between 85 and 95 % of the session lifetime,
+                // to spread the load.
                 let part = 85 + u32::from(chance) * 10 / 255;
                 connection.renew_at = lasts.map(|lasts| clock.now() + lasts * part / 100);
             }
@@ -139,7 +141,7 @@ impl Net for SecuredNet {
     }
 }
 
-/// Returns how long the login lasts, if it ends.
+/// Runs the SASL handshake and authentication. Returns the session lifetime, if the broker limits it.
 async fn log_in(
     connection: &mut env::Connection,
     mut exchange: ClientExchange,
@@ -171,7 +173,7 @@ fn refused(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, format!("the login failed: {why}"))
 }
 
-/// Sends a request and waits for the answer. Nothing else may be under way on the connection.
+/// Sends a request and waits for its response. No other request may be in flight on the connection.
 async fn ask<R: Request>(connection: &mut env::Connection, request: &R, version: i16) -> io::Result<R::Response> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     let frame = protocol::encode_request(request, version, 0, Some("ottla")).map_err(|error| invalid(&error))?;

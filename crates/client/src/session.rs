@@ -1,5 +1,5 @@
-//! A client with a timeout, and what all operations share: routing a request to a broker, the controller or a group
-//! coordinator, retrying it with backoff, and grouping its partitions by topic.
+//! The helpers that all client operations share: routing a request to a broker, the controller or a group coordinator,
+//! retrying it with backoff, and grouping its partitions by topic.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ pub struct Session {
     pub(crate) timeout: Duration,
 }
 
-/// Longest wait until brokers know that a topic was created or deleted.
+/// The longest wait for a topic's creation or deletion to appear in the brokers' metadata.
 pub(crate) const METADATA_PROPAGATION_MAX: Duration = Duration::from_secs(5);
 
-/// Pause between two attempts at a request that may soon succeed.
+/// The backoff before a request is retried after a retriable error.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl Session {
@@ -108,8 +108,7 @@ impl Session {
         results
     }
 
-    /// Asks the controller. Repeats the request while `error_of` says that another broker is the controller, or that it is not
-    /// ready.
+    /// Sends a request to the controller. Retries while `error_of` returns NOT_CONTROLLER or BROKER_NOT_AVAILABLE.
     pub(crate) async fn call_controller<R: Request>(
         &self,
         request: &R,
@@ -131,7 +130,8 @@ impl Session {
         }
     }
 
-    /// Asks the coordinator of `group`. Repeats the request while the coordinator is unknown or loading.
+    /// Sends a request to the coordinator of `group`. Retries while the coordinator is unavailable, loading or has
+    /// moved.
     pub(crate) async fn call_coordinator<R: Request>(
         &self,
         group: &str,
@@ -153,7 +153,7 @@ impl Session {
         }
     }
 
-    /// The coordinator of `group`. Waits until there is one.
+    /// Connects to the coordinator of `group`, and retries until `deadline` while there is none.
     pub(crate) async fn coordinator(&self, group: &str, deadline: Instant) -> Result<Connection, Error> {
         loop {
             let failure = match self.client.coordinator(group).await {
@@ -174,13 +174,14 @@ impl Session {
         }
     }
 
-    /// A cluster that has answered before may be restarting. If it never did, the address is more likely wrong.
+    /// Whether to retry a failed connection. A cluster that has responded before may be restarting; if it never has,
+    /// the bootstrap address is probably wrong.
     fn may_come_back(&self, error: &CallError) -> bool {
         error.is_retriable() && !self.client.cluster().brokers.is_empty()
     }
 }
 
-/// Whether to look up the coordinator again and then repeat the request.
+/// Whether this error code means that the client should find the coordinator again and retry.
 pub(crate) fn is_coordinator_error(code: i16) -> bool {
     matches!(
         ErrorCode::from_code(code),

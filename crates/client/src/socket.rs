@@ -1,4 +1,4 @@
-//! One socket of a connection, after its login.
+//! One authenticated socket to a broker: version negotiation, the limit on requests in flight, and request timeouts.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::negotiate::{Greeting, Versions, greeting};
 use crate::reach::reach_within;
 use crate::stream::{self, Shared};
 
-/// How a connection behaves.
+/// The client id, timeouts and limits of a connection.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConnectionOptions {
     pub client_id: String,
-    /// Longest time for the setup of a connection. The lookup of the host before it may take as long as a request.
+    /// The timeout of connection setup. The DNS lookup before it may take as long as a request.
     pub connect_timeout: Duration,
-    /// Requests that may wait for an answer at a time; further ones wait to be sent.
+    /// The most requests in flight. Further requests wait before they are sent.
     pub in_flight_max: usize,
-    /// A longer answer ends the connection.
+    /// The size limit of a response. A larger response closes the connection.
     pub response_bytes_max: usize,
-    /// The timeout of calls that name none.
+    /// The timeout of requests for which the caller gives none.
     pub request_timeout: Duration,
 }
 
@@ -41,7 +41,7 @@ impl Default for ConnectionOptions {
     }
 }
 
-/// A queued request, and the deadline of its answer.
+/// A queued request, with the channel and the deadline of its response.
 pub(crate) struct Sent {
     pub answer: oneshot::Receiver<Bytes>,
     pub deadline: env::Instant,
@@ -53,9 +53,9 @@ pub(crate) struct Socket {
     pub options: ConnectionOptions,
     peer: String,
     pub versions: Versions,
-    /// From this nanosecond on, another socket should take the place of this one, since the login on it ends soon.
+    /// The time, in nanoseconds, from which this socket should be replaced because its SASL session expires soon.
     renew_at: AtomicU64,
-    /// Whether a request without an answer was sent.
+    /// Whether a request that has no response (Produce with acks=0) has been sent on this socket.
     has_told: AtomicBool,
 }
 
@@ -65,13 +65,13 @@ impl Drop for Socket {
     }
 }
 
-/// How long a connection goes on after a failed attempt to replace it.
+/// The backoff after a failed attempt to replace a socket whose SASL session expires soon.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
-/// The newest version of ApiVersions in which the client does not name the cluster and the node that it expects.
+/// The newest version of ApiVersions that does not carry the expected cluster id and node id.
 const GREETING_VERSION: i16 = 4;
 
 impl Socket {
-    /// Connects to the first address of the host that answers, and asks which versions are served.
+    /// Connects to the first address of the host that accepts, and negotiates the API versions.
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Socket, CallError> {
         let lookup_timeout = options.request_timeout.max(options.connect_timeout);
         let connection = reach_within(env, address, lookup_timeout, options.connect_timeout).await?;
@@ -95,24 +95,25 @@ impl Socket {
         self.shared.close(reason);
     }
 
-    /// Whether the login on this socket ends soon.
+    /// Whether this socket should be replaced because its SASL session expires soon.
     pub fn must_end(&self) -> bool {
         let renew_at = self.renew_at.load(Ordering::Relaxed);
         renew_at != env::Instant::NEVER.0 && self.env.clock.now().0 >= renew_at && !self.is_closed()
     }
 
-    /// Lets the socket serve on for a while, since there is no other one yet.
+    /// Postpones the replacement of this socket, after an attempt to replace it has failed or is taking long.
     pub fn end_later(&self) {
         self.renew_at.store((self.env.clock.now() + RENEWAL_PAUSE).0, Ordering::Relaxed);
     }
 
-    /// Waits until the broker has done all that it was asked. As long as the caller has the permits, nothing more begins. `None` if the
-    /// socket has closed meanwhile.
+    /// Waits until the broker has processed all requests, and returns all in-flight permits, so that no new request is
+    /// sent while the caller holds them. Returns `None` if the socket has closed.
     pub async fn idle(&self) -> Option<OwnedSemaphorePermit> {
         let all = self.options.in_flight_max.max(1) as u32;
         let permits = self.shared.in_flight.clone().acquire_many_owned(all).await.ok()?;
         if self.has_told.load(Ordering::Relaxed) {
-            // The broker takes one request after the other, so an answer tells that earlier requests are done.
+            // A broker processes requests in order, so the response to this one proves that earlier acks=0 requests are
+            // done.
             let frame = self.encode(&ApiVersionsRequest::default(), 0).ok()?;
             let own = Arc::new(Semaphore::new(1)).try_acquire_owned().ok()?;
             self.shared.ask(frame, own).ok()?.await.ok()?;
@@ -172,7 +173,7 @@ impl Socket {
         }
     }
 
-    /// Waits until one more request may be under way.
+    /// Waits until the limit on requests in flight allows one more.
     async fn permit(
         &self,
         api_key: ApiKey,
@@ -194,7 +195,7 @@ impl Socket {
         }
     }
 
-    /// Closes the connection after a timeout. Answers come in order, so all later ones would be late too.
+    /// Closes the connection after a request timeout. Responses arrive in order, so all later ones would be late too.
     fn timed_out(&self, api_key: ApiKey, after: Duration) -> CallError {
         self.shared.close(format!("{api_key} was not answered within {} ms", after.as_millis()));
         CallError::Timeout { api_key, peer: self.peer.clone(), after }

@@ -1,5 +1,5 @@
-//! Two tasks for each socket: one writes the queued frames, the other reads answers. Kafka answers in order, so each answer
-//! belongs to the request that has waited longest.
+//! The queue of a socket's requests, with one task that writes request frames and one that reads response frames. A
+//! broker responds in order, so each response belongs to the oldest request in flight.
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -10,27 +10,28 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// A frame is read in pieces of this size, so that a wrong length alone allocates nothing.
+/// A frame's buffer grows in chunks of at least this size, so that a bogus length prefix cannot cause a huge
+/// allocation.
 const READ_BYTES: usize = 64 * 1024;
 
-/// What both tasks and all handles of a connection share.
+/// The state that a socket shares with its reader task and its writer task.
 pub(crate) struct Shared {
     queue: Mutex<Queue>,
-    /// A permit per request that may be in flight.
+    /// This semaphore has one permit for each request that may be in flight.
     pub in_flight: Arc<Semaphore>,
-    /// Closed when the connection is.
+    /// This semaphore is closed when the connection closes, which stops the reader and the writer task.
     stop: Semaphore,
 }
 
 struct Queue {
-    /// `None` once closed.
-    frames: Option<mpsc::UnboundedSender<Outgoing>>, // Bounded by the permits of `in_flight`.
+    /// The frames for the writer task, or `None` once the connection is closed. The in-flight permits bound their number.
+    frames: Option<mpsc::UnboundedSender<Outgoing>>,
     waiting: VecDeque<Waiting>,
     next_correlation_id: i32,
     closed: Option<String>,
 }
 
-/// A frame to be written. If it has no answer, `written` tells the caller that it has left.
+/// A request frame to be written. If the request has no response, `written` signals when it has been sent.
 pub(crate) struct Outgoing {
     frame: Vec<u8>,
     written: Option<oneshot::Sender<()>>,
@@ -51,7 +52,8 @@ impl Shared {
         (Arc::new(Shared { queue: Mutex::new(queue), in_flight, stop: Semaphore::new(0) }), receiver)
     }
 
-    /// Queues a frame, giving it its correlation id. The receiver gets the answer, without its length.
+    /// Assigns a correlation id to a request frame and queues it. The returned channel gets the response without its
+    /// length prefix.
     pub fn ask(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<Bytes>, String> {
         let (answer, receiver) = oneshot::channel();
         let mut queue = self.queue.lock();
@@ -61,7 +63,7 @@ impl Shared {
         Ok(receiver)
     }
 
-    /// Queues a frame that is not answered (acks=0). The receiver hears when it is written.
+    /// Queues a request that has no response (acks=0). The returned channel signals when it has been written.
     pub fn tell(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<()>, String> {
         let (written, receiver) = oneshot::channel();
         let mut queue = self.queue.lock();
@@ -75,13 +77,13 @@ impl Shared {
         if queue.closed.is_none() {
             queue.closed = Some(reason.into());
             queue.frames = None;
-            queue.waiting.clear(); // The requests that wait see their channels close.
+            queue.waiting.clear(); // Dropping the senders fails all requests in flight.
             self.in_flight.close();
             self.stop.close();
         }
     }
 
-    /// Why it is closed, if it is.
+    /// Returns the reason for which the connection was closed, if it is closed.
     pub fn closed(&self) -> Option<String> {
         self.queue.lock().closed.clone()
     }
@@ -98,12 +100,12 @@ impl Shared {
         if waiting.correlation_id != id {
             return Err(format!("an answer to request {id}, and {} is next", waiting.correlation_id));
         }
-        let _ = waiting.answer.send(frame); // The caller may be gone.
+        let _ = waiting.answer.send(frame); // The caller may have dropped its receiver.
         Ok(())
     }
 }
 
-/// Where a request has its correlation id: behind length, key and version.
+/// The position of the correlation id in a request frame: after the length, the API key and the API version.
 const CORRELATION_ID: std::ops::Range<usize> = 8..12;
 
 impl Queue {
@@ -133,7 +135,7 @@ pub(crate) async fn write(
                 sender.flush().await?;
             }
             if let Some(written) = written {
-                let _ = written.send(()); // The caller may be gone.
+                let _ = written.send(()); // The caller may have dropped its receiver.
             }
         }
         Ok::<(), io::Error>(())
@@ -168,7 +170,7 @@ pub(crate) async fn read(shared: Arc<Shared>, mut receiver: Box<dyn Receive>, re
     }
 }
 
-/// The next frame without its length; `None` at an orderly end.
+/// Reads the next frame without its length prefix. Returns `None` if the broker closed the connection between frames.
 async fn frame(receiver: &mut Box<dyn Receive>, bytes_max: usize) -> io::Result<Option<Bytes>> {
     let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
     let mut length = [0; 4];
@@ -194,7 +196,7 @@ async fn frame(receiver: &mut Box<dyn Receive>, bytes_max: usize) -> io::Result<
     Ok(Some(frame.into()))
 }
 
-/// Recognises the usual mistakes: a port of HTTP, and one that wants TLS (which answers with an alert).
+/// Recognizes a wrong port by the first response bytes: an HTTP status line, or a TLS alert.
 fn other_protocol(first: [u8; 4]) -> Option<&'static str> {
     match first {
         [b'H', b'T', b'T', b'P'] => Some("HTTP"),

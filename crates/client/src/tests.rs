@@ -1,4 +1,4 @@
-//! Tests connections with a broker that behaves, and with ones that do not.
+//! Tests connections against fake brokers, both correct and faulty ones.
 use std::time::Duration;
 
 use env::{Env, Listener, Listening};
@@ -11,10 +11,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::*;
 
-/// What a broker does with a request.
+/// How the fake broker reacts to a request.
 enum Reaction {
     Answer(Vec<u8>),
-    /// Answers with bytes as they are.
+    /// The fake broker writes exactly these bytes.
     Raw(Vec<u8>),
     Silence,
     Hang,
@@ -25,7 +25,7 @@ struct FakeBroker {
 }
 
 impl FakeBroker {
-    /// Serves every connection with one task and one script.
+    /// Starts a fake broker, which calls `script` for each request to decide how to react.
     fn start(env: &Env, script: fn(RequestFrame<'_>, u16) -> Reaction) -> FakeBroker {
         let mut listener = env.net.listen("127.0.0.1:0".parse().unwrap(), Listening::with_backlog(16)).unwrap();
         let port = listener.local_address().port();
@@ -73,7 +73,8 @@ fn answer<M: protocol::Message>(request: &RequestFrame<'_>, version: i16, respon
     Reaction::Answer(encode_response(response, request.api_key, version, request.correlation_id).unwrap())
 }
 
-/// Serves ApiVersions, Metadata of itself, and ListGroups with the client id and correlation id as a group.
+/// A fake broker's script: it responds to ApiVersions and Metadata, and echoes the client id and correlation id as a
+/// group name in ListGroups.
 fn well_behaved(request: RequestFrame<'_>, port: u16) -> Reaction {
     match request.api_key {
         ApiKey::ApiVersions => versions(&request),
@@ -150,10 +151,10 @@ async fn many_requests_are_under_way_and_each_gets_its_own_answer() {
         let request = ListGroupsRequest::default();
         pending.push(connection.send(&request, 3, Duration::from_secs(5)).await.unwrap());
     }
-    drop(pending.remove(50)); // Nobody waits for this one; the others are not disturbed.
+    drop(pending.remove(50)); // Dropping one pending request must not affect the responses of the others.
     for (index, pending) in (0..).zip(pending) {
         let response = pending.response().await.unwrap();
-        let id = if index < 50 { index + 1 } else { index + 2 }; // 0 was ApiVersions.
+        let id = if index < 50 { index + 1 } else { index + 2 }; // The ApiVersions request has used correlation id 0.
         let view = response.view().unwrap();
         assert_eq!(view.groups.first().unwrap().group_id, format!("ottla-{id}"));
     }
@@ -272,7 +273,7 @@ fn addresses_are_read_and_written() {
     assert!(Address::parse_list(" , ").is_err());
 }
 
-/// A world in which the peer ends each connection after a second, and refuses every one after the third.
+/// A network whose connections must be replaced after a second, and which refuses all connections after the third.
 struct ShortLived {
     connections: std::sync::Arc<std::sync::atomic::AtomicUsize>,
     net: std::sync::Arc<dyn env::Net>,
@@ -297,7 +298,7 @@ impl env::Net for ShortLived {
     }
 }
 
-/// Requests go on while their connection is replaced, and keep their order.
+/// Requests keep flowing in order while their socket is replaced.
 #[test]
 fn a_connection_whose_login_ends_is_replaced_between_two_requests() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
@@ -318,12 +319,12 @@ fn a_connection_whose_login_ends_is_replaced_between_two_requests() {
             }
             world.sleep(Duration::from_millis(300)).await;
         }
-        // Each socket counts its requests from 0 on, and the first asks for versions.
+        // Correlation ids restart at 0 on each socket, and ApiVersions uses the first.
         let begun = numbers.iter().filter(|number| *number == "ottla-1").count();
         assert_eq!(begun, 3, "{numbers:?}");
         assert!(!connection.is_closed());
         world.sleep(Duration::from_secs(1)).await;
-        // Without another connection, the old one serves for as long as the peer lets it.
+        // If no new connection can be opened, the old socket stays in use as long as the broker keeps it open.
         for _ in 0..4 {
             connection.call(&ListGroupsRequest::default()).await.unwrap();
             world.sleep(Duration::from_secs(4)).await;

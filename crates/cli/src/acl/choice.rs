@@ -1,5 +1,4 @@
-//! The options that choose access control entries: who, what, on which resources, from where. `acl add`, `acl list` and
-//! `acl remove` share them.
+//! The options of `acl add`, `acl list` and `acl remove` that select ACLs by principal, operation, resource and host.
 use clap::{Args, ValueEnum};
 use client::admin::acls::{AclBinding, operation_name};
 use metadata::{ANY_NAME, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
@@ -33,15 +32,15 @@ pub struct Choice {
     #[arg(long, value_name = "NAME", add = completions::transactional_ids())]
     transactional_id: Vec<String>,
 
-    /// User whose delegation tokens the entry is about, such as User:alice
+    /// User whose delegation tokens the ACL applies to, such as User:alice
     #[arg(long, value_name = "PRINCIPAL")]
     user: Vec<String>,
 
-    /// The entry is about the cluster itself
+    /// Select the cluster resource
     #[arg(long)]
     cluster: bool,
 
-    /// Address that requests come from, or a range such as 10.1.0.0/16 [default when adding: all]
+    /// Client IP address, or a range such as 10.1.0.0/16 [default when adding: all]
     #[arg(long, value_name = "ADDRESS")]
     host: Vec<String>,
 }
@@ -67,7 +66,7 @@ enum Act {
 }
 
 impl Act {
-    /// `produce` and `consume` stand for what `kafka-acls --producer` and `--consumer` allow.
+    /// Expands this option to ACL operations. `produce` and `consume` match `kafka-acls --producer` and `--consumer`.
     fn operations(self, on: ResourceType) -> Vec<Operation> {
         use Operation::{Create, Describe, Read, Write};
         let one = match self {
@@ -114,7 +113,7 @@ fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-/// `orders*` is a prefix. Other names, also `*` alone, are literal.
+/// Parses a resource pattern: `orders*` is prefixed, and every other name, including `*` alone, is literal.
 fn pattern(name: &str) -> (PatternType, &str) {
     match name.strip_suffix('*') {
         Some(beginning) if !beginning.is_empty() => (PatternType::Prefixed, beginning),
@@ -143,7 +142,7 @@ impl Choice {
         named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
     }
 
-    /// One entry for each combination of principal, resource, operation and host.
+    /// Builds one ACL for each combination of principal, resource, operation and host.
     pub fn entries(&self) -> Result<Vec<AclBinding>, Failure> {
         let (principals, resources) = (self.principals(), self.resources());
         let lacking = [
@@ -190,17 +189,17 @@ impl Choice {
         Ok(entries)
     }
 
-    /// Whether the options name this entry itself: `--topic orders` does not name an entry for `ord*`.
+    /// Whether the options match this ACL's pattern exactly: `--topic orders` does not match an ACL for `ord*`.
     pub fn names(&self, entry: &AclBinding) -> bool {
         self.matches(entry, |pattern| pattern.code())
     }
 
-    /// Whether this entry applies to what the options name: an entry for `ord*` applies to `--topic orders`.
+    /// Whether this ACL applies to the selected resources: an ACL for `ord*` applies to `--topic orders`.
     pub fn is_about(&self, entry: &AclBinding) -> bool {
         self.matches(entry, |pattern| if pattern == PatternType::Literal { AclFilter::MATCH } else { pattern.code() })
     }
 
-    /// An option that is not given matches every entry.
+    /// Matches an ACL against the options. An option that is not given matches every ACL.
     fn matches(&self, entry: &AclBinding, pattern_code: impl Fn(PatternType) -> i8) -> bool {
         let any = AclFilter {
             resource_type: AclFilter::ANY,

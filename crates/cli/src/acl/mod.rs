@@ -1,4 +1,4 @@
-//! `ottla acl`: who may do what, and how to change that.
+//! `ottla acl` lists, adds and removes ACLs.
 mod choice;
 
 use clap::{Args, Subcommand};
@@ -13,11 +13,11 @@ use choice::Choice;
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
-    /// List access control entries; with --topic or --group, all entries that apply to it
+    /// List ACLs; with --topic or --group, all ACLs that apply to that resource
     List(List),
-    /// Allow or deny operations
+    /// Add ACLs that allow or deny operations
     Add(Add),
-    /// Remove entries; shows them and asks first. An option that is not given matches every entry
+    /// Remove ACLs, after showing them and asking for confirmation. An option that is not given matches every ACL
     Remove(Remove),
 }
 
@@ -26,7 +26,7 @@ pub struct List {
     #[command(flatten)]
     choice: Choice,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -39,7 +39,7 @@ pub struct Add {
     #[command(flatten)]
     choice: Choice,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -52,7 +52,7 @@ pub struct Remove {
     #[command(flatten)]
     choice: Choice,
 
-    /// Only show which entries would be removed
+    /// Only show which ACLs would be removed
     #[arg(short = 'd', long)]
     dry_run: bool,
 
@@ -60,7 +60,7 @@ pub struct Remove {
     #[arg(short, long)]
     yes: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

@@ -18,12 +18,12 @@ use crate::table::Output;
 
 #[derive(Args, Debug)]
 pub struct Consume {
-    /// Which topics to read
+    /// Topics to read
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
-    /// Where to start, or START:STOP: start, end, 42, +10, -10, @-1h, @2026-11-26, -10:end
-    /// [default: from the start to the present end; with --num, until COUNT records are read]
+    /// Where to start, or START:STOP: start, end, 42, +10, -10, @-1h, @2026-11-26, -10:end [default: from the start to
+    /// the current end; with --num, until COUNT records are read]
     #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_range, allow_hyphen_values = true)]
     offset: Option<Range>,
 
@@ -31,7 +31,7 @@ pub struct Consume {
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     num: Option<u64>,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -73,7 +73,7 @@ impl Consume {
                 let (before, took) = (report.records, done.took);
                 let mut counter = RecordCounter { report: &mut report, left: &mut left, console };
                 let go = fetcher.complete(&session, done, &mut counter).await?;
-                // A fetch without records only waited for them, so its time says nothing about the broker.
+                // An empty Fetch response only waited for new records, so its latency is not measured.
                 if report.records > before {
                     report.times.add(took);
                 }

@@ -1,5 +1,5 @@
-//! `ottla bench` measures how fast a cluster takes and gives records, with the code of `produce` and `consume`. One process
-//! makes the records while it sends them. To drive a cluster to its limit, see `bench/` in the repository.
+//! `ottla bench` measures produce and consume throughput and latency from a single process. To drive a cluster to its
+//! limit, use the load generator in the repository's `bench/` directory.
 mod consume;
 mod produce;
 mod report;
@@ -12,9 +12,9 @@ use crate::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Read topics and report how fast that was
+    /// Consume topics, and report throughput and latency
     Consume(consume::Consume),
-    /// Write random records to a topic and report how fast they were acknowledged
+    /// Produce random records to a topic, and report throughput and latency
     Produce(produce::Produce),
 }
 

@@ -1,4 +1,4 @@
-//! The report of a measurement: a progress line on a terminal while it runs, and one row of results at its end.
+//! Prints a benchmark's progress line while it runs, and one row of results at its end.
 use std::time::Duration;
 
 use env::Instant;
@@ -9,18 +9,18 @@ use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
 
-/// How often the progress line is renewed.
+/// The interval at which the progress line is updated.
 const MOVES: Duration = Duration::from_millis(500);
 
 const BAR_WIDTH: usize = 20;
 
 pub struct Report {
     began: Instant,
-    /// How many records the measurement will have, if known.
+    /// The total number of records in the benchmark, if it is known.
     goal: Option<u64>,
     pub records: u64,
     pub bytes: u64,
-    /// One time for each record written, or for each fetch that brought records.
+    /// The latency of each produced record, or of each Fetch request that returned records.
     pub times: Latencies,
     moves_at: Instant,
     records_then: u64,
@@ -34,12 +34,12 @@ impl Report {
         Report { began: now, goal, records, bytes, times, moves_at, records_then: 0, bytes_then: 0 }
     }
 
-    /// When the progress line is next renewed.
+    /// Returns when the progress line is updated next.
     pub fn moves_at(&self) -> Instant {
         self.moves_at
     }
 
-    /// Renews the progress line if it is due. Only a terminal shows it.
+    /// Updates the progress line if the interval has passed. It is shown only on a terminal.
     pub fn progress(&mut self, now: Instant, console: &mut Console) {
         if now < self.moves_at {
             return;
@@ -92,7 +92,7 @@ impl Report {
     }
 }
 
-/// A progress bar for a share between 0 and 1.
+/// Draws a progress bar for a fraction between 0 and 1.
 fn bar(share: f64) -> String {
     let done = "#".repeat((share * BAR_WIDTH as f64) as usize);
     format!("[{done:<BAR_WIDTH$}] {:>5.1} %  ", share * 100.0)
@@ -102,7 +102,7 @@ fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
-/// Rounds to thousandths.
+/// Rounds to three decimal places.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

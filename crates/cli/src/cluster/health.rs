@@ -12,7 +12,7 @@ use crate::table::{Output, Table, to_json};
 
 #[derive(Args, Debug)]
 pub struct Health {
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -20,7 +20,7 @@ pub struct Health {
     connect: Connect,
 }
 
-/// Each kind of problem names at most this many brokers or partitions. Its count includes all.
+/// A row of the health table names at most this many brokers or partitions, but counts all of them.
 const NAMED_MAX: usize = 5;
 
 impl Health {
@@ -58,18 +58,18 @@ fn failing_disks(fields: &[TaggedField]) -> Vec<FailingDisk> {
     disks.collect()
 }
 
-/// One kind of problem. The table has a row for it unless `count` is 0.
+/// One kind of health problem, which is a row of the table unless `count` is 0.
 #[derive(serde::Serialize)]
 struct Problem {
     count: usize,
     title: &'static str,
     which: String,
-    /// What the operator can do. It is printed below the table.
+    /// Advice for the operator, which is printed below the table.
     remedy: Option<String>,
 }
 
 impl Problem {
-    /// A problem of the listed brokers or partitions.
+    /// Builds a problem from the list of affected brokers, disks or partitions.
     fn list(title: &'static str, items: &[impl ToString], remedy: Option<&str>) -> Problem {
         let more = if items.len() > NAMED_MAX { " …" } else { "" };
         let which = items.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ") + more;

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum VoterCommand {
-    /// Make a running controller a voter
+    /// Add a running controller to the quorum's voters
     Add(Add),
     /// Remove a voter; it stays removed until it is added again
     Remove(Remove),
@@ -22,11 +22,11 @@ pub struct Add {
     /// The controller's node.id
     id: i32,
 
-    /// The address of its controller listener
+    /// Address of the new voter's controller listener
     #[arg(value_name = "HOST:PORT", value_parser = address)]
     address: Address,
 
-    /// The name of that listener; by default the one that the voters have
+    /// Name of the new voter's controller listener [default: that of the current voters]
     #[arg(long, value_name = "NAME")]
     listener: Option<String>,
 

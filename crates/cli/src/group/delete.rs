@@ -1,4 +1,4 @@
-//! `ottla group delete` deletes groups without members, with their committed offsets.
+//! `ottla group delete` deletes empty groups together with their committed offsets.
 use clap::Args;
 use client::admin::groups;
 use env::Env;
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 
 #[derive(Args, Debug)]
 pub struct Delete {
-    /// Which groups to delete
+    /// Groups to delete
     #[arg(required = true, add = crate::completions::groups())]
     groups: Vec<String>,
 

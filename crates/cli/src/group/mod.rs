@@ -1,4 +1,4 @@
-//! `ottla group` lists groups, shows their members and their lag, moves their offsets and deletes them.
+//! `ottla group` lists groups, shows their members and lag, resets their offsets and deletes them.
 mod delete;
 mod places;
 mod seek;
@@ -17,23 +17,23 @@ use seek::Seek;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Delete groups without members, with their committed offsets
+    /// Delete empty groups, with their committed offsets
     Delete(Delete),
     /// Show a group's members, its committed offsets and its lag
     Describe(Describe),
     /// List all groups
     List(List),
-    /// Move the committed offsets of a group without members; shows the change, asks, and prints how to undo it
+    /// Reset the offsets of an empty group; shows the change, asks for confirmation, and prints how to undo it
     Seek(Seek),
 }
 
 #[derive(Args, Debug)]
 pub struct Describe {
-    /// Which groups to show
+    /// Groups to show
     #[arg(required = true, add = crate::completions::groups())]
     groups: Vec<String>,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -43,7 +43,7 @@ pub struct Describe {
 
 #[derive(Args, Debug)]
 pub struct List {
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

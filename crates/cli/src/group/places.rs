@@ -1,5 +1,5 @@
-//! Offsets of partitions as text, with `topic,partition,offset` on each line, as kafka-consumer-groups exports them. The
-//! offset `-` means that none is committed; undoing a seek may need that.
+//! Reads and writes offsets as CSV lines of `topic,partition,offset`, the export format of kafka-consumer-groups. The
+//! offset `-` means that none is committed, which undoing a reset may need.
 
 use std::fmt::Write as _;
 
@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<Goals, Failure> {
 }
 
 fn goal(line: &str) -> Option<(TopicPartition, Option<i64>)> {
-    // Kafka's tool may write topics in quotes, although their names need none.
+    // kafka-consumer-groups may put topic names in quotes.
     let fields: Vec<&str> = line.split(',').map(|field| field.trim().trim_matches('"')).collect();
     let [topic, partition, offset] = fields[..] else { return None };
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);

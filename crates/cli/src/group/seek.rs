@@ -1,4 +1,4 @@
-//! `ottla group seek` sets the offsets from which a group goes on. It shows the change first, and prints how to undo it.
+//! `ottla group seek` resets a group's offsets. It shows the change first, and prints how to undo it.
 
 use std::path::{Path, PathBuf};
 
@@ -16,11 +16,11 @@ use crate::table::{Output, Table, counted};
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("goal").args(["to", "from_file"]).required(true))]
 pub struct Seek {
-    /// Group whose offsets to move
+    /// Group whose offsets to reset
     #[arg(add = crate::completions::groups())]
     group: String,
 
-    /// Offset from which the group goes on: start, end, 42, +10, -10, @-1h, @2026-11-26
+    /// Offset at which the group resumes: start, end, 42, +10, -10, @-1h, @2026-11-26
     #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_offset, allow_hyphen_values = true)]
     to: Option<Point>,
 
@@ -35,7 +35,7 @@ pub struct Seek {
     #[arg(short, long, value_delimiter = ',', requires = "topics")]
     partition: Vec<i32>,
 
-    /// File with lines of topic,partition,offset, where the offset - deletes the committed one; the file - is stdin
+    /// CSV file of topic,partition,offset lines, or - for stdin; the offset - deletes the committed offset
     #[arg(short, long, value_name = "FILE")]
     from_file: Option<PathBuf>,
 
@@ -51,7 +51,7 @@ pub struct Seek {
     #[arg(short, long)]
     yes: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -59,7 +59,7 @@ pub struct Seek {
     connect: Connect,
 }
 
-/// Enough for the offsets of 10,000 partitions with long names.
+/// The size limit of an offsets file, enough for 10,000 partitions with long topic names.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 impl Seek {
@@ -101,7 +101,7 @@ impl Seek {
         crate::text::decode(&bytes, &path.display().to_string())
     }
 
-    /// Saves the old offsets before anything moves. Returns the command that restores them.
+    /// Saves the old offsets before the reset, and returns the shell command that restores them.
     fn write_undo(&self, undo: &Goals, env: &Env) -> Result<String, Failure> {
         let text = places::write(undo);
         let group = quoted(&self.group);

@@ -33,7 +33,7 @@ pub struct Dump {
     /// Print each record with its key and value; records of internal topics are decoded
     #[arg(long, visible_alias = "print-data-log")]
     contents: bool,
-    /// Print text for people or JSON for programs
+    /// Output format: text or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: DumpOutput,
 }
@@ -136,7 +136,7 @@ fn is_metadata(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == quorum::DIRECTORY)
 }
 
-/// False if `path` is no file that can be dumped.
+/// Dumps one file. Returns false if the file is not of a known kind.
 fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<Said>) -> Result<bool, Failure> {
     let mut file = Some(Said::File(path.to_owned()));
     let decode: inspect::Decode<'_> = match directory_name(path) {
@@ -153,7 +153,7 @@ fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<S
     inspect::dump(disk, path, depth, decode, &mut out).map_err(|error| failure(path, &error))
 }
 
-/// The name of the directory that contains `path`.
+/// Returns the name of the directory that contains `path`.
 fn directory_name(path: &Path) -> Option<Cow<'_, str>> {
     path.parent().and_then(Path::file_name).map(OsStr::to_string_lossy)
 }
@@ -175,7 +175,7 @@ fn decode_group_record(record: &Record<'_>) -> Option<String> {
             ),
             None => format!("group {group_id}: {topic}-{partition} gone"),
         },
-        // The record does not say whether its offset belongs to a transaction: its batch does.
+        // Only the batch shows whether an offset commit is transactional; the record itself does not.
         Replayed::Record(
             record @ (GroupRecord::Consumer { .. }
             | GroupRecord::Share { .. }
@@ -207,7 +207,8 @@ fn decode_transaction_record(record: &Record<'_>) -> Option<String> {
     })
 }
 
-/// Dumps the whole metadata log, since its files belong together. The words are those of format 1, where a batch was an entry.
+/// Dumps all files of the KRaft metadata log together. The output calls a batch an "entry", as for the older on-disk
+/// format 1.
 fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
     let _ = sender.blocking_send(Said::File(directory.to_owned()));
     let found = quorum::kraft::inspect(disk, directory).map_err(|error| match &error {
@@ -246,7 +247,7 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Sai
     Ok(())
 }
 
-/// Dumps the whole metadata log, since its files belong together.
+/// Dumps all files of a metadata log that has the older on-disk format 1.
 fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
     let _ = sender.blocking_send(Said::File(directory.to_owned()));
     let found = quorum::inspect(disk, directory)

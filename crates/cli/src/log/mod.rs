@@ -26,11 +26,11 @@ pub async fn run(command: LogCommand, env: Env, console: &mut Console) -> Result
     }
 }
 
-/// Most results of a job that wait to be printed.
+/// The most results of a background job that may be queued for printing.
 const SAID_MAX: usize = 1024;
 
-/// Runs `job`, which waits for the disk, on a thread of its own. `take` gets its results, until the job has ended or somebody
-/// presses Ctrl-C.
+/// Runs `job`, which does blocking disk I/O, on its own thread. Passes its results to `take` until the job ends or the
+/// user presses Ctrl-C.
 async fn on_a_thread<T: Send + 'static>(
     env: &Env,
     console: &mut Console,

@@ -1,11 +1,11 @@
-//! Says in advance what the next start will do with logs that the metadata log does not have as replicas
-//! (`replication::strays`). A log whose replica is in a directory that was not verified is left out.
+//! Predicts what the broker's next start will do with stray logs, which the cluster metadata does not list as its
+//! replicas (`replication::strays`). Skips a log whose replica is in a directory that was not verified.
 use metadata::Image;
 use record::BrokerId;
 use replication::strays::{Fate, FoundLog, Judge};
 use storage::inspect::{Finding, LogReport, Remedy, Report};
 
-/// Adds a finding for each stray log. `reports` are those of the directories of the broker `node_id`.
+/// Adds a finding for each stray log. `reports` has the report of each log directory of broker `node_id`.
 pub fn find(image: &Image, node_id: BrokerId, reports: &mut [&mut Report]) {
     let logs = reports.iter().flat_map(|report| report.logs.iter().filter_map(|log| found(report, log)));
     let judge = Judge::new(image, node_id, logs);

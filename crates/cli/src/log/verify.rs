@@ -21,22 +21,22 @@ use crate::table::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 pub struct Verify {
-    /// Data directories (log.dirs) of a broker that does not run
+    /// Log directories (log.dirs) of a stopped broker
     #[arg(required = true, value_name = "DIRECTORY")]
     directories: Vec<PathBuf>,
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
 
-/// The results for one directory.
+/// The verification results of one log directory.
 struct Verified {
     report: Report,
-    /// `None` if the directory has no metadata log, or a damaged one.
+    /// The replayed metadata log, or `None` if the directory has none or it is corrupt.
     metadata: Option<Metadata>,
 }
 
-/// The state that the entries of the metadata log add up to, and their number.
+/// The metadata image that replaying the metadata log gives, and the number of its entries.
 struct Metadata {
     entries: u64,
     image: Image,
@@ -75,7 +75,7 @@ pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), 
     console.end(failures)?;
     match all.iter().flat_map(|verified| &verified.report.findings).filter(|finding| finding.is_damage()).count() {
         0 => Ok(()),
-        // The output has named the damage.
+        // The failure is silent because the output has already listed the damage.
         _ => Err(Failure { exit: Exit::Unhealthy, silent: true, ..Failure::new("damage was found") }),
     }
 }
@@ -98,14 +98,15 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Verified, 
     Ok(Verified { report, metadata })
 }
 
-/// True also for the remains of a data directory, which are reported as damaged, and if `directory` cannot be read: the next
-/// step then names the reason.
+/// Whether `directory` looks like a log directory. Also true if it is incomplete or unreadable, so that verification
+/// reports the reason.
 fn is_data_directory(disk: &dyn Disk, directory: &Path) -> bool {
     let Ok(entries) = disk.read_dir(directory) else { return true };
     entries.iter().any(|entry| inspect::is_own(&entry.name))
 }
 
-/// Adds findings for stray logs, for each broker whose metadata log was verified.
+/// Adds findings for stray logs (logs that are no replicas in the metadata), for each broker whose metadata log was
+/// verified.
 fn find_strays(all: &mut [Verified]) {
     let images: Vec<(MetaProperties, Image)> =
         all.iter().filter_map(|one| Some((one.report.facts.clone()?, one.metadata.as_ref()?.image.clone()))).collect();
@@ -157,7 +158,7 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
         }
     }
     let mut image = loader.stable_image().clone();
-    // Without the file, logs of deleted topics are kept as strays.
+    // If the file of removed topics is missing, the logs of deleted topics are kept as stray logs.
     let file = read_file(&**disk, &path.join(RemovedTopics::FILE), RemovedTopics::FILE_BYTES_MAX).unwrap_or_default();
     image.removed = RemovedTopics::of_lines(&String::from_utf8_lossy(&file)).joined(&image.removed);
     Some(Metadata { entries: found.batches.len() as u64, image })

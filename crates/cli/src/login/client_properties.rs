@@ -1,12 +1,12 @@
-//! The security keys in the file of `--command-config`, with their placeholders replaced. Remembers which keys were read, so
-//! that the others can be named. Knows the meaning of no key.
+//! The security properties of a `--command-config` file, with config provider placeholders resolved. Tracks which
+//! properties were read, so that the command can warn of the unused ones.
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use configs::properties;
 use providers::{Host, Providers};
 
-/// How the keys about security begin. A client's other keys, such as `acks`, are for other programs that share the file.
+/// The prefixes of security properties. Other properties, such as `acks`, are for other programs that share the file.
 const PREFIXES: [&str; 6] = ["config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
 
 pub struct ClientProperties {
@@ -23,24 +23,24 @@ impl ClientProperties {
         for (name, value) in values.iter_mut().filter(|(_, value)| providers::has_placeholder(value)) {
             let resolved = providers.resolve(value, true).map_err(|wrong| format!("{name} {wrong}"))?;
             warnings.extend(resolved.warning.map(|warning| format!("{name} {warning}")));
-            // A file with a password mostly ends in a line break.
+            // A password file usually ends with a newline.
             *value = resolved.text.trim().to_owned();
         }
         Ok(Self { values, read: RefCell::default() })
     }
 
-    /// The value as it is written, which may be empty.
+    /// Returns a property's untrimmed value, which may be empty.
     pub fn written(&self, key: &str) -> Option<&str> {
         self.read.borrow_mut().insert(key.to_owned());
         self.values.get(key).map(String::as_str)
     }
 
-    /// The trimmed value, unless it is empty.
+    /// Returns a property's trimmed value, unless it is empty.
     pub fn given(&self, key: &str) -> Option<&str> {
         self.written(key).map(str::trim).filter(|value| !value.is_empty())
     }
 
-    /// The keys that are set, and that nobody has read so far.
+    /// Returns the properties that are set but have not been read.
     pub fn unread(&self) -> Vec<&str> {
         self.values.keys().filter(|key| !self.read.borrow().contains(*key)).map(String::as_str).collect()
     }

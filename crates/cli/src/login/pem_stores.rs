@@ -1,5 +1,5 @@
-//! Turns librdkafka's keys for certificates into stores: `ssl.ca.*`, `ssl.certificate.*`, `ssl.key.*` and `https.ca.*`. Each has
-//! the form `.location` for a file, and `.pem` for the text itself.
+//! Builds keystores and truststores from librdkafka's PEM properties: `ssl.ca.*`, `ssl.certificate.*`, `ssl.key.*` and
+//! `https.ca.*`. Each has a `.location` form for a file, and a `.pem` form for inline text.
 use std::path::Path;
 
 use env::tls::{Secret, Store, StoreKind, StoreSource};
@@ -7,7 +7,8 @@ use providers::Host;
 
 use super::client_properties::ClientProperties;
 
-/// The CAs that `PREFIX.location` or `PREFIX.pem` name. `None` leaves the choice to Java's keys, or to the system.
+/// Builds a truststore from `PREFIX.location` or `PREFIX.pem`. With `None`, Java's properties or the system's CAs
+/// apply.
 pub fn truststore(properties: &ClientProperties, prefix: &str, host: Host<'_>) -> Option<Store> {
     let source = match properties.given(&format!("{prefix}.location")) {
         Some("probe") => return None,
@@ -20,10 +21,10 @@ pub fn truststore(properties: &ClientProperties, prefix: &str, host: Host<'_>) -
     Some(Store { kind: StoreKind::Pem, source, password: None, key_password: None })
 }
 
-/// The client's own certificate with its key.
+/// Builds a keystore from the client's certificate and private key.
 pub fn keystore(properties: &ClientProperties, host: Host<'_>) -> Result<Option<Store>, String> {
     let Some(certificates) = text(properties, "ssl.certificate", host)? else { return Ok(None) };
-    // One file may have both, and may be named twice.
+    // One PEM file may hold both the certificate and the key, and both properties may name it.
     let key = text(properties, "ssl.key", host)?.filter(|key| *key != certificates);
     let certificates = if key.is_some() { without_private_key(&certificates) } else { certificates };
     let source = StoreSource::Text { key: key.map(Secret::new), certificates };
@@ -45,10 +46,10 @@ fn without_private_key(pem: &str) -> String {
     pem.split(BEGIN).filter(|block| block.starts_with("CERTIFICATE")).flat_map(|block| [BEGIN, block]).collect()
 }
 
-/// The certificates in the files of a directory such as `/etc/ssl/certs`. Returns `None` if the path is not a directory.
+/// Reads the certificates in a directory such as `/etc/ssl/certs`. Returns `None` if the path is not a directory.
 fn certificates_in_directory(path: &Path, host: Host<'_>) -> Option<String> {
     let entries = host.disk?.read_dir(path).ok()?;
     let texts = entries.iter().filter_map(|entry| host.read_text(&path.join(&entry.name)).ok());
-    // A file with a key is somebody's own certificate, and not one that is to be trusted.
+    // Skip files with a private key: they hold a host's own certificate, not a trusted CA.
     Some(texts.filter(|text| !text.contains("PRIVATE KEY")).collect::<Vec<_>>().join("\n"))
 }

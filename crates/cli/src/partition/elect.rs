@@ -1,5 +1,5 @@
-//! `ottla partition elect` asks the controller for a preferred or an unclean leader election (ElectLeaders). It shows
-//! the partitions first, and asks before an election that may lose records.
+//! `ottla partition elect` runs a preferred or an unclean leader election. It shows the partitions first, and asks for
+//! confirmation before an unclean election, which may lose records.
 
 use clap::{ArgGroup, Args};
 use client::admin::elections;
@@ -13,11 +13,11 @@ use crate::table::{Output, Table, counted};
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("which").args(["topics", "all"]).required(true))]
 pub struct Elect {
-    /// The topics whose partitions get an election
+    /// Topics whose partitions get a leader election
     #[arg(add = crate::completions::topics())]
     topics: Vec<String>,
 
-    /// Elect in all topics
+    /// Elect leaders in all topics
     #[arg(long)]
     all: bool,
 
@@ -25,8 +25,8 @@ pub struct Elect {
     #[arg(short, long = "partition", value_name = "NUMBER", conflicts_with = "all")]
     partitions: Vec<i32>,
 
-    /// Let the running replica with the most records lead each partition that has no leader, even if it lacks acknowledged
-    /// records. Replicas that come back later set those records aside
+    /// For each leaderless partition, elect the running replica with the most records, even if it lacks acknowledged
+    /// records. Replicas that return later truncate those records and save them in separate files
     #[arg(long)]
     unclean: bool,
 
@@ -38,7 +38,7 @@ pub struct Elect {
     #[arg(short, long)]
     yes: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

@@ -1,4 +1,4 @@
-//! `ottla partition` acts on single partitions.
+//! `ottla partition` has the commands that act on single partitions.
 mod elect;
 
 use clap::Subcommand;
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// Give partitions back to their preferred leaders, or give a leader to partitions that have none
+    /// Run a preferred leader election, or an unclean election for partitions without a leader
     Elect(elect::Elect),
 }
 

@@ -1,4 +1,4 @@
-//! Reads records from stdin: lines with or without a key, or JSON objects. Knows no broker.
+//! Parses the records that `ottla produce` reads from stdin: lines with or without a key, or JSON objects.
 use client::producer::ProducerRecord;
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::format::from_base64;
 use crate::text::{MARK, not_utf_8};
 
-/// The format of the input, and what all records have in common.
+/// The input format, and the key and headers that all records share.
 #[derive(Clone, Debug, Default)]
 pub struct Shape {
     pub delimiter: Vec<u8>,
@@ -17,17 +17,17 @@ pub struct Shape {
     pub key_separator: Option<Vec<u8>>,
 }
 
-/// Cuts pieces of any length into records.
+/// Splits input chunks of any length into records.
 pub struct Reader {
     shape: Shape,
     rest: Vec<u8>,
-    /// No delimiter begins in `rest` before this position.
+    /// The part of `rest` before this index has already been searched for a delimiter.
     searched: usize,
     number: u64,
     has_begun: bool,
 }
 
-/// No broker takes a larger record. An input that exceeds this probably has no delimiters at all.
+/// The size limit of one input record. No broker accepts a larger one, so such an input probably lacks delimiters.
 const RECORD_BYTES_MAX: usize = 128 << 20;
 
 impl Reader {
@@ -35,12 +35,13 @@ impl Reader {
         Reader { shape, rest: Vec::new(), searched: 0, number: 0, has_begun: false }
     }
 
-    /// Adds all records that are complete by now. After an error, `records` has those before the one that cannot be read.
+    /// Parses a chunk, and adds the completed records to `records`. After an error, `records` has those before the
+    /// invalid one.
     pub fn take(&mut self, piece: &[u8], records: &mut Vec<ProducerRecord>) -> Result<(), Failure> {
         self.rest.extend_from_slice(piece);
         if !self.has_begun {
             if MARK.starts_with(&self.rest) && self.rest.len() < MARK.len() {
-                return Ok(()); // The rest of a byte-order mark may follow.
+                return Ok(()); // The next chunk may complete a byte-order mark.
             }
             self.has_begun = true;
             self.look_at_the_mark()?;
@@ -72,7 +73,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Adds the last record, if the input has ended without a delimiter behind it.
+    /// Adds the last record, if the input has ended without a final delimiter.
     pub fn finish(&mut self, records: &mut Vec<ProducerRecord>) -> Result<(), Failure> {
         let rest = std::mem::take(&mut self.rest);
         if !rest.is_empty() {
@@ -156,7 +157,7 @@ impl Reader {
     }
 }
 
-/// The bytes of a field: text, base64, or any other JSON as it is written.
+/// Returns the bytes of a JSON field: a string's text, the decoded `_base64` variant, or any other value as JSON text.
 fn bytes_of(object: &Value, name: &str) -> Result<Option<Vec<u8>>, String> {
     if let Some(text) = object[format!("{name}_base64")].as_str() {
         return from_base64(text).map(Some).ok_or_else(|| format!("{name}_base64 is no base64"));
@@ -250,7 +251,7 @@ mod tests {
         assert!(refused(b"{\"value\":\"\xe9\"}\n").contains("no UTF-8"));
         assert!(refused(b"[{\"value\":\"a\"}]\n").contains("JSON array"));
         assert!(refused(b"{\"value\":\"a\"},\n").contains("comma"));
-        // A mark that comes in two pieces.
+        // The byte-order mark may be split across two chunks.
         let (mut reader, mut records) = (Reader::new(json.clone()), Vec::new());
         reader.take(b"\xef\xbb", &mut records).unwrap();
         reader.take(b"\xbf{}\n", &mut records).unwrap();

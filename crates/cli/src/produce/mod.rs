@@ -1,4 +1,4 @@
-//! `ottla produce` writes stdin to a topic, record by record, each one once and in order. If that fails, the command names
+//! `ottla produce` writes the records of stdin to a topic, exactly once and in order. If that fails, the command names
 //! the first record that may be missing.
 mod input;
 #[cfg(test)]
@@ -38,23 +38,23 @@ pub struct Produce {
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
 
-    /// The partition of every record [default: by key, as Java's clients choose]
+    /// The partition of every record [default: by the key's hash, like the Java producer]
     #[arg(short, long)]
     partition: Option<i32>,
 
-    /// How to compress batches
+    /// Compression codec
     #[arg(short = 'z', long, value_enum, default_value_t)]
     compression: Codec,
 
-    /// Which replicas must confirm: all in sync, the leader (1) or none (0)
+    /// Required acknowledgements: all in-sync replicas, the leader (1) or none (0)
     #[arg(long, value_enum, default_value_t)]
     acks: Acks,
 
-    /// Work without a producer id; a repeated request may then write its records twice
+    /// Disable idempotence; a retry may then write duplicate records
     #[arg(long)]
     no_idempotence: bool,
 
-    /// Write an empty value as null, which deletes its key in a compacted topic
+    /// Write an empty value as null, which is a tombstone in a compacted topic
     #[arg(short = 'Z', long)]
     empty_is_null: bool,
 
@@ -97,12 +97,12 @@ enum InputFormat {
     Line,
 }
 
-/// clap would take a `Vec<u8>` for several numbers.
+/// A separator's bytes. The wrapper is needed because clap would treat a `Vec<u8>` as a list of numbers.
 #[derive(Clone, Debug)]
 struct Separator(Vec<u8>);
 
 impl Acks {
-    /// The number that stands for it in a Produce request.
+    /// Returns the value of the `acks` field in a Produce request.
     pub fn code(self) -> i16 {
         match self {
             Acks::All => -1,
@@ -150,8 +150,8 @@ pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<()
     ended.map_err(|failure| Failure { what: format!("{}; {written}", failure.what), ..failure })
 }
 
-/// Copies stdin until it has ended and every record is acknowledged. The inner error says why it ended early: Ctrl-C, or a
-/// record that cannot be read. All records before that are written.
+/// Produces the records of stdin until EOF, and waits for all acknowledgements. The inner error says why reading
+/// stopped early: Ctrl-C, or an invalid record. All records before that point are written.
 async fn copy(
     env: &Env,
     console: &mut Console,
@@ -168,7 +168,7 @@ async fn copy(
         tokio::select! {
             biased;
             () = &mut interrupted, if !was_interrupted => {
-                // Records that were read are still written. A second Ctrl-C ends the process at once.
+                // After Ctrl-C, the records read so far are still written. A second Ctrl-C ends the process at once.
                 was_interrupted = true;
                 ended = Some(Err(Failure::interrupted()));
             }

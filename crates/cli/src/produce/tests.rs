@@ -1,5 +1,5 @@
-//! Tests a sender against a broker behind a proxy (the `door`), which causes one fault while several requests are under way.
-//! In the end every record is on the broker, once and in order.
+//! Tests the producer's retries against a broker behind a proxy, which injects one fault while several requests are in
+//! flight. In the end the broker must have every record exactly once and in order.
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Write};
 use std::net::SocketAddr;
@@ -26,25 +26,25 @@ const PORT: u16 = 9092;
 const TOPIC: &str = "pipelined";
 const PARTITIONS: i32 = 2;
 const RECORDS: u64 = 100;
-/// The topic takes no larger batches.
+/// The producer's batch size, which is also the topic's `max.message.bytes`.
 const BATCH_BYTES: usize = 200;
 const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
-/// The one fault of a test.
+/// The fault that the proxy injects, once per test.
 #[derive(Clone, Copy)]
 struct Mishap {
-    /// Requests that are answered before the fault.
+    /// The number of Produce requests that get a normal response before the fault.
     answered: usize,
-    /// Requests that wait for an answer when the fault happens.
+    /// The number of Produce requests that are in flight when the fault happens.
     under_way: usize,
     ends: Ends,
 }
 
 #[derive(Clone, Copy)]
 enum Ends {
-    /// This many of the waiting requests reach the broker, and the connection breaks before any answer.
+    /// The proxy forwards this many of the requests in flight, and then closes the connection without any response.
     Cut { through: usize },
-    /// The proxy refuses the first waiting request in the broker's name, and passes on the others.
+    /// The proxy itself rejects the first request in flight with NOT_LEADER_OR_FOLLOWER, and forwards the others.
     Refused,
 }
 
@@ -92,7 +92,7 @@ fn goes_wrong(is_idempotent: bool, mishap: Mishap) {
     });
 }
 
-/// Starts a broker that sends its clients to the proxy.
+/// Starts a broker that advertises the proxy's address.
 async fn start(machine: &Machine, door: &Machine) -> Node {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", PORT);
     config.listeners.iter_mut().for_each(|listener| listener.host = None);
@@ -100,7 +100,7 @@ async fn start(machine: &Machine, door: &Machine) -> Node {
     Node::start(machine.env(), &config, RESOURCES).await.expect("it starts")
 }
 
-/// Writes many small batches, with as many under way as the sender allows.
+/// Produces many small batches, with as many in flight as the producer allows.
 async fn write(env: &Env, address: &Address, is_idempotent: bool) {
     let options = ConnectionOptions { request_timeout: Duration::from_secs(30), ..ConnectionOptions::default() };
     let session = Session::new(env.clone(), vec![address.clone()], options);
@@ -121,7 +121,7 @@ async fn write(env: &Env, address: &Address, is_idempotent: bool) {
     assert_eq!((sender.acknowledged(), sender.buffered_bytes()), (RECORDS, 0));
 }
 
-/// Starts the proxy, which takes connections for the broker.
+/// Starts the proxy, which accepts connections and forwards them to the broker.
 fn open(machine: &Machine, broker: SocketAddr, mishap: Arc<Mutex<Option<Mishap>>>) {
     let env = machine.env();
     let mut listener = env.net.listen(SocketAddr::new(machine.ip(), PORT), Listening::with_backlog(16)).unwrap();
@@ -135,7 +135,8 @@ fn open(machine: &Machine, broker: SocketAddr, mishap: Arc<Mutex<Option<Mishap>>
     machine.env().spawn.task("accept", Box::pin(accept));
 }
 
-/// Passes on requests one by one, except while a mishap collects several.
+/// Forwards requests one at a time, except that it holds back Produce requests until enough are in flight for the
+/// fault.
 async fn carry(mut client: Connection, mut broker: Connection, mishap: &Mutex<Option<Mishap>>) -> io::Result<()> {
     let mut waiting = Vec::new();
     loop {
@@ -172,7 +173,7 @@ async fn carry(mut client: Connection, mut broker: Connection, mishap: &Mutex<Op
     }
 }
 
-/// Reads a frame, and returns it with its length.
+/// Reads a frame, and returns it with its length prefix.
 async fn frame(receiver: &mut Box<dyn Receive>) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; 4];
     receiver.read_exact(&mut frame).await?;
@@ -187,7 +188,7 @@ async fn ask(broker: &mut Connection, request: &[u8]) -> io::Result<Vec<u8>> {
     frame(&mut broker.receiver).await
 }
 
-/// An answer which says that another broker leads all partitions of the request.
+/// Builds a Produce response with NOT_LEADER_OR_FOLLOWER for every partition of the request.
 fn refusal(request: &[u8]) -> Vec<u8> {
     let RequestFrame { api_key, api_version, correlation_id, body, .. } = RequestFrame::parse(&request[4..]).unwrap();
     let request = ProduceRequest::decode(api_version, body).unwrap();

@@ -11,7 +11,7 @@ use crate::table::{Output, Table};
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("count").args(["num", "total"]).required(true))]
 pub struct AddPartitions {
-    /// Which topics to change
+    /// Topics to change
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
@@ -27,7 +27,7 @@ pub struct AddPartitions {
     #[arg(short = 'd', long)]
     dry_run: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

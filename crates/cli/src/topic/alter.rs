@@ -10,7 +10,7 @@ use crate::failure::Failure;
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("changes").args(["set", "delete"]).required(true).multiple(true))]
 pub struct Alter {
-    /// Which topics to change
+    /// Topics to change
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 

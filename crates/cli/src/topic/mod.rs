@@ -28,21 +28,21 @@ pub enum TopicCommand {
     Alter(Alter),
     /// Create topics
     Create(Create),
-    /// Delete topics with all their records
+    /// Delete topics and all their records
     Delete(Delete),
-    /// Show the configuration and the partitions of topics, and how far each replica is
+    /// Show the configuration and partitions of topics, and the lag of each replica
     Describe(Describe),
     /// List all topics
     List(List),
-    /// Change how many replicas topics have; shows what changes
+    /// Change the replication factor of topics; shows what changes
     Replicate(Replicate),
-    /// Delete the records before an offset or a time; shows how many, and asks
+    /// Delete the records before an offset or a time; shows how many, and asks for confirmation
     Trim(Trim),
 }
 
 #[derive(Args, Debug)]
 pub struct Create {
-    /// Names of the new topics, of letters, digits, `.`, `_` and `-`
+    /// Names of the new topics, made of letters, digits, `.`, `_` and `-`
     #[arg(required = true)]
     topics: Vec<String>,
 
@@ -50,7 +50,7 @@ pub struct Create {
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 
-    /// Number of replicas [default: the broker's default.replication.factor]
+    /// Replication factor [default: the broker's default.replication.factor]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
 
@@ -72,7 +72,7 @@ pub struct Create {
 
 #[derive(Args, Debug)]
 pub struct Delete {
-    /// Which topics to delete
+    /// Topics to delete
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
@@ -90,7 +90,7 @@ pub struct Delete {
 
 #[derive(Args, Debug)]
 pub struct Describe {
-    /// Which topics to show
+    /// Topics to show
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
@@ -98,7 +98,7 @@ pub struct Describe {
     #[arg(short, long)]
     all: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -112,7 +112,7 @@ pub struct List {
     #[arg(short, long)]
     internal: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

@@ -1,4 +1,4 @@
-//! `ottla topic replicate` changes how many replicas the partitions of a topic have. Replicas that remain do not move.
+//! `ottla topic replicate` changes the replication factor of topics. Replicas that remain do not move.
 
 use clap::Args;
 use client::admin::reassignments;
@@ -11,11 +11,11 @@ use crate::table::{Output, Table};
 
 #[derive(Args, Debug)]
 pub struct Replicate {
-    /// Which topics to change
+    /// Topics to change
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
-    /// New number of replicas of each partition
+    /// New replication factor
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: u16,
 
@@ -23,7 +23,7 @@ pub struct Replicate {
     #[arg(short = 'd', long)]
     dry_run: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

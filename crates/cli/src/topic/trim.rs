@@ -1,4 +1,4 @@
-//! `ottla topic trim` deletes all records before a point, with DeleteRecords. It shows first how many.
+//! `ottla topic trim` deletes all records before an offset or a time, after showing how many that is.
 
 use clap::Args;
 use client::admin::{delete_records, topics};
@@ -12,11 +12,11 @@ use crate::table::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 pub struct Trim {
-    /// Which topics to trim
+    /// Topics to trim
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 
-    /// The first offset that stays: start, end, 42, +10, -10, @-1h, @2026-11-26
+    /// The new log start offset: start, end, 42, +10, -10, @-1h, @2026-11-26
     #[arg(short, long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_offset, allow_hyphen_values = true)]
     to: Point,
 
@@ -32,7 +32,7 @@ pub struct Trim {
     #[arg(short, long)]
     yes: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

@@ -1,5 +1,4 @@
-//! `ottla transaction abort` ends a transaction on one partition, with a marker like that of a coordinator. It shows the
-//! transaction first.
+//! `ottla transaction abort` shows an open transaction, and then aborts it on one partition by writing an abort marker.
 use clap::Args;
 use client::admin::{open_transactions, topics};
 use client::partition_name;
@@ -17,11 +16,11 @@ pub struct Abort {
     #[arg(short, long, add = crate::completions::topics())]
     topic: String,
 
-    /// Partition on which to abort the transaction; on others it stays as it is
+    /// Partition on which to abort the transaction; its other partitions are not affected
     #[arg(short, long)]
     partition: i32,
 
-    /// Offset at which the transaction starts there; `list --hanging` and `describe` show it
+    /// Offset at which the transaction starts in that partition; `list --hanging` and `describe` show it
     #[arg(short, long, value_name = "OFFSET")]
     start_offset: i64,
 
@@ -33,7 +32,7 @@ pub struct Abort {
     #[arg(short, long)]
     yes: bool,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -53,7 +52,7 @@ impl Abort {
                 console
                     .say(&format!("it does not hang: {id} has it under way, and may commit what it wrote elsewhere"));
             }
-            // A broken coordinator may be the very reason for this command.
+            // Continue despite the error, since a broken coordinator may be the reason why the user runs this command.
             Err(error) => console.say(&format!("whether it hangs is not known: {error}")),
         }
         if self.dry_run {

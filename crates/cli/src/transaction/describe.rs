@@ -11,11 +11,11 @@ use crate::table::{Output, Table, to_json};
 
 #[derive(Args, Debug)]
 pub struct Describe {
-    /// Which transactional ids to show
+    /// Transactional ids to show
     #[arg(required = true, value_name = "ID", add = crate::completions::transactional_ids())]
     ids: Vec<String>,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 

@@ -1,4 +1,4 @@
-//! `ottla transaction list` lists transactional ids, or transactions that hang.
+//! `ottla transaction list` lists transactional ids, or hanging transactions.
 use std::time::Duration;
 
 use clap::Args;
@@ -14,26 +14,26 @@ use crate::table::{Output, Table};
 
 #[derive(Args, Debug)]
 pub struct List {
-    /// Only transactions that are open on a partition although no coordinator will end them there
+    /// Only hanging transactions, which are open on a partition although no coordinator will end them
     #[arg(long, conflicts_with = "states")]
     hanging: bool,
 
-    /// Only transactions under way for longer than this; with --hanging, without a new record for longer [default: 15m]
+    /// Only transactions in progress for longer than this; with --hanging, those idle for longer [default: 15m]
     #[arg(short, long, value_name = "TIME", value_parser = duration)]
     longer_than: Option<Duration>,
 
-    /// Only ids in these states
+    /// Only transactional ids in these states
     #[arg(
         short, long = "state", value_name = "STATE", value_delimiter = ',', ignore_case = true,
         value_parser = one_of(TransactionState::ALL, TransactionState::name)
     )]
     states: Vec<TransactionState>,
 
-    /// Only transactions that have partitions of these topics
+    /// Only transactions that include partitions of these topics
     #[arg(short, long = "topic", value_name = "TOPIC", value_delimiter = ',', add = crate::completions::topics())]
     topics: Vec<String>,
 
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
@@ -41,7 +41,7 @@ pub struct List {
     connect: Connect,
 }
 
-/// The default `transaction.max.timeout.ms`: no transaction may take longer.
+/// The default idle time of a hanging transaction. It equals Kafka's default `transaction.max.timeout.ms`.
 const SILENT: Duration = Duration::from_secs(15 * 60);
 
 impl List {

@@ -1,4 +1,4 @@
-//! `ottla transaction` shows transactional ids and their transactions, and aborts transactions that no coordinator ends.
+//! `ottla transaction` shows transactional ids and their transactions, and aborts hanging transactions.
 mod abort;
 mod describe;
 mod list;
@@ -16,11 +16,11 @@ use list::List;
 
 #[derive(Debug, Subcommand)]
 pub enum TransactionCommand {
-    /// Abort a transaction on one partition if no coordinator does; shows it, and asks
+    /// Abort a hanging transaction on one partition; shows it, and asks for confirmation
     Abort(Abort),
     /// Show the state of transactional ids, and where their transactions start
     Describe(Describe),
-    /// List transactional ids, or transactions that hang
+    /// List transactional ids, or hanging transactions
     List(List),
 }
 

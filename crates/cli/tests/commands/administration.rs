@@ -1,4 +1,5 @@
-//! Tests the commands of administrators: configurations, partitions, trimming, groups, the cluster, completions and benches.
+//! Tests the admin commands for configs, partitions, record deletion, groups and the cluster, and shell completion and
+//! benchmarks.
 use std::time::{Duration, Instant};
 
 use cli::completions::Names;
@@ -11,7 +12,8 @@ fn feed(topic: &str, from: i32, to: i32) {
     assert_eq!(fed(&format!("produce {topic} -K :"), input).code, 0);
 }
 
-/// Waits until the first row of `config get` says this: Apache Kafka answers a change before its brokers have heard of it.
+/// Polls `config get` until its first row has this value and origin, since Kafka's brokers apply a change after it is
+/// acknowledged.
 fn until(get: &str, value: &Value, origin: &str) {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
@@ -38,7 +40,7 @@ fn a_topic_s_configuration_changes_and_comes_back() {
     assert_eq!(row(&parsed(&get), "key", "retention.ms")["value"], "60000", "a dry run changes nothing");
 
     assert_eq!(parsed(&alter), tried, "it says before what it does");
-    until(&get, &json!("70000"), "DYNAMIC_TOPIC_CONFIG"); // Sorted by key, so retention.ms is first.
+    until(&get, &json!("70000"), "DYNAMIC_TOPIC_CONFIG"); // The rows are sorted by key, so retention.ms is the first.
     let changed = parsed(&get);
     let retention = row(&changed, "key", "retention.ms");
     assert_eq!((&retention["value"], &retention["origin"]), (&json!("70000"), &json!("DYNAMIC_TOPIC_CONFIG")));
@@ -64,7 +66,7 @@ fn a_topic_s_configuration_changes_and_comes_back() {
 fn brokers_are_configured() {
     let info = parsed("cluster info -o json");
     let id = info["brokers"][0]["id"].to_string();
-    // No other test uses this key. Tests run side by side.
+    // Tests run concurrently, so this test uses a config key that no other test uses.
     let get = format!("config get broker {id} log.index.interval.bytes -o json");
     let until = |value: &Value, origin: &str| until(&get, value, origin);
     let before = parsed(&get)[0].clone();
@@ -76,7 +78,7 @@ fn brokers_are_configured() {
     while !of_all().contains(r#""value":"16002""#) {
         assert!(Instant::now() < deadline, "what is set for all is shown");
     }
-    until(&json!("16001"), "DYNAMIC_BROKER_CONFIG"); // A broker's own setting overrides the one for all.
+    until(&json!("16001"), "DYNAMIC_BROKER_CONFIG"); // A per-broker config overrides the cluster-wide default.
     let unset = parsed(&format!("config unset broker {id} log.index.interval.bytes -o json"));
     assert_eq!((&unset[0]["old"], &unset[0]["new"]), (&json!("16001"), &json!("16002")));
     until(&json!("16002"), "DYNAMIC_DEFAULT_BROKER_CONFIG");
@@ -93,7 +95,8 @@ fn brokers_are_configured() {
 fn groups_and_client_metrics_are_configured() {
     let group = format!("configured-{}", std::process::id());
     ok(&format!("config set group {group} consumer.session.timeout.ms=50000"));
-    let get = format!("config get group {group} -o json"); // Shows only what is set.
+    // Without `--all`, `config get` shows only the configs that are set.
+    let get = format!("config get group {group} -o json");
     until(&get, &json!("50000"), "DYNAMIC_GROUP_CONFIG");
     ok(&format!("config unset group {group} consumer.session.timeout.ms"));
 
@@ -181,7 +184,7 @@ fn a_group_seeks_and_what_undoes_it_is_said() {
     assert_eq!(ok(&format!("consume {topic} --group {group} --exit")).lines().count(), 100, "it reads all again");
     ok(&format!("group seek {group} --to start --topic {topic}"));
 
-    // Runs the command that was printed, as a shell would.
+    // Run the undo command that `group seek` has printed, as a shell would.
     let said = sought.err.lines().last().unwrap().trim().to_owned();
     let (lines, command) = said.split_once(" | ottla ").unwrap();
     let lines = lines.strip_prefix("printf '").unwrap().strip_suffix('\'').unwrap().replace("\\n", "\n");

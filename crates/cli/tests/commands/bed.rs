@@ -1,4 +1,5 @@
-//! Runs commands with streams of their own, against one broker.
+//! The test harness: it starts one shared broker, and runs commands in this process with captured stdin, stdout and
+//! stderr.
 use std::io::{self, Cursor, Write};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ pub struct Arguments {
     pub command: cli::Command,
 }
 
-/// The address of the broker, which runs until the process ends.
+/// Returns the address of the shared broker, which is started at the first call and runs until the process ends.
 pub fn bootstrap() -> &'static str {
     static BOOTSTRAP: OnceLock<String> = OnceLock::new();
     BOOTSTRAP.get_or_init(|| match std::env::var("OTTLA_TEST_BOOTSTRAP") {
@@ -40,7 +41,7 @@ pub fn bootstrap() -> &'static str {
     })
 }
 
-/// A directory that no other running process of these tests uses. It is locked until this process ends.
+/// Returns a data directory that no concurrent test process uses, and locks it until this process ends.
 fn unused_home() -> std::path::PathBuf {
     let lock = |number: u32| {
         let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("commands-{number}"));
@@ -58,7 +59,7 @@ pub struct Ran {
     pub err: String,
 }
 
-/// What a command has written so far.
+/// A buffer that captures a command's stdout or stderr.
 #[derive(Clone, Default)]
 pub struct Written(Arc<Mutex<Vec<u8>>>);
 
@@ -153,25 +154,25 @@ pub fn ok(line: &str) -> String {
     out
 }
 
-/// What a command prints with `-o json`.
+/// Runs a command that must succeed, and parses its stdout as JSON.
 pub fn parsed(line: &str) -> Value {
     serde_json::from_str(&ok(line)).unwrap()
 }
 
-/// The row of a JSON table in which `column` has `value`.
+/// Finds the row of a JSON array in which `column` has `value`.
 pub fn row(rows: &Value, column: &str, value: impl Into<Value>) -> Value {
     let value = value.into();
     let found = rows.as_array().unwrap().iter().find(|row| row[column] == value);
     found.unwrap_or_else(|| panic!("no {column} {value} in {rows}")).clone()
 }
 
-/// The names that a shell would complete.
+/// Returns the names that shell completion would offer.
 pub fn live(names: Names) -> Vec<String> {
     let runtime = Runtime::new(1).unwrap();
     runtime.block_on(async { completions::live(env::real::env(), bootstrap(), names).await })
 }
 
-/// Creates a topic of its own for a test, so that an outside broker may keep its other topics.
+/// Creates a topic whose name includes the process id, so that it does not collide with topics on an external broker.
 pub fn topic(name: &str, options: &str) -> String {
     let topic = format!("{name}-{}", std::process::id());
     ok(format!("topic create {topic} {options}").trim());

@@ -1,4 +1,4 @@
-//! Runs the commands as a user does, against a broker: one of Ottla's in this process, or the one that OTTLA_TEST_BOOTSTRAP
+//! Runs the commands end to end against a broker: an Ottla broker in this process, or the one that OTTLA_TEST_BOOTSTRAP
 //! names. Apache Kafka passes all tests with `group.initial.rebalance.delay.ms=0`, its StandardAuthorizer and
 //! `allow.everyone.if.no.acl.found=true`.
 mod administration;
@@ -189,7 +189,7 @@ fn two_members_share_and_one_takes_over() {
     feed(0, 100);
     first.wait_for("the first reads alone", |out| count(out) == 100);
     let second = Running::start(&consume, "");
-    // Both have partitions once the first has heard of the second.
+    // Wait for the rebalance after which both members have partitions.
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         let described: Value = serde_json::from_str(&ok(&format!("group describe {group} -o json"))).unwrap();

@@ -1,11 +1,11 @@
-//! `ottla acl`: entries are made, shown and taken back.
+//! Tests that `ottla acl` adds, lists and removes ACLs.
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::bed::{ok, parsed, ran};
 
-/// Apache Kafka answers a change before its brokers have heard of it.
+/// Polls `acl list` until it has `count` ACLs, since Kafka's brokers apply a change after it is acknowledged.
 fn until(list: &str, count: usize) -> Value {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {

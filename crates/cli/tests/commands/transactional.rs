@@ -1,5 +1,5 @@
-//! A producer with a transaction that stays open until it is told to end it. It speaks Kafka's protocol by hand, since
-//! `ottla produce` has no transactions.
+//! A transactional producer for tests, whose transaction stays open until the test commits it. It builds its Kafka
+//! requests itself, since `ottla produce` has no transactions.
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub struct Producer {
     pub epoch: i16,
 }
 
-/// Which broker a request is for.
+/// The broker that a request is sent to.
 #[derive(Clone, Copy)]
 enum To<'a> {
     Anybody,
@@ -52,7 +52,7 @@ impl Producer {
         producer
     }
 
-    /// Adds partitions, as clients did before brokers did it for them.
+    /// Begins a transaction with AddPartitionsToTxn, as clients did before KIP-890.
     pub fn begin(&self, topic: &str, partitions: &[i32]) {
         let topic =
             AddPartitionsToTxnTopic { name: topic.to_owned(), partitions: partitions.to_vec(), ..Default::default() };
@@ -96,11 +96,12 @@ impl Producer {
             ..Default::default()
         };
         self.ask(To::Coordinator, &request, 0..=4, |response| response.error_code);
-        // The first answer may come before the markers are written. The second comes after.
+        // The first EndTxn response may arrive before the markers are written, but the response to a repeated EndTxn
+        // arrives after.
         self.ask(To::Coordinator, &request, 0..=4, |response| response.error_code);
     }
 
-    /// The offset up to which read_committed consumers can read.
+    /// Returns the partition's last stable offset, up to which read_committed consumers can read.
     pub fn last_stable_offset(&self, topic: &str, partition: i32) -> i64 {
         let asked = ListOffsetsPartition { partition_index: partition, timestamp: -1, ..Default::default() };
         let asked = ListOffsetsTopic { name: topic.to_owned(), partitions: vec![asked], ..Default::default() };
@@ -112,7 +113,8 @@ impl Producer {
         response.topics[0].partitions[0].offset
     }
 
-    /// Waits until no coordinator knows the transaction. Brokers hear of a deleted topic a moment later.
+    /// Waits until no coordinator knows the transaction, since brokers learn with a delay that `__transaction_state`
+    /// was deleted.
     pub fn wait_until_forgotten(&self) {
         let request = ListTransactionsRequest { producer_id_filters: vec![self.id], ..Default::default() };
         let deadline = Instant::now() + PATIENCE;
@@ -122,7 +124,7 @@ impl Producer {
         }
     }
 
-    /// Repeats a request until it succeeds. Panics at an error that will not pass.
+    /// Retries a request until it succeeds. Panics at a non-retriable error.
     fn ask<R: Request>(
         &self,
         to: To<'_>,

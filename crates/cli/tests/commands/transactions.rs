@@ -1,4 +1,4 @@
-//! Tests `ottla transaction` with transactions that are under way, that have ended, and that hang.
+//! Tests `ottla transaction` with ongoing, completed and hanging transactions.
 use cli::completions::Names;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::bed::{fed, live, ok, parsed, ran, row, topic};
 use crate::transactional::Producer;
 
-/// Lets these tests run one at a time, since one of them deletes the coordinators' log with all transactions.
+/// Takes a lock that serializes these tests, since one of them deletes `__transaction_state` with all transactions.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     ONE_AT_A_TIME.lock()
@@ -106,7 +106,7 @@ fn transactions_that_no_coordinator_knows_are_found_and_aborted() {
     producer.write(&topic, 1, 10 * MINUTE_MS);
     assert_eq!(hanging("--longer-than 1m"), json!([]), "its coordinator will end it");
 
-    // A coordinator keeps everything that it knows in this topic.
+    // Deleting `__transaction_state` makes the coordinators forget all transactions, so the open ones hang.
     ok("topic delete __transaction_state");
     producer.wait_until_forgotten();
     let found = hanging("");

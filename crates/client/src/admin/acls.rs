@@ -105,7 +105,7 @@ fn check(acl: &AclBinding, code: i16, message: Option<String>) -> Result<(), Err
     Error::check(&format!("{permission} {principal} {operation} on {resource} {name}"), code, message.as_deref())
 }
 
-/// All entries of the cluster, sorted by resource.
+/// Returns all ACLs of the cluster, sorted by resource.
 pub async fn describe(session: &Session) -> Result<Vec<AclBinding>, Error> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,

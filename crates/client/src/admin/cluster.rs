@@ -29,7 +29,7 @@ pub struct BrokerDescription {
     pub id: i32,
     pub address: String,
     pub rack: Option<String>,
-    /// Either `active` or `fenced`.
+    /// The broker's state, either `active` or `fenced`.
     pub state: &'static str,
     /// The node's `process.roles`.
     pub roles: &'static [&'static str],
@@ -52,7 +52,7 @@ pub struct ApiVersionRange {
     pub max: i16,
 }
 
-/// The partitions of the topics that the client may describe, counted as the brokers' metrics of these names count them.
+/// Counts of under-replicated, under-min-ISR and offline partitions, in the topics that the client may describe.
 #[derive(Serialize)]
 pub struct PartitionCounts {
     pub total: usize,
@@ -114,7 +114,8 @@ pub(super) async fn brokers(session: &Session) -> Result<Vec<BrokerDescription>,
 impl PartitionCounts {
     async fn of(session: &Session, cluster: &Cluster) -> PartitionCounts {
         let all = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
-        // A partition needs no more replicas in its ISR than it has, so only these topics can be under min ISR.
+        // Min ISR is capped at the replica count, so only topics with an under-replicated partition can be under min
+        // ISR.
         let lacking: Vec<&Topic> =
             cluster.topics.iter().filter(|topic| topic.partitions.iter().any(is_under_replicated)).collect();
         let min_isrs = min_isrs(session, &lacking).await.unwrap_or_default();
@@ -135,7 +136,7 @@ fn is_under_replicated(partition: &Partition) -> bool {
     partition.leader >= 0 && partition.isr.len() < partition.replicas.len()
 }
 
-/// `min.insync.replicas` of those topics whose configuration the client may describe.
+/// Returns `min.insync.replicas` of those topics whose configs the client may describe.
 async fn min_isrs(session: &Session, topics: &[&Topic]) -> Option<BTreeMap<String, usize>> {
     if topics.is_empty() {
         return None;
@@ -169,7 +170,7 @@ async fn features(session: &Session) -> Result<ApiVersionsResponse, Error> {
     Ok(response)
 }
 
-/// The versions of each API that every broker serves.
+/// Returns the range of versions of each API that every broker supports.
 async fn common_apis(
     session: &Session,
     brokers: impl Iterator<Item = i32>,

@@ -1,4 +1,4 @@
-//! A resource with configurations: DescribeConfigs reads them, IncrementalAlterConfigs changes them.
+//! Reads configs with DescribeConfigs, and changes them with IncrementalAlterConfigs.
 use std::fmt;
 
 use configs::{ConfigKey, ConfigType};
@@ -40,7 +40,7 @@ impl ResourceKind {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Resource {
     pub kind: ResourceKind,
-    /// Empty for the settings of all brokers.
+    /// The resource's name. An empty broker name stands for the cluster-wide default.
     pub name: String,
 }
 
@@ -49,7 +49,8 @@ impl Resource {
         if self.name.is_empty() { "default" } else { &self.name }
     }
 
-    /// The broker to ask. Only a broker itself knows and changes its own configurations; any broker serves all others.
+    /// Connects to a broker that serves this resource: the broker itself for a broker's configs, and otherwise any
+    /// broker.
     async fn connect(&self, session: &Session) -> Result<Connection, Error> {
         match self.kind {
             ResourceKind::Broker | ResourceKind::BrokerLogger if !self.name.is_empty() => {
@@ -74,17 +75,17 @@ impl fmt::Display for Resource {
     }
 }
 
-/// One configuration, as the broker reports it.
+/// One config, as DescribeConfigs reports it.
 #[derive(Serialize)]
 pub struct ConfigEntry {
     pub key: String,
-    /// `None` also if the value is secret.
+    /// The config's value. It is `None` if the config is unset or sensitive.
     pub value: Option<String>,
     #[serde(rename = "origin", serialize_with = "serialize_origin")]
     source: i8,
     read_only: bool,
     sensitive: bool,
-    /// All values that are set for this key, the strongest first. This entry's own value is among them.
+    /// All values that are set for this key, including the effective one, in order of precedence.
     synonyms: Vec<Synonym>,
     documentation: Option<String>,
 }
@@ -97,7 +98,7 @@ pub struct Synonym {
     source: i8,
 }
 
-/// `ConfigSource`, in the words of Kafka's admin client.
+/// The names of Kafka's `ConfigSource` values, indexed by their codes.
 const ORIGINS: [&str; 9] = [
     "UNKNOWN",
     "DYNAMIC_TOPIC_CONFIG",
@@ -134,12 +135,12 @@ impl ConfigEntry {
         if self.sensitive { Some(MASK.to_owned()) } else { self.value.clone() }
     }
 
-    /// The value that would apply without the strongest synonym.
+    /// Returns the synonym that is second in precedence, which would apply if the effective one were removed.
     pub fn otherwise(&self) -> Option<&Synonym> {
         self.synonyms.get(1)
     }
 
-    /// The value that applies once this key is reset on a resource of this kind.
+    /// Returns the value that would apply if this config were deleted from a resource of type `kind`.
     fn value_after_reset(&self, kind: ResourceKind) -> Option<String> {
         let own: i8 = match kind {
             ResourceKind::Topic => 1,
@@ -148,7 +149,7 @@ impl ConfigEntry {
             ResourceKind::ClientMetrics => 7,
             ResourceKind::Group => 8,
         };
-        // Settings for all brokers have the source 3, and no setting of a single broker among their synonyms.
+        // Source 3 is the cluster-wide broker default. An entry with that source has no per-broker synonym.
         let is_own = |source: i8| source == own || (kind == ResourceKind::Broker && source == 3 && self.source == 3);
         self.synonyms.iter().find(|synonym| !is_own(synonym.source))?.value.clone()
     }
@@ -180,8 +181,7 @@ impl From<DescribeConfigsResourceResult> for ConfigEntry {
     }
 }
 
-/// The configurations of `resource` in the order of their names: those in `keys`, or all. The broker leaves out keys that
-/// the resource does not have.
+/// Returns the configs of `resource` that `keys` names, or all, sorted by key. The broker leaves out unknown keys.
 pub async fn describe(
     session: &Session,
     resource: &Resource,
@@ -246,7 +246,7 @@ pub async fn preview(session: &Session, resource: &Resource, changes: &[Change])
     Ok(changes.iter().map(preview).collect())
 }
 
-/// Makes these changes and leaves all other keys as they are (KIP-339).
+/// Applies `changes` with IncrementalAlterConfigs (KIP-339), which leaves all other keys as they are.
 pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], dry_run: bool) -> Result<(), Error> {
     const SET: i8 = 0;
     const DELETE: i8 = 1;
@@ -282,7 +282,7 @@ pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], d
     }
 }
 
-/// Goes by the name, since a broker does not describe a key that is not set yet.
+/// Whether a config is a password, judged by its name, because a broker does not describe a key that is not set yet.
 fn is_password(name: &str) -> bool {
     let is_named =
         |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));

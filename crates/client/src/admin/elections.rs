@@ -17,7 +17,7 @@ pub struct Election {
     pub away: Vec<i32>,
 }
 
-/// The controller refuses a request with more elections than 10,000.
+/// The controller rejects an ElectLeaders request with more than 10,000 partitions.
 const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
 /// Finds the partitions that need an unclean or a preferred election. Empty `topics` or `indexes` stand for all.

@@ -118,7 +118,7 @@ pub async fn delete(session: &Session, name: &str) -> Result<Result<(), Error>, 
     Ok(Error::check(name, code, response.results.first().and_then(|result| result.error_message.as_deref())))
 }
 
-/// Names the members that must stop before the group can be changed.
+/// Builds an error hint that lists the members which must stop before the group can be changed.
 pub(super) async fn stop_members_hint(session: &Session, name: &str) -> Result<String, Error> {
     let group = describe(session, name).await?;
     let mut members: Vec<String> =

@@ -30,7 +30,8 @@ pub struct HealthReport {
     /// The replicas on running brokers that cannot become leader, each as `topic-partition@broker`.
     pub replicas_unelectable: Vec<String>,
     pub elections_waiting: Option<WaitingElections>,
-    /// What each broker in `brokers_with_records_set_aside` reports, in the same order.
+    /// The message of each broker in `brokers_with_records_set_aside` about the records that it saved when it truncated
+    /// a log.
     #[serde(skip)]
     pub set_aside_notices: Vec<String>,
     /// The voters of the metadata quorum. Without an active controller, only Ottla's brokers report them.
@@ -63,7 +64,8 @@ pub struct WaitingElections {
 pub struct TaggedFieldDecoders {
     /// Reads the failing disks from a DescribeCluster response.
     pub failing_disks: fn(&[TaggedField]) -> Vec<FailingDisk>,
-    /// Reads a log directory's notice of records that it has set aside, instead of deleting them, when it truncated a log.
+    /// Reads a log directory's message about records that were saved to separate files ("set aside") when a log was
+    /// truncated.
     pub set_aside: fn(&DescribeLogDirsResult) -> Option<String>,
 }
 
@@ -135,7 +137,8 @@ async fn tagged_fields(session: &Session, unknown_tagged_fields: Vec<TaggedField
     Ok(connection.call_within(&request, 0..=2, session.timeout).await?.unknown_tagged_fields)
 }
 
-/// Returns the set-aside notices by broker id. A broker sends them only to a client that may describe the cluster.
+/// Returns each broker's message about records that it saved when it truncated a log. The client needs Describe on the
+/// cluster.
 async fn set_aside_notices(
     session: &Session,
     brokers: &[i32],
@@ -144,7 +147,7 @@ async fn set_aside_notices(
     let timeout = session.timeout.min(RESPONSE_MAX);
     let describe = move |connection: Connection| async move {
         let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-        // Version 2 is the first that has tagged fields.
+        // DescribeLogDirs has tagged fields from version 2 on.
         let response = connection.call_within(&request, 2..=4, timeout).await.ok()?;
         response.results.iter().filter_map(decode).reduce(|all, next| format!("{all}; {next}"))
     };
@@ -153,7 +156,7 @@ async fn set_aside_notices(
 
 /// Finds the running replicas that cannot be elected, and the elections that wait for offline replicas.
 async fn check_elections(session: &Session, cluster: &Cluster, report: &mut HealthReport) {
-    // A broker that cannot describe the ELR belongs to a cluster that has none.
+    // If the ELR (eligible leader replicas) cannot be described, assume that the cluster does not support it.
     let eligible = eligible(session, cluster).await.unwrap_or_default();
     let is_running = |broker: &&i32| cluster.brokers.contains_key(broker);
     for (topic, partition) in cluster.partitions() {

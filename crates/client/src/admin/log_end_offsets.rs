@@ -9,7 +9,7 @@ use record::TopicPartition;
 use crate::offsets::{LATEST, request_topics};
 use crate::{Connection, Session, Topic};
 
-/// With `ListOffsetsRequest.DEBUGGING_REPLICA_ID` followers respond too, and with the end of their log.
+/// With this replica id, followers also respond to ListOffsets, and return their log end offset.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
 const RESPONSE_MAX: Duration = Duration::from_secs(3);

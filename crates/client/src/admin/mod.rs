@@ -20,5 +20,5 @@ pub mod transactions;
 
 use crate::Error;
 
-/// What an operation on several resources returns: the results of those that succeeded, and the errors of the others.
+/// The outcome of an operation on several resources: the results of those that succeeded, and the errors of the others.
 pub type PartialResult<T> = Result<(Vec<T>, Vec<Error>), Error>;

@@ -14,7 +14,8 @@ pub type Goals = BTreeMap<TopicPartition, Option<i64>>;
 
 pub enum ResetTarget<'a> {
     Offsets(Goals),
-    /// The same position in all `partitions` of `topics`. Empty `topics` stand for all that the group has offsets of.
+    /// Resets all `partitions` of `topics` to the same position. If `topics` is empty, it resets all that have
+    /// committed offsets.
     Position {
         to: Point,
         topics: &'a [String],

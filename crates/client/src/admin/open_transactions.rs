@@ -122,7 +122,7 @@ pub async fn transactional_id(session: &Session, open: &OpenTransaction) -> Resu
     Ok(owner(&transactions, open.producer_id, &open.topic_partition()).map(|transaction| transaction.id.clone()))
 }
 
-/// Sends the marker to the leader, and again while leaders change.
+/// Aborts a transaction on one partition by sending an abort marker to the leader. Retries while leaders change.
 pub async fn abort(session: &Session, open: &OpenTransaction) -> Result<(), Error> {
     let deadline = session.deadline();
     loop {
@@ -132,7 +132,8 @@ pub async fn abort(session: &Session, open: &OpenTransaction) -> Result<(), Erro
             Some(error) if error.is_retriable() && session.backoff(deadline).await => {}
             _ => return Err(Error::from_code(&partition_name(&open.topic_partition()), code, None)),
         }
-        // The marker may have been written despite the error. Another one would end the producer's next transaction.
+        // The marker may have been written despite the error, and a second marker would abort the producer's next
+        // transaction.
         if !open.is_among(&on_partition(session, &open.topic_partition()).await?) {
             return Ok(());
         }
@@ -151,9 +152,10 @@ async fn write_marker(session: &Session, open: &OpenTransaction) -> Result<i16, 
         producer_epoch: open.producer_epoch,
         transaction_result: false,
         topics: vec![topic],
-        // The epoch is -1 before the first marker. No coordinator's epoch is below 0, so 0 fences none.
+        // The stored coordinator epoch is -1 before the first marker. Epoch 0 is the lowest valid one, so it fences no
+        // coordinator.
         coordinator_epoch: open.coordinator_epoch.max(0),
-        // By the rule of version 2, a marker's epoch would have to be above the transaction's.
+        // Transaction version 2 would require the marker's producer epoch to be higher than the transaction's.
         transaction_version: 0,
         ..Default::default()
     };
@@ -170,7 +172,7 @@ async fn on_partition(session: &Session, partition: &TopicPartition) -> Result<V
     errors.into_iter().next().map_or(Ok(open), Err)
 }
 
-/// Limits the size of an answer, which names every producer that wrote to a partition within a day.
+/// Limits the size of a DescribeProducers response, which lists every producer that wrote to a partition within a day.
 const PARTITIONS_PER_REQUEST: usize = 500;
 
 /// Finds the transactions that are open on `partitions`. A partition that has been deleted has none.
@@ -237,7 +239,8 @@ async fn describe_producers(
                 partition: partition.partition_index,
                 start_offset: producer.current_txn_start_offset,
                 producer_id: producer.producer_id,
-                producer_epoch: producer.producer_epoch as i16, // Only DescribeProducers has 32 bits for the epoch.
+                // DescribeProducers has 32 bits for the producer epoch, and all other messages have 16.
+                producer_epoch: producer.producer_epoch as i16,
                 silent_s: (now_ms - producer.last_timestamp).max(0) / 1000,
                 last_record_ms: producer.last_timestamp,
                 coordinator_epoch: producer.coordinator_epoch,

@@ -24,9 +24,9 @@ pub struct Quorum {
 #[derive(Serialize)]
 pub struct VoterState {
     pub id: i32,
-    /// Either `leader` or `follower`.
+    /// The voter's role, either `leader` or `follower`.
     pub role: &'static str,
-    /// Either `active`, or `away` if the voter has not fetched lately.
+    /// The voter's state: `active`, or `away` if it has not fetched from the leader lately.
     pub state: &'static str,
     pub log_end: Option<i64>,
     pub lag: Option<i64>,
@@ -94,7 +94,7 @@ pub async fn add_voter(
     listener: Option<String>,
 ) -> Result<Option<Vec<i32>>, Error> {
     let members = Members::describe(session).await?;
-    // The leader accepts any address at which something responds, and a voter that cannot vote there weakens the quorum.
+    // Reject the address of another node: the leader would accept it, and the new voter could then never vote.
     let cluster = session.client.metadata(Topics::None).await?;
     let brokers = cluster.brokers.iter().map(|(id, broker)| (*id, &broker.address, "listener for clients"));
     let others = members.addresses.iter().filter(|(voter, _)| *voter != id);
@@ -156,8 +156,8 @@ pub async fn remove_voter(session: &Session, id: i32) -> Result<Vec<i32>, Error>
     Ok(voters)
 }
 
-/// Repeats a request while the leader changes or is busy with another change. An attempt that has timed out may still
-/// have had its effect, which the next one reports as the error `done`.
+/// Sends AddRaftVoter or RemoveRaftVoter, and retries while the leader changes or is busy. The error `done` counts as
+/// success, because an earlier attempt that timed out may have taken effect.
 async fn change<R: Request>(
     session: &Session,
     id: i32,
@@ -185,12 +185,12 @@ fn is_transient(code: i16) -> bool {
     )
 }
 
-/// The voters and observers, with the directory ids that a change must name.
+/// The quorum's voters and observers, with the directory ids that AddRaftVoter and RemoveRaftVoter need.
 struct Members {
     quorum: describe_quorum_response::PartitionData,
     /// The names of the voters' listeners.
     listeners: Vec<String>,
-    /// The addresses of these listeners, each with the id of its voter.
+    /// The id and the listener address of each voter.
     addresses: Vec<(i32, Address)>,
 }
 
@@ -222,7 +222,8 @@ impl Members {
         self.quorum.current_voters.iter().find(|voter| voter.replica_id == id)
     }
 
-    /// The leader remembers a replaced disk for some minutes, so the entry with the latest fetch counts.
+    /// Finds the observer with this node id. After a disk replacement the leader lists it twice for some minutes, so
+    /// the entry with the latest fetch is used.
     fn observer(&self, id: i32) -> Option<&ReplicaState> {
         let entries = self.quorum.observers.iter().filter(|observer| observer.replica_id == id);
         entries.max_by_key(|observer| observer.last_fetch_timestamp)

@@ -21,7 +21,7 @@ pub struct Reassignment {
 
 /// Plans the reassignments that give each partition of the named topics `wanted` replicas.
 pub async fn plan(session: &Session, names: &[String], wanted: usize) -> PartialResult<Reassignment> {
-    // New replicas go to the brokers that have the fewest, so the replicas of all topics count.
+    // New replicas go to the brokers with the fewest replicas, so the metadata of all topics is needed.
     let cluster = session.client.metadata(Topics::All).await?;
     let brokers = cluster.brokers.len();
     if wanted > brokers {
@@ -67,7 +67,7 @@ pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error
     Ok(errors)
 }
 
-/// How many replicas each broker has.
+/// Counts the replicas on each broker, in order to place new replicas evenly.
 struct Spread<'a> {
     brokers: &'a BTreeMap<i32, Broker>,
     counts: BTreeMap<i32, usize>,
@@ -82,12 +82,12 @@ impl<'a> Spread<'a> {
         Self { brokers, counts }
     }
 
-    /// The order of the replicas stays, since the first is the preferred leader. New ones go to other racks if possible, and to
-    /// the brokers with the fewest.
+    /// Returns the new replica list of a partition. Existing replicas keep their order, since the first is the
+    /// preferred leader. New replicas prefer unused racks, and then the brokers with the fewest replicas.
     fn replicas(&mut self, partition: &Partition, wanted: usize) -> Vec<i32> {
         let mut replicas = partition.replicas.clone();
         while replicas.len() > wanted {
-            // Remove replicas that are out of sync first, and the leader last.
+            // Remove the replicas outside the ISR first, and the leader last.
             let is_late = |id: &i32| !partition.isr.contains(id) && *id != partition.leader;
             let late = replicas.iter().rposition(is_late);
             let place = late.or_else(|| replicas.iter().rposition(|id| *id != partition.leader)).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Share groups (KIP-932): their members, and their progress in each partition.
+//! Describes share groups (KIP-932), and reads and alters their offsets.
 use std::collections::BTreeMap;
 
 use protocol::alter_share_group_offsets_request::{
@@ -20,17 +20,17 @@ use crate::{Error, Session};
 
 pub const KIND: &str = "share";
 
-/// Kafka's start offset for a partition that nobody has consumed yet.
+/// The start offset of a share partition that the group has not consumed yet.
 const NOWHERE: i64 = -1;
 
-/// The progress of a group in one partition: all records below `start` are done, and `lag` records above are left.
+/// A share group's progress in one partition: all records below `start` are finished, and `lag` later records are not.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ShareProgress {
     pub start: Option<i64>,
     pub lag: Option<i64>,
 }
 
-/// `None` if there is no such share group, or the broker serves none.
+/// Describes a share group. Returns `None` if it does not exist, or if the broker does not support share groups.
 pub async fn describe(session: &Session, name: &str) -> Result<Option<Group>, Error> {
     let request = ShareGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
     let group = describe_as(session, name, &request, 1..=1, |response| {
@@ -46,7 +46,7 @@ pub async fn describe(session: &Session, name: &str) -> Result<Option<Group>, Er
     Ok(Some(Group { name, state, kind: KIND, assignor, members: members.collect() }))
 }
 
-/// The progress in every partition of which the group has a state.
+/// Fetches the share group's start offset and lag in every partition for which it has state.
 pub async fn progress(session: &Session, name: &str) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None, ..Default::default() };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() };
@@ -67,9 +67,9 @@ pub async fn progress(session: &Session, name: &str) -> Result<BTreeMap<TopicPar
     Ok(places)
 }
 
-/// The offset below which the group has finished all records, in each partition that it has consumed. The stored start
-/// offset trails the last acknowledgement, so a group without lag is at the end. `bounds` must be older than this call,
-/// or records that came in between would count as finished.
+/// Returns the offset below which the share group has finished all records, in each partition that it has consumed. The
+/// stored start offset trails the last acknowledgement, so a group without lag counts as being at the log end. `bounds`
+/// must be fetched before this call, or records appended in between would count as finished.
 pub async fn positions(
     session: &Session,
     name: &str,
@@ -82,7 +82,8 @@ pub async fn positions(
     Ok(progress(session, name).await?.into_iter().filter_map(position).collect())
 }
 
-/// Sets where the group goes on. Without an offset, its `share.auto.offset.reset` decides. The group must have no members.
+/// Sets the start offsets of a share group, which must be empty. Where there is no offset, `share.auto.offset.reset`
+/// applies.
 pub async fn seek(session: &Session, name: &str, goals: &Goals) -> Result<(), Error> {
     let partition = |one: &TopicPartition| {
         let (partition_index, start_offset) = (one.partition, goals[one].unwrap_or(NOWHERE));

@@ -1,4 +1,4 @@
-//! Groups of Kafka Streams clients (KIP-1071): their members, with the partitions that their tasks read.
+//! Describes streams groups (KIP-1071), with the partitions that each member's active tasks read.
 use std::collections::BTreeMap;
 
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequest;
@@ -8,7 +8,7 @@ use record::TopicPartition;
 use super::groups::{Group, GroupMember, describe_as, partitions_of};
 use crate::{Error, Session};
 
-/// `None` if there is no such streams group, or the broker serves none.
+/// Describes a streams group. Returns `None` if it does not exist, or if the broker does not support streams groups.
 pub(super) async fn describe(session: &Session, name: &str) -> Result<Option<Group>, Error> {
     let request = StreamsGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
     let group = describe_as(session, name, &request, 0..=1, |response| {

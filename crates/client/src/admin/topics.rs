@@ -197,7 +197,7 @@ pub async fn create_partitions(
     Ok(response.results.into_iter().map(|it| topic_result(it.name, it.error_code, it.error_message)).collect())
 }
 
-/// Waits until brokers know the topics, each with at least this many partitions, a moment after the controller.
+/// Waits until a broker's metadata shows each topic with at least the given number of partitions, all with leaders.
 pub async fn await_created(session: &Session, topics: &[(String, i32)]) -> Result<(), Error> {
     let names: Vec<String> = topics.iter().map(|(name, _)| name.clone()).collect();
     await_metadata(session, &names, |cluster| {
@@ -213,7 +213,7 @@ pub async fn await_created(session: &Session, topics: &[(String, i32)]) -> Resul
     .await
 }
 
-/// Waits until brokers know that the topics are deleted, a moment after the controller.
+/// Waits until a broker's metadata no longer has the deleted topics.
 pub async fn await_deleted(session: &Session, names: &[String]) -> Result<(), Error> {
     await_metadata(session, names, |cluster| {
         let mut topics = names.iter().filter_map(|name| cluster.topic(name));
@@ -222,7 +222,7 @@ pub async fn await_deleted(session: &Session, names: &[String]) -> Result<(), Er
     .await
 }
 
-/// Waits a little until `holds` is true of a broker's metadata, since the next command may ask that broker.
+/// Polls a broker's metadata for a few seconds until `holds` is true, because brokers lag behind the controller.
 async fn await_metadata(session: &Session, names: &[String], holds: impl Fn(&Cluster) -> bool) -> Result<(), Error> {
     let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
     loop {

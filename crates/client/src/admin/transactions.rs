@@ -17,10 +17,10 @@ use crate::{Error, Session, Topics, partition_name};
 /// The states of a transaction that has begun and not ended.
 const IN_PROGRESS: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
-/// Keeps requests below 100 MiB, as an id may have some 30,000 bytes.
+/// Keeps a DescribeTransactions request below 100 MiB, since a transactional id may have about 30,000 bytes.
 const IDS_PER_REQUEST: usize = 1000;
 
-/// `FindCoordinatorRequest.CoordinatorType.TRANSACTION`.
+/// The key type with which FindCoordinator looks for a transaction coordinator.
 const KEY_TYPE_TRANSACTION: i8 = 1;
 
 /// A transactional id with its current or last transaction.
@@ -121,7 +121,8 @@ pub(super) fn is_longer(ms: i64, limit: Duration) -> bool {
     u64::try_from(ms).is_ok_and(|ms| Duration::from_millis(ms) > limit)
 }
 
-/// All transactional ids in one of `states` and of one of `producers`, by name. An empty list is no limit.
+/// Describes the transactional ids that are in one of `states` and belong to one of `producers`. An empty filter
+/// matches all.
 pub(super) async fn all(
     session: &Session,
     states: &[&str],
@@ -139,7 +140,7 @@ pub(super) async fn all(
         let transactions = loop {
             match of_broker(session, *broker, &request).await? {
                 Ok(transactions) => break transactions,
-                // The broker is loading a partition of its log, or has just lost one.
+                // The broker is loading a partition of `__transaction_state`, or has just lost its leadership.
                 Err(code) if is_coordinator_error(code) && session.backoff(deadline).await => {}
                 Err(code) => return Err(Error::from_code(&format!("the transactions of broker {broker}"), code, None)),
             }
@@ -149,7 +150,7 @@ pub(super) async fn all(
     Ok(found)
 }
 
-/// The transactional id whose coordinator will end a producer's transaction on a partition, if there is one.
+/// Finds the transactional id whose current transaction has this producer id and includes this partition.
 pub(super) fn owner<'a>(
     transactions: &'a BTreeMap<String, Transaction>,
     producer_id: i64,
@@ -160,7 +161,7 @@ pub(super) fn owner<'a>(
         .find(|transaction| transaction.producer_id == producer_id && transaction.partitions.contains(place))
 }
 
-/// The inner error is the code that the broker answered.
+/// Lists and describes the transactional ids that one broker coordinates. The inner error is the response's error code.
 async fn of_broker(
     session: &Session,
     broker: i32,
@@ -181,7 +182,7 @@ async fn of_broker(
     Ok(Ok(found))
 }
 
-/// Ids that do not exist (any more) are left out.
+/// Sends DescribeTransactions to one broker. Leaves out the transactional ids that do not exist.
 async fn describe_at(
     session: &Session,
     broker: i32,
@@ -200,7 +201,7 @@ async fn describe_at(
     Ok(Ok(found))
 }
 
-/// One transactional id, asked of its coordinator.
+/// Finds the coordinator of a transactional id, and describes the id there.
 pub async fn describe(session: &Session, id: &str) -> Result<Transaction, Error> {
     let deadline = session.deadline();
     loop {
@@ -230,7 +231,7 @@ const REPLICATION: &str = "with one broker, transactions need transaction.state.
 async fn coordinator(session: &Session, id: &str) -> Result<Result<i32, i16>, Error> {
     let request = FindCoordinatorRequest { key: id.to_owned(), key_type: KEY_TYPE_TRANSACTION, ..Default::default() };
 
-    // From version 4 on a request names several keys.
+    // From version 4 on, FindCoordinator has a list of keys instead of one key.
     let response = session.call_any(&request, 1..=3).await?;
     Ok(match response.error_code {
         0 => Ok(response.node_id),

@@ -1,5 +1,5 @@
-//! Reads partitions from their leaders: one fetch per leader at a time, each from where the last one ended. The records of a
-//! partition come in order.
+//! Fetches records from partition leaders, with one Fetch request in flight per leader, and tracks the position in each
+//! partition.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use super::RecordSink;
 use crate::session::{RETRY_BACKOFF, by_topic};
 use crate::{CallError, Error, Hint, Purpose, Response, Session, offsets, partition_name};
 
-/// Versions up to 12 have topic names, later ones topic ids.
+/// Fetch identifies topics by name up to version 12, and by id after that.
 const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
 const MAX_WAIT_MS: i32 = 500;
 const MAX_BYTES: i32 = 50 << 20;
 const PARTITION_MAX_BYTES: i32 = 4 << 20;
-/// No batch grows beyond this when it is decompressed.
+/// The limit on the decompressed size of a record batch.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
 pub struct Fetcher {
     positions: BTreeMap<TopicPartition, Position>,
-    /// Leaders with a fetch under way.
+    /// The leaders to which a Fetch request is in flight.
     busy: BTreeSet<i32>,
-    /// Counts assignments. Answers to fetches of an earlier assignment are ignored.
+    /// A counter that each new assignment increments. Fetch responses for an earlier assignment are ignored.
     generation: u64,
-    /// No fetch is sent before this time.
+    /// The end of the retry backoff. No Fetch request is sent before it.
     retry_at: Option<Instant>,
-    /// A leader does not answer, and the user has been warned. The warning is not repeated until one answers.
+    /// Whether the user has been warned of an unreachable leader. The warning is not repeated until a Fetch succeeds.
     is_cut_off: bool,
     decompressor: Decompressor,
-    finished: mpsc::UnboundedSender<Done>, // At most one per leader and generation.
+    finished: mpsc::UnboundedSender<Done>, // The channel holds at most one completion per leader and assignment.
     completions: mpsc::UnboundedReceiver<Done>,
 }
 
@@ -40,7 +40,7 @@ pub struct Fetcher {
 pub struct Position {
     /// The next offset to be read.
     pub next: i64,
-    /// The offset at which reading stops. `None` means never.
+    /// The offset at which reading stops, or `None` to read without end.
     pub end: Option<i64>,
 }
 
@@ -50,20 +50,20 @@ impl Position {
     }
 }
 
-/// The end of a fetch.
+/// A Fetch request that has completed, with its response or error.
 pub struct Done {
     leader: i32,
     generation: u64,
-    /// Time from the request to the answer.
+    /// The time between sending the request and receiving the response.
     pub took: Duration,
     outcome: Result<Response<FetchRequest>, CallError>,
 }
 
-/// What a reader decides after each record.
+/// Whether consuming continues after a record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Go {
     On,
-    /// Enough: this record was the last.
+    /// The caller wants no more records.
     Stop,
 }
 
@@ -82,7 +82,7 @@ impl Fetcher {
         }
     }
 
-    /// Reads these partitions from now on, and no others.
+    /// Replaces the assigned partitions and their positions.
     pub fn assign(&mut self, positions: BTreeMap<TopicPartition, Position>) {
         self.positions = positions;
         self.generation += 1;
@@ -98,7 +98,7 @@ impl Fetcher {
         !self.positions.values().any(Position::is_open)
     }
 
-    /// Sends a fetch to every leader that has none under way. Returns when to call again if no event comes first.
+    /// Sends a Fetch request to every leader that has none in flight. During a retry backoff, returns when it ends.
     pub fn dispatch(&mut self, session: &Session, now: Instant) -> Option<Instant> {
         if let Some(at) = self.retry_at.filter(|at| *at > now) {
             return Some(at);
@@ -134,12 +134,12 @@ impl Fetcher {
             };
             let outcome = work.await;
             let took = clock.now().since(began);
-            let _ = finished.send(Done { leader, generation, took, outcome }); // The command may have ended.
+            let _ = finished.send(Done { leader, generation, took, outcome }); // The consumer may have been dropped.
         };
         session.env.spawn.task("fetch", Box::pin(task));
     }
 
-    /// The next fetch to end. Never ready while none is under way.
+    /// Waits for the next Fetch request to complete. Never returns if none is in flight.
     pub async fn completion(&mut self) -> Done {
         self.completions.recv().await.expect("we hold a sender ourselves")
     }
@@ -202,14 +202,15 @@ impl Fetcher {
         let place = partition_name(&partition);
         match code {
             ErrorCode::OffsetOutOfRange => {
-                // Retention has deleted the next records, or the log was truncated. Go on with the records that are left.
+                // Retention has deleted the next records, or the log was truncated. Reset the position to the log's
+                // start or end.
                 let only = [partition.clone()];
                 let bounds = offsets::bounds(session, &only).await?[&partition];
                 let position = self.positions.get_mut(&partition).expect("it was just read");
                 position.next = if position.next > bounds.end { bounds.end } else { bounds.start };
                 Ok(())
             }
-            // Asking again does not help, and only the broker knows where the damage ends.
+            // A retry cannot fix a corrupt log, and the client does not know where the corruption ends.
             ErrorCode::CorruptMessage => {
                 let next = self.positions.get(&partition).map_or(0, |position| position.next);
                 let what = format!("{place}: the log on the broker's disk is damaged at offset {next}");
@@ -248,7 +249,8 @@ fn read_partition(
     for batch in Batches::new(bytes) {
         let batch = match batch {
             Ok(batch) => batch,
-            Err(BatchError::Truncated { .. }) => break, // The size limit cut this batch off. The next fetch has it.
+            // The response's size limit truncated this batch, and the next Fetch returns it whole.
+            Err(BatchError::Truncated { .. }) => break,
             Err(error) => return Err(corrupt(position.next, error.to_string())),
         };
         let next = batch.next_offset().0;
@@ -267,7 +269,7 @@ fn read_partition(
             for record in records {
                 let record = record.map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;
                 if record.offset.0 < position.next {
-                    continue; // A batch may begin before the offset that was asked for.
+                    continue; // A batch may begin before the fetch offset.
                 }
                 if position.end.is_some_and(|end| record.offset.0 >= end) {
                     position.next = record.offset.0;

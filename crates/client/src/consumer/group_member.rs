@@ -1,5 +1,5 @@
-//! A member of a consumer group in the classic protocol: join, take one's share, commit, leave. A task of its own sends
-//! heartbeats, so that a slow reader of our output does not cost us the membership.
+//! A member of a consumer group that uses the classic rebalance protocol. A separate task sends the heartbeats, so that
+//! slow processing of records does not get the member evicted.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,33 +30,33 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The default `heartbeat.interval.ms` of Kafka's consumers.
 const HEARTBEAT: Duration = Duration::from_secs(3);
-/// Consumers of all versions can read version 1 of a subscription.
+/// Consumers of all Kafka versions can read version 1 of the consumer protocol's subscription.
 const SUBSCRIPTION_VERSION: i16 = 1;
 
 pub struct Member {
     group: String,
     topics: Vec<String>,
-    /// Empty until the coordinator has given one.
+    /// The member id, which is empty until the coordinator has assigned one.
     id: String,
     generation: i32,
-    /// Ends the heartbeats of a generation when dropped.
+    /// Dropping this sender stops the heartbeat task of the current generation.
     heartbeats: Option<mpsc::Sender<()>>,
     events: mpsc::Receiver<Event>,
     sender: mpsc::Sender<Event>,
 }
 
-/// Why the heartbeats of a generation have ended.
+/// The failed heartbeat with which the heartbeat task of a generation has ended.
 #[derive(Clone, Debug)]
 pub struct Event {
     generation: i32,
     outcome: Result<ErrorCode, String>,
 }
 
-/// How to join again once a generation is over.
+/// How the member rejoins the group after its generation has ended.
 enum Over {
-    /// Join again with the same member id.
+    /// The member rejoins with the same member id.
     Rejoin,
-    /// Join again as a new member.
+    /// The member rejoins without a member id, as a new member.
     Reset,
 }
 
@@ -79,7 +79,7 @@ impl Member {
         }
     }
 
-    /// One attempt to join. `None` if it must be repeated.
+    /// Sends JoinGroup and SyncGroup once. Returns the assignment, or `None` if the member must try again.
     async fn attempt(
         &mut self,
         session: &Session,
@@ -98,7 +98,7 @@ impl Member {
             protocols: vec![protocol],
             ..Default::default()
         };
-        // The answer comes when all members have joined.
+        // The JoinGroup response arrives only when all members have joined.
         let patience = REBALANCE_TIMEOUT + session.timeout;
         let joined = match coordinator.call_within(&request, 0..=9, patience).await {
             Ok(joined) => joined,
@@ -137,7 +137,7 @@ impl Member {
         assigned(&synced.assignment).map(Some)
     }
 
-    /// Assigns partitions to all members, as the leader of a group must.
+    /// Computes the assignments of all members, which is the task of the group leader.
     async fn assignments(
         &self,
         session: &Session,
@@ -223,7 +223,7 @@ impl Member {
         session.env.spawn.task("heartbeat", Box::pin(task));
     }
 
-    /// Completes when this generation is over. Fails if the group will not let this member join again.
+    /// Waits until a heartbeat shows that the generation has ended. Fails if the member may not rejoin.
     pub async fn over(&mut self) -> Result<(), Error> {
         loop {
             let event = self.events.recv().await.expect("we hold a sender ourselves");
@@ -231,7 +231,7 @@ impl Member {
                 continue;
             }
             let code = match event.outcome {
-                Err(_) => return Ok(()), // The coordinator is gone. `join` looks for it.
+                Err(_) => return Ok(()), // The coordinator is unreachable, and `join` will find the new one.
                 Ok(code) if is_coordinator_error(code.code()) => return Ok(()),
                 Ok(code) => code.code(),
             };
@@ -254,7 +254,7 @@ impl Member {
         committed_offsets::commit(session, &self.group, &self.id, self.generation, offsets).await
     }
 
-    /// Leaves the group, so that the other members get the partitions at once. If that fails, they get them later.
+    /// Sends LeaveGroup, so that the group rebalances at once. If that fails, it rebalances after the session timeout.
     pub async fn leave(&mut self, session: &Session) {
         self.heartbeats = None;
         if self.id.is_empty() {
@@ -274,7 +274,7 @@ impl Member {
     }
 }
 
-/// Decodes an assignment. The leader may have left this member out: then there are no bytes and no partitions.
+/// Decodes a member's assignment. The bytes are empty if the group leader assigned nothing to the member.
 pub fn assigned(bytes: &[u8]) -> Result<Vec<TopicPartition>, Error> {
     if bytes.is_empty() {
         return Ok(Vec::new());
@@ -288,7 +288,7 @@ pub fn assigned(bytes: &[u8]) -> Result<Vec<TopicPartition>, Error> {
     Ok(partitions)
 }
 
-/// Whether a code means that a generation is over, and how to go on.
+/// Returns how to rejoin if this error code means that the generation has ended.
 fn over(code: i16) -> Option<Over> {
     match ErrorCode::from_code(code)? {
         ErrorCode::RebalanceInProgress => Some(Over::Rejoin),

@@ -16,14 +16,15 @@ use crate::{Error, ErrorKind, Session};
 use fetcher::{Fetcher, Go, Position};
 use group_member::Member;
 
-/// How often a group member commits its offsets: the default `auto.commit.interval.ms`.
+/// The interval at which a group member commits its offsets, as by the default `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The destination of consumed records.
 pub trait RecordSink {
     fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Go>;
 
-    /// Is called after each Fetch response, so that no offset commit runs ahead of the written records.
+    /// The consumer calls this after each Fetch response, so that it never commits offsets of records that are still
+    /// buffered.
     fn flush(&mut self) -> io::Result<()>;
 
     /// Reports an error after which the consumer retries.
@@ -38,10 +39,10 @@ pub struct Consumer<S> {
     interrupted: BoxFuture<()>,
 }
 
-/// The event that ended a wait.
+/// An event that the consumer's loop waits for.
 enum Turn {
     Interrupted,
-    /// The group's generation is over.
+    /// The group's generation has ended, usually because of a rebalance.
     Over(Result<(), Error>),
     Fetched(fetcher::Done),
     Time,
@@ -92,21 +93,22 @@ impl<S: RecordSink> Consumer<S> {
                     let end = self.consume_assignment(member, &assigned, committed).await;
                     deadline = self.session.deadline();
                     match end {
-                        Ok(Go::On) => continue, // A rebalance.
+                        Ok(Go::On) => continue, // The group is rebalancing, so join it again.
                         Ok(Go::Stop) => return Ok(()),
                         Err(failure) => failure,
                     }
                 }
                 Err(failure) => failure,
             };
-            // The coordinator is gone. It may come back soon, or another broker may take over.
+            // Retry if the coordinator is unreachable: it may come back soon, or another broker may take over.
             if failure.kind != ErrorKind::Unreachable || !self.session.backoff(deadline).await {
                 return Err(failure);
             }
         }
     }
 
-    /// Reads the assigned partitions until the generation is over (`On`) or everything is read (`Stop`).
+    /// Consumes the assigned partitions until a rebalance (returns `Continue`) or until the consumer is done (returns
+    /// `Stop`).
     async fn consume_assignment(
         &mut self,
         member: &mut Member,
@@ -116,7 +118,7 @@ impl<S: RecordSink> Consumer<S> {
         let positions = positions(&self.session, self.range, assigned, &committed).await?;
         self.fetcher.assign(positions);
         let end = self.consume_generation(member, &mut committed).await;
-        // Records that were printed are committed, even if an error is returned.
+        // Commit the offsets of the delivered records even if consuming has failed.
         let commit = self.commit(member, &mut committed).await;
         let go = end?;
         commit.map(|()| go)
@@ -145,7 +147,7 @@ impl<S: RecordSink> Consumer<S> {
         }
     }
 
-    /// Sends the fetches that are due and waits for the next event.
+    /// Sends the Fetch requests that are due, and waits for the next event.
     async fn next_event(&mut self, member: Option<&mut Member>, at: Option<Instant>) -> Turn {
         let retry = self.fetcher.dispatch(&self.session, self.session.env.clock.now());
         let wake = retry.into_iter().chain(at).min();
@@ -185,7 +187,7 @@ impl<S: RecordSink> Consumer<S> {
     }
 }
 
-/// Where to start and to stop in each partition. A committed offset overrides the start of `range`.
+/// Resolves the start and the end offset of each partition. A committed offset overrides the start of `range`.
 pub async fn positions(
     session: &Session,
     range: Range,
@@ -197,7 +199,8 @@ pub async fn positions(
         partitions.iter().filter(|partition| !committed.contains_key(*partition)).cloned().collect();
     let starts = offsets::resolve(session, &fresh, range.start, &bounds).await?;
     let ends = match range.end {
-        Some(Point::Offset(_)) | None => BTreeMap::new(), // The offset need not exist yet.
+        // An absolute end offset is not validated, since the log may not have reached it yet.
+        Some(Point::Offset(_)) | None => BTreeMap::new(),
         Some(end) => offsets::resolve(session, partitions, end, &bounds).await?,
     };
     let position = |partition: &TopicPartition| {

@@ -1,13 +1,13 @@
-//! Kafka's `range` assignor. For each topic, the members in the order of their ids get runs of partitions. If the numbers do
-//! not divide evenly, the first members get one partition more.
+//! Kafka's `range` assignor. For each topic, the members get consecutive ranges of partitions in the order of their
+//! ids. If the partitions do not divide evenly, the first members get one more.
 use std::collections::BTreeMap;
 
-/// Topics by member id.
+/// The subscribed topics of each member id.
 pub type Subscriptions = BTreeMap<String, Vec<String>>;
-/// Partitions by member id and topic.
+/// The assigned partitions, by member id and topic.
 pub type Assignments = BTreeMap<String, BTreeMap<String, Vec<i32>>>;
 
-/// `partitions` has the number of partitions of each topic. Topics that it lacks are assigned to nobody.
+/// Computes a range assignment. `partitions` has the partition count of each topic; other topics are not assigned.
 pub fn range(subscriptions: &Subscriptions, partitions: &BTreeMap<String, i32>) -> Assignments {
     let mut assignments: Assignments = subscriptions.keys().map(|member| (member.clone(), BTreeMap::new())).collect();
     for (topic, count) in partitions {

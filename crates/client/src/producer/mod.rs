@@ -24,14 +24,15 @@ use partitioner::Partitioner;
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
 
 const REQUEST_BYTES: usize = 8 << 20;
-/// Most requests per leader, the default `max.in.flight.requests.per.connection` of Kafka's producer, and most batches per
-/// partition: a broker recognises this many repeated ones (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
+/// The most requests in flight per leader, as by Kafka's default `max.in.flight.requests.per.connection`. It also
+/// limits the batches in flight per partition, since a broker detects duplicates only among a producer's last five
+/// batches.
 const IN_FLIGHT_MAX: usize = 5;
 /// An upper bound for the size of a record without its key, value and headers.
 const RECORD_OVERHEAD_BYTES: usize = 24;
-/// An upper bound for the two lengths in a header.
+/// An upper bound for the encoded key length and value length of a record header.
 const HEADER_OVERHEAD_BYTES: usize = 10;
-/// Versions up to 12 have topic names, later ones topic ids.
+/// Produce identifies topics by name up to version 12, and by id after that.
 const PRODUCE_VERSIONS: std::ops::RangeInclusive<i16> = 3..=12;
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +41,7 @@ pub struct ProducerConfig {
     /// A batch is full at this size, measured before compression.
     pub batch_bytes: usize,
     pub compression: Compression,
-    /// Whether to use a producer id and sequence numbers. Only `acks=-1` allows that.
+    /// Whether the producer is idempotent. This has an effect only with `acks=-1`.
     pub is_idempotent: bool,
     pub linger: Duration,
     /// The partition of every record. By default the partitioner chooses.
@@ -76,7 +77,7 @@ pub struct ProducerRecord {
 /// A batch that the broker has acknowledged.
 pub struct Acknowledged {
     pub partition: i32,
-    /// -1 with acks=0, since there is no answer then.
+    /// The batch's base offset, or -1 with acks=0, which gets no response.
     pub base_offset: i64,
     pub records: i32,
 }
@@ -88,44 +89,45 @@ pub struct Producer {
     identity: Option<(ProducerId, ProducerEpoch)>,
     partitioner: Partitioner,
     partitions: Vec<Partition>,
-    /// The requests under way, by leader.
+    /// The Produce requests in flight, by leader id.
     pipelines: BTreeMap<i32, Pipeline>,
     acknowledged: u64,
     buffered_bytes: usize,
-    /// Nothing is sent before this time.
+    /// The end of the retry backoff. No request is sent before it.
     retry_at: Option<Instant>,
-    finished: mpsc::UnboundedSender<Done>, // At most `IN_FLIGHT_MAX` per leader.
+    finished: mpsc::UnboundedSender<Done>, // The channel holds at most `IN_FLIGHT_MAX` completions per leader.
     completions: mpsc::UnboundedReceiver<Done>,
 }
 
 #[derive(Default)]
 struct Partition {
     building: Option<Building>,
-    /// Batches that are not answered yet. If the leader changes meanwhile, the new one refuses any batch that overtakes them,
-    /// by its sequence.
+    /// The number of batches in flight. After a leader change, sequence numbers keep later batches from overtaking
+    /// them.
     in_flight: usize,
     next_sequence: i32,
     pace: Pace,
     ready: VecDeque<Batch>,
 }
 
-/// How many batches of a partition may be under way.
+/// How many batches of a partition may be in flight.
 #[derive(Clone, Copy, Default, Eq, PartialEq)]
 enum Pace {
-    /// One, until it is acknowledged: a broker that does not know the producer accepts any sequence.
+    /// Only one batch, until it is acknowledged, because a broker that does not know the producer accepts any sequence
+    /// number.
     #[default]
     Alone,
-    /// None: a batch was not acknowledged, and others are still under way.
+    /// No further batch is sent, because one has failed and others are still in flight.
     Halted,
     Several,
 }
 
-/// The requests under way to one leader.
+/// The Produce requests in flight to one leader.
 #[derive(Default)]
 struct Pipeline {
-    /// How many requests are not answered yet.
+    /// The number of requests that await a response.
     in_flight: usize,
-    /// Closed when the latest request is written, or has failed.
+    /// This channel closes when the latest request has been written or has failed. The next request waits for that.
     written: Option<oneshot::Receiver<()>>,
 }
 
@@ -135,7 +137,7 @@ struct Building {
     since: Instant,
 }
 
-/// A sealed batch. Its bytes stay the same when it is sent again.
+/// A finished record batch. A retry sends exactly the same bytes.
 struct Batch {
     bytes: Bytes,
     deadline: Instant,
@@ -143,11 +145,11 @@ struct Batch {
     records: i32,
 }
 
-/// The end of a request.
+/// A Produce request that has completed, with its batches and its response or error.
 pub struct Done {
     leader: i32,
     batches: Vec<(i32, Batch)>,
-    /// `None` after a request with acks=0.
+    /// The response or error. The response is `None` with acks=0.
     outcome: Result<Option<ProduceResponse>, CallError>,
 }
 
@@ -208,8 +210,8 @@ impl Producer {
         partition
     }
 
-    /// Puts a record into the partition's batch, or into a new one if it would grow too large. Returns whether the batch is
-    /// full now: it has no room for another record of this size.
+    /// Appends a record to the partition's open batch, or to a new batch if it does not fit. Returns whether the batch
+    /// is now too full for another record of this size.
     pub fn append_to(&mut self, partition: i32, input: &ProducerRecord, now: Instant) -> bool {
         let timestamp = Timestamp(input.timestamp_ms.unwrap_or_else(|| self.session.env.clock.wall_ms()));
         let headers: Vec<(&[u8], Option<&[u8]>)> =
@@ -255,7 +257,7 @@ impl Producer {
         place.ready.push_back(Batch { bytes, deadline, first_number, records });
     }
 
-    /// Sends what is due. Returns when to call again if no event comes first.
+    /// Sends the batches that are ready. Returns when the next linger time or the retry backoff ends.
     pub fn dispatch(&mut self, now: Instant, flush: bool) -> Option<Instant> {
         let mut wake = self.retry_at.filter(|at| *at > now);
         if wake.is_some() {
@@ -289,7 +291,7 @@ impl Producer {
         wake
     }
 
-    /// The batches for one request, of partitions that `is_there` accepts.
+    /// Takes the batches for one Produce request, at most one from each partition for which `is_there` is true.
     fn next_batches(&mut self, is_there: impl Fn(usize) -> bool) -> Vec<(i32, Batch)> {
         let mut batches = Vec::new();
         let mut size = 0;
@@ -327,7 +329,8 @@ impl Producer {
         let task = async move {
             let work = async {
                 if let Some(before) = before {
-                    let _ = before.await; // The channel only closes: it carries no value.
+                    // Wait until the previous request to this leader is written, which closes the channel.
+                    let _ = before.await;
                 }
                 let connection = client.broker(leader, Purpose::General).await?;
                 let version = connection.version_of(ApiKey::Produce, PRODUCE_VERSIONS)?;
@@ -339,17 +342,17 @@ impl Producer {
                 pending.response().await?.into_owned().map(Some)
             };
             let outcome = work.await;
-            let _ = finished.send(Done { leader, batches, outcome }); // The command may have ended.
+            let _ = finished.send(Done { leader, batches, outcome }); // The producer may have been dropped.
         };
         self.session.env.spawn.task("produce", Box::pin(task));
     }
 
-    /// The next request to end. Never ready while none is under way.
+    /// Waits for the next Produce request to complete. Never returns if none is in flight.
     pub async fn completion(&mut self) -> Done {
         self.completions.recv().await.expect("we hold a sender ourselves")
     }
 
-    /// Handles the end of a request. Returns the batches that are acknowledged.
+    /// Handles a completed Produce request: queues failed batches for a retry, and returns the acknowledged ones.
     pub async fn complete(&mut self, done: Done) -> Result<Vec<Acknowledged>, Error> {
         let Done { leader, batches, outcome } = done;
         self.pipelines.get_mut(&leader).expect("it was sent there").in_flight -= 1;
@@ -365,7 +368,7 @@ impl Producer {
             let answer = answers.iter().position(|answer| answer.index == index).map(|at| answers.swap_remove(at));
             let mut base_offset = -1;
             let error = match (&outcome, answer) {
-                (Ok(None), _) => None, // With acks=0 there is no answer.
+                (Ok(None), _) => None, // With acks=0 there is no response, so the batch counts as acknowledged.
                 (Ok(Some(_)), None) => Some(Error::new("the broker's answer lacks a partition")),
                 (Ok(Some(_)), Some(answer)) => {
                     base_offset = answer.base_offset;
@@ -390,23 +393,26 @@ impl Producer {
         }
         if begin_again {
             self.retry_at = Some(self.session.env.clock.now() + RETRY_BACKOFF);
-            // Look up the present leader. Errors are ignored, since the next attempt reports them.
+            // Refresh the partitions' leaders. A metadata error is ignored, since the next attempt reports it.
             let names = [self.topic.clone()];
             let _ = self.session.topics(&names).await;
         }
         Ok(acknowledged)
     }
 
-    /// `None` if the batch was taken; the reason if it may be taken later; an error if never.
+    /// Classifies a partition's response: `Ok(None)` is success, `Ok(Some(_))` a retriable error, and `Err` a fatal
+    /// one.
     fn refused(&self, index: i32, batch: &Batch, answer: &PartitionProduceResponse) -> Result<Option<Error>, Error> {
         let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let place = format!("{}/{index}", self.topic);
         let failure = || Error::from_code(&place, answer.error_code, answer.error_message.as_deref());
         match code {
-            // The broker has it from an earlier attempt whose answer was lost.
+            // A duplicate sequence number means that the broker has the batch from an earlier attempt whose response
+            // was lost.
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(None),
             code if code.is_retriable() => Ok(Some(failure())),
-            // An earlier batch was refused, so this one goes again behind it. If it went alone, the broker has lost records.
+            // An earlier batch in flight failed, so this batch is retried after it. If this batch was the only one in
+            // flight, the error is fatal: the broker has lost records.
             ErrorCode::OutOfOrderSequenceNumber if self.partitions[index as usize].pace != Pace::Alone => {
                 Ok(Some(failure()))
             }
@@ -435,7 +441,8 @@ impl Partition {
         self.building.is_none() && self.ready.is_empty() && self.in_flight == 0
     }
 
-    /// The batch that may be sent now. Batches without sequences go one at a time, since no broker would notice a wrong order.
+    /// Takes the next batch if it may be sent now. Without idempotence only one is in flight, since a retry could
+    /// reorder them.
     fn next(&mut self, has_sequence: bool) -> Option<Batch> {
         let in_flight_max = match self.pace {
             Pace::Halted => 0,
@@ -450,8 +457,8 @@ impl Partition {
         Some(batch)
     }
 
-    /// Notes that a batch under way was acknowledged, or must be sent `again`. Returns whether all unacknowledged batches are
-    /// back, so that the partition can start over.
+    /// Records that a batch in flight was acknowledged, or must be sent `again`. Returns true when the last batch in
+    /// flight after a failure has completed, so that the retries can begin.
     fn came_back(&mut self, again: Option<Batch>) -> bool {
         self.in_flight -= 1;
         match again {
@@ -471,7 +478,7 @@ impl Partition {
     }
 }
 
-/// How many partitions the topic has. Creates a missing topic, if the broker allows that.
+/// Returns the topic's partition count. Creates a missing topic if the broker allows auto-creation.
 async fn partition_count(session: &Session, topic: &str) -> Result<i32, Error> {
     let names = [topic.to_owned()];
     let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
@@ -496,7 +503,7 @@ async fn partition_count(session: &Session, topic: &str) -> Result<i32, Error> {
     }
 }
 
-/// A producer id, with which the broker tells a repeated request from a new one.
+/// Gets a producer id and epoch with InitProducerId, which lets the broker detect duplicate batches.
 async fn init_producer_id(session: &Session) -> Result<(ProducerId, ProducerEpoch), Error> {
     let request =
         InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };

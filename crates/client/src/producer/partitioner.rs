@@ -1,5 +1,5 @@
-//! Chooses a record's partition. Keys go where Java's clients put them, so that records of one key share a partition.
-//! Records without a key stay with one partition until its batch is full, then go to another (KIP-480).
+//! Chooses a record's partition like Kafka's Java producer: by the hash of its key, or else with the sticky partitioner
+//! (KIP-480), which stays with one partition until its batch is full.
 use env::Rng;
 
 pub struct Partitioner {
@@ -22,7 +22,7 @@ impl Partitioner {
         }
     }
 
-    /// The batch of this partition is full: records without a key go elsewhere now.
+    /// Reports that a partition's batch is full. If it is the sticky partition, another one is chosen at random.
     pub fn sealed(&mut self, partition: i32, rng: &dyn Rng) {
         if self.sticky == Some(partition) {
             let other = draw((self.partitions - 1).max(1), rng);
@@ -35,12 +35,12 @@ fn draw(below: i32, rng: &dyn Rng) -> i32 {
     (rng.next_u64() % below as u64) as i32
 }
 
-/// `BuiltInPartitioner.partitionForKey`.
+/// Maps a key to a partition, like Kafka's `BuiltInPartitioner.partitionForKey`.
 pub fn of_key(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & i32::MAX as u32) as i32 % partitions
 }
 
-/// `Utils.murmur2`, with Kafka's seed.
+/// Computes the same hash as Kafka's `Utils.murmur2`.
 pub fn murmur2(bytes: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
@@ -64,7 +64,7 @@ pub fn murmur2(bytes: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// What `org.apache.kafka.common.utils.Utils.murmur2` of kafka-clients 4.4.0 answers.
+    /// The expected hashes come from `org.apache.kafka.common.utils.Utils.murmur2` in kafka-clients 4.4.0.
     #[test]
     fn keys_hash_as_in_java() {
         for (key, hash) in [
