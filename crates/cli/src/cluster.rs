@@ -7,7 +7,7 @@ use client::admin::cluster::{self, ClusterDescription, PartitionCounts};
 use client::admin::quorum::Quorum;
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};

@@ -11,9 +11,9 @@ use client::admin::{groups, topics, transactions};
 use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
 
+use crate::command_config::secured;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::login::secured;
 
 #[derive(Args, Debug)]
 pub struct Completions {

@@ -5,7 +5,7 @@ use client::admin::configs::{self, Change, Resource, ResourceKind};
 use env::Env;
 use serde_json::json;
 
-use crate::connect::{Connect, one_of};
+use crate::connection_args::{Connect, one_of};
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};

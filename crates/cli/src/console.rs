@@ -123,7 +123,7 @@ impl Console {
                 return Err(Failure::new(format!("stdin has more than {bytes_max} bytes")));
             }
         }
-        crate::text::decode(&text, "stdin")
+        crate::text_encoding::decode(&text, "stdin")
     }
 
     /// Prompts the user for confirmation, unless `yes` is set or stdin is not a terminal. Any reply but yes fails with

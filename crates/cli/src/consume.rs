@@ -9,10 +9,10 @@ use client::offsets::{Point, Range};
 use env::Env;
 use record::{Record, TopicPartition};
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::format::Format;
+use crate::record_format::Format;
 
 #[derive(Args, Debug)]
 pub struct Consume {

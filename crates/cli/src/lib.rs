@@ -4,22 +4,22 @@
 mod acl;
 mod bench;
 mod cluster;
+mod command_config;
 pub mod completions;
 mod config;
-mod connect;
+mod connection_args;
 mod console;
 mod consume;
 mod failure;
-mod format;
 mod group;
 mod log;
-mod login;
 mod offset_syntax;
 mod partition;
 mod produce;
+mod record_format;
 mod security;
 mod table;
-mod text;
+mod text_encoding;
 mod topic;
 mod transaction;
 

@@ -52,7 +52,7 @@ fn point(text: &str) -> Option<Point> {
 
 fn time(text: &str) -> Option<Point> {
     if let Some(ago) = text.strip_prefix('-') {
-        let span = crate::connect::duration(ago).ok()?;
+        let span = crate::connection_args::duration(ago).ok()?;
         return Some(Point::Ago(i64::try_from(span.as_millis()).ok()?));
     }
     if text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -11,8 +11,8 @@ use protocol::{ApiKey, Message, Request, View, decode_response_header};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::address::Address;
+use crate::api_versions::Versions;
 use crate::call_error::CallError;
-use crate::negotiate::Versions;
 use crate::socket::{ConnectionOptions, Sent, Socket};
 
 /// The longest time that a request waits for the socket to be replaced by a newly authenticated one.

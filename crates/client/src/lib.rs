@@ -4,37 +4,37 @@
 
 mod address;
 pub mod admin;
+mod api_versions;
 mod call_error;
-mod cluster;
 mod connection;
+mod connector;
 pub mod consumer;
 mod error;
+mod happy_eyeballs;
 pub mod known_voters;
 mod links;
-mod negotiate;
+mod metadata_cache;
 pub mod offsets;
 pub mod producer;
-mod race;
-mod reach;
 pub mod remedy;
-mod secured;
+mod request_queue;
 mod session;
 mod socket;
-mod stream;
+mod tls_sasl;
 
 pub use address::{Address, BadAddress};
+pub use api_versions::Versions;
 pub use call_error::{CallError, ConnectFailure};
-pub use cluster::{Broker, Client, Cluster, Partition, Purpose, Topic, Topics};
 pub use connection::{Connection, Pending, Response};
 pub use error::{Error, ErrorKind, Hint};
 pub use links::{Attempt, LASTING_AFTER, Links, SetupTimeout};
-pub use negotiate::Versions;
+pub use metadata_cache::{Broker, Client, Cluster, Partition, Purpose, Topic, Topics};
 pub use reach::reach;
-pub use secured::{Credentials, Login, TokenOf};
 pub use session::{Session, partition_name};
 pub use socket::ConnectionOptions;
+pub use tls_sasl::{Credentials, Login, TokenOf};
 
 #[cfg(test)]
-mod link_tests;
+mod connection_setup_tests;
 #[cfg(test)]
 mod tests;

@@ -10,10 +10,10 @@ use protocol::{ApiKey, Request, decode_response_header, encode_request};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::address::Address;
+use crate::api_versions::{Greeting, Versions, greeting};
 use crate::call_error::CallError;
-use crate::negotiate::{Greeting, Versions, greeting};
-use crate::reach::reach_within;
-use crate::stream::{self, Shared};
+use crate::connector::reach_within;
+use crate::request_queue::{self, Shared};
 
 /// The client id, timeouts and limits of a connection.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -77,9 +77,9 @@ impl Socket {
         let connection = reach_within(env, address, lookup_timeout, options.connect_timeout).await?;
         let (shared, frames) = Shared::new(options.in_flight_max);
         let env::net::Connection { receiver, sender, renew_at, .. } = connection;
-        env.spawn.task("client-write", Box::pin(stream::write(shared.clone(), sender, frames)));
+        env.spawn.task("client-write", Box::pin(request_queue::write(shared.clone(), sender, frames)));
         let bytes_max = options.response_bytes_max;
-        env.spawn.task("client-read", Box::pin(stream::read(shared.clone(), receiver, bytes_max)));
+        env.spawn.task("client-read", Box::pin(request_queue::read(shared.clone(), receiver, bytes_max)));
         let (env, options, versions) = (env.clone(), options.clone(), Versions::default());
         let (renew_at, has_told) = (AtomicU64::new(renew_at.unwrap_or(env::Instant::NEVER).0), AtomicBool::new(false));
         let mut socket = Socket { shared, env, options, peer: address.to_string(), versions, renew_at, has_told };

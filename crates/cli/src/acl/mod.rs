@@ -1,15 +1,15 @@
 //! `ottla acl` lists, adds and removes ACLs.
-mod choice;
+mod selection;
 
 use clap::{Args, Subcommand};
 use client::admin::acls::{self, AclBinding, AclDescription};
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
-use choice::Choice;
+use selection::Choice;
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {

@@ -11,7 +11,7 @@ use env::Env;
 use record::{Record, TopicPartition};
 
 use super::report::Report;
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::Output;

@@ -8,7 +8,7 @@ use client::producer::{Acknowledged, Producer, ProducerConfig, ProducerRecord};
 use env::{Env, Instant};
 
 use super::report::Report;
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::produce::{Acks, Codec};
@@ -37,7 +37,7 @@ pub struct Produce {
     batch_bytes: u32,
 
     /// Send a batch that is not full after this time, like linger.ms
-    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = crate::connect::duration)]
+    #[arg(long, value_name = "TIME", default_value = "5ms", value_parser = crate::connection_args::duration)]
     linger: Duration,
 
     /// Compression codec; random values hardly compress

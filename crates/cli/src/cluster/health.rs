@@ -5,7 +5,7 @@ use env::Env;
 use protocol::TaggedField;
 use serde_json::json;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::table::{Output, Table, to_json};

@@ -5,7 +5,7 @@ use client::admin::quorum;
 use env::Env;
 
 use super::listed;
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 

@@ -4,7 +4,7 @@ use client::admin::groups;
 use env::Env;
 use protocol::ErrorCode;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 

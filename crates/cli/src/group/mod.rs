@@ -1,19 +1,19 @@
 //! `ottla group` lists groups, shows their members and lag, resets their offsets and deletes them.
 mod delete;
-mod places;
-mod seek;
+mod offsets_csv;
+mod reset_offsets;
 
 use clap::{Args, Subcommand};
 use client::admin::groups::{self, Group, GroupMember, GroupProgress};
 use env::Env;
 use serde_json::{Value, json};
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
 use delete::Delete;
-use seek::Seek;
+use reset_offsets::Seek;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {

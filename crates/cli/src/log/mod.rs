@@ -1,7 +1,7 @@
 //! `ottla log` inspects a data directory while no broker runs on it. It only reads, so it also works on a copy and on a
 //! read-only file system.
 mod dump;
-mod strays;
+mod stray_logs;
 mod verify;
 
 use clap::Subcommand;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use storage::inspect::{self, Finding, LogReport, Remedy, Report};
 use storage::{Durability, MetaProperties, OpenError};
 
-use super::{on_a_thread, strays};
+use super::{on_a_thread, stray_logs};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::table::{Output, Table, counted};
@@ -115,7 +115,7 @@ fn find_strays(all: &mut [Verified]) {
             |found: &MetaProperties| (&found.cluster_id, found.node_id) == (&facts.cluster_id, facts.node_id);
         let reports = all.iter_mut().map(|one| &mut one.report);
         let mut reports: Vec<_> = reports.filter(|report| report.facts.as_ref().is_some_and(is_of_it)).collect();
-        strays::find(&image, BrokerId(facts.node_id), &mut reports);
+        stray_logs::find(&image, BrokerId(facts.node_id), &mut reports);
     }
 }
 

@@ -1,5 +1,5 @@
 //! `ottla partition` has the commands that act on single partitions.
-mod elect;
+mod leader_election;
 
 use clap::Subcommand;
 use env::Env;
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
     /// Run a preferred leader election, or an unclean election for partitions without a leader
-    Elect(elect::Elect),
+    Elect(leader_election::Elect),
 }
 
 pub async fn run(command: PartitionCommand, env: Env, console: &mut Console) -> Result<(), Failure> {

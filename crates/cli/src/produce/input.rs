@@ -3,8 +3,8 @@ use client::producer::ProducerRecord;
 use serde_json::Value;
 
 use crate::failure::Failure;
-use crate::format::from_base64;
-use crate::text::{MARK, not_utf_8};
+use crate::record_format::from_base64;
+use crate::text_encoding::{MARK, not_utf_8};
 
 /// The input format, and the key and headers that all records share.
 #[derive(Clone, Debug, Default)]

@@ -9,10 +9,10 @@ use client::producer::{Acknowledged, Producer, ProducerConfig};
 use env::{Env, Instant};
 use record::Compression;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::format::separator;
+use crate::record_format::separator;
 use crate::table::counted;
 use input::{Reader, Shape};
 

@@ -3,7 +3,7 @@ use clap::{ArgGroup, Args};
 use client::admin::topics;
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};

@@ -2,8 +2,8 @@
 //! trims them.
 mod add_partitions;
 mod alter;
-mod replicate;
-mod trim;
+mod delete_records;
+mod replication_factor;
 
 use clap::{Args, Subcommand};
 use client::admin::topics::{self, TopicDescription, TopicSettings};
@@ -11,14 +11,14 @@ use env::Env;
 use protocol::ErrorCode;
 use serde_json::json;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
 use add_partitions::AddPartitions;
 use alter::Alter;
-use replicate::Replicate;
-use trim::Trim;
+use delete_records::Trim;
+use replication_factor::Replicate;
 
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {

@@ -5,7 +5,7 @@ use client::partition_name;
 use env::Env;
 
 use super::print_open;
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::Output;

@@ -4,7 +4,7 @@ use client::admin::open_transactions::{self, TransactionDescription};
 use client::admin::transactions::{self, Transaction};
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};

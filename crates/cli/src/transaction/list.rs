@@ -7,7 +7,7 @@ use coordinator::transaction::TransactionState;
 use env::Env;
 
 use super::print_open;
-use crate::connect::{Connect, duration, one_of};
+use crate::connection_args::{Connect, duration, one_of};
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};

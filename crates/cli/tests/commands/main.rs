@@ -1,10 +1,10 @@
 //! Runs the commands end to end against a broker: an Ottla broker in this process, or the one that OTTLA_TEST_BOOTSTRAP
 //! names. Apache Kafka passes all tests with `group.initial.rebalance.delay.ms=0`, its StandardAuthorizer and
 //! `allow.everyone.if.no.acl.found=true`.
+mod acls;
 mod administration;
-mod bed;
-mod rights;
-mod transactional;
+mod harness;
+mod transactional_producer;
 mod transactions;
 
 use std::io;
@@ -15,7 +15,7 @@ use cli::Console;
 use env::real::Runtime;
 use serde_json::Value;
 
-use bed::{Arguments, Running, Written, fed, ok, ran, topic};
+use harness::{Arguments, Running, Written, fed, ok, ran, topic};
 
 #[test]
 fn topics_are_made_listed_described_and_deleted() {

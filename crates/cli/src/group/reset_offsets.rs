@@ -7,8 +7,8 @@ use client::admin::offset_reset::{self, Goals, ResetTarget};
 use client::offsets::Point;
 use env::Env;
 
-use super::places;
-use crate::connect::Connect;
+use super::offsets_csv;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, counted};
@@ -69,7 +69,7 @@ impl Seek {
         let kind = offset_reset::check_group(&session, &self.group, may_create, self.dry_run).await?;
         let target = match self.to {
             Some(to) => ResetTarget::Position { to, topics: &self.topics, partitions: &self.partition },
-            None => ResetTarget::Offsets(places::parse(&self.read_file(&env, console).await?)?),
+            None => ResetTarget::Offsets(offsets_csv::parse(&self.read_file(&env, console).await?)?),
         };
         let plan = offset_reset::plan(&session, &self.group, kind, target).await?;
         Table::of(&["TOPIC", "PARTITION", "OLD", "NEW", "MOVE", "LAG"], &plan.changes).print(self.output, console)?;
@@ -98,12 +98,12 @@ impl Seek {
         }
         let bytes = env::disk::read_file(&*env.disk, path, FILE_BYTES_MAX)
             .map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
-        crate::text::decode(&bytes, &path.display().to_string())
+        crate::text_encoding::decode(&bytes, &path.display().to_string())
     }
 
     /// Saves the old offsets before the reset, and returns the shell command that restores them.
     fn write_undo(&self, undo: &Goals, env: &Env) -> Result<String, Failure> {
-        let text = places::write(undo);
+        let text = offsets_csv::write(undo);
         let group = quoted(&self.group);
         match &self.undo {
             Some(path) => {

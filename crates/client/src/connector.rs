@@ -7,7 +7,7 @@ use env::{Connection, Env};
 
 use crate::address::Address;
 use crate::call_error::{CallError, ConnectFailure};
-use crate::race::first_success;
+use crate::happy_eyeballs::first_success;
 
 /// The client tries one address of a host for this long before it also tries the next.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use clap::Args;
 use client::admin::reassignments;
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};

@@ -5,7 +5,7 @@ use client::admin::{delete_records, topics};
 use client::offsets::Point;
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, counted};

@@ -5,7 +5,7 @@ use clap::{ArgGroup, Args};
 use client::admin::elections;
 use env::Env;
 
-use crate::connect::Connect;
+use crate::connection_args::Connect;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, counted};

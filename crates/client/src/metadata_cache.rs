@@ -16,7 +16,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use crate::address::Address;
 use crate::call_error::CallError;
 use crate::connection::Connection;
-use crate::race::first_success;
+use crate::happy_eyeballs::first_success;
 use crate::socket::ConnectionOptions;
 
 /// A client of one cluster. Clones are cheap, and share the connections and the metadata cache.

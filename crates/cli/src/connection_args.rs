@@ -8,9 +8,9 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::{Address, ConnectionOptions, Session};
 use env::Env;
 
+use crate::command_config::secured;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::login::secured;
 
 /// Options of every command that contacts a cluster.
 #[derive(Args, Clone, Debug)]
