@@ -7,7 +7,7 @@ use client::admin::cluster::{self, ClusterDescription, PartitionCounts};
 use client::admin::quorum::Quorum;
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
@@ -36,7 +36,7 @@ pub struct Info {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub async fn run(command: ClusterCommand, env: Env, console: &mut Console) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ mod pem_stores;
 use std::path::Path;
 use std::time::Duration;
 
-use client::{Credentials, Login};
+use client::{Credentials, SecuritySettings};
 use env::Env;
 use env::tls::{Secret, TlsSettings};
 use oauth::{OwnToken, TokenSettings, TokenSource};
@@ -43,9 +43,9 @@ pub fn secured(
     Ok(login.map_err(|what| Failure::usage(in_file(what)))?.secure(env))
 }
 
-fn read(env: &Env, host: Host<'_>, bytes: &[u8], warnings: &mut Vec<String>) -> Result<Login, String> {
+fn read(env: &Env, host: Host<'_>, bytes: &[u8], warnings: &mut Vec<String>) -> Result<SecuritySettings, String> {
     let properties = ClientProperties::parse(bytes, host, warnings)?;
-    let login = login(env, host, &properties)?;
+    let login = security_settings(env, host, &properties)?;
     let unread = properties.unread();
     if !unread.is_empty() {
         let why = "Ottla does not read them, or not with this security.protocol and these other keys";
@@ -54,7 +54,7 @@ fn read(env: &Env, host: Host<'_>, bytes: &[u8], warnings: &mut Vec<String>) -> 
     Ok(login)
 }
 
-fn login(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Login, String> {
+fn security_settings(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<SecuritySettings, String> {
     let protocol = properties.given("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
     let (has_tls, has_sasl) = match protocol.as_str() {
         "PLAINTEXT" => (false, false),
@@ -74,7 +74,7 @@ fn login(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Log
         }
         false => None,
     };
-    Ok(Login { tls, sasl: if has_sasl { Some(credentials(env, host, properties)?) } else { None } })
+    Ok(SecuritySettings { tls, sasl: if has_sasl { Some(credentials(env, host, properties)?) } else { None } })
 }
 
 fn settings(host: Host<'_>, properties: &ClientProperties) -> Result<TlsSettings, String> {
@@ -152,8 +152,8 @@ const TOKEN_KEYS: [(&str, &str); 3] = [
 ];
 /// The token request must time out before the broker connection does, after 10 s, so that the error names the OAuth
 /// provider.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const ATTEMPTS_MAX: Duration = Duration::from_secs(4);
+const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const TOKEN_RETRIES_TIMEOUT: Duration = Duration::from_secs(4);
 const JWT_BEARER_RETRIEVER: &str = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
 const TOKEN_LOGIN: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
 
@@ -185,8 +185,8 @@ fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Cre
     if let TokenSource::Provider(endpoint) = &mut settings.source {
         endpoint.tls.truststore =
             pem_stores::truststore(properties, "https.ca", host).or(endpoint.tls.truststore.take());
-        endpoint.time_max = endpoint.time_max.min(ANSWER_MAX);
-        endpoint.attempts_max = endpoint.attempts_max.min(ATTEMPTS_MAX);
+        endpoint.time_max = endpoint.time_max.min(TOKEN_REQUEST_TIMEOUT);
+        endpoint.attempts_max = endpoint.attempts_max.min(TOKEN_RETRIES_TIMEOUT);
     }
     Ok(OwnToken::start(env, settings.with_proxies(&oauth::Proxies::of(&env::process::variables()))).credentials())
 }
@@ -195,13 +195,13 @@ fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Cre
 mod tests {
     use super::*;
 
-    fn of(text: &str) -> Result<Login, String> {
+    fn of(text: &str) -> Result<SecuritySettings, String> {
         let runtime = env::real::Runtime::new(1).unwrap();
         read(&runtime.env(), Host { disk: None, variables: &[] }, text.as_bytes(), &mut Vec::new())
     }
 
     #[test]
-    fn a_login_is_written_in_the_words_of_java_or_of_librdkafka() {
+    fn sasl_credentials_are_read_from_java_or_librdkafka_properties() {
         let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
         let java = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\

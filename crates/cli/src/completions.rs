@@ -48,33 +48,33 @@ pub fn run(completions: &Completions, console: &mut Console) -> Result<(), Failu
 }
 
 /// Prints completion candidates if the shell started the process for that. Returns false for a normal command.
-pub fn answer(command: fn() -> clap::Command, arguments: Vec<OsString>) -> Result<bool, clap::Error> {
+pub fn print_candidates(command: fn() -> clap::Command, arguments: Vec<OsString>) -> Result<bool, clap::Error> {
     CompleteEnv::with_factory(command).var(VARIABLE).try_complete(arguments, Some(Path::new(".")))
 }
 
 /// The kinds of names that shell completion fetches from the cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Names {
+pub enum NameKind {
     Groups,
     Topics,
     TransactionalIds,
 }
 
 pub(crate) fn topics() -> ArgValueCompleter {
-    ArgValueCompleter::new(|start: &OsStr| candidates(Names::Topics, start))
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Topics, start))
 }
 
 pub(crate) fn groups() -> ArgValueCompleter {
-    ArgValueCompleter::new(|start: &OsStr| candidates(Names::Groups, start))
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Groups, start))
 }
 
 pub(crate) fn transactional_ids() -> ArgValueCompleter {
-    ArgValueCompleter::new(|start: &OsStr| candidates(Names::TransactionalIds, start))
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::TransactionalIds, start))
 }
 
 /// Returns the names that begin with `start`. Any error yields none, since a shell cannot show errors during
 /// completion.
-fn candidates(names: Names, start: &OsStr) -> Vec<CompletionCandidate> {
+fn candidates(names: NameKind, start: &OsStr) -> Vec<CompletionCandidate> {
     let Some(start) = start.to_str() else { return Vec::new() };
     let (bootstrap, Ok(runtime)) = (bootstrap(), env::real::Runtime::new(1)) else { return Vec::new() };
     let found = runtime.block_on(async {
@@ -107,7 +107,7 @@ fn written(names: &[&str], variable: &str) -> Option<String> {
 }
 
 /// Fetches the current names from the cluster. Returns none if the cluster does not respond in time.
-pub async fn live(env: Env, bootstrap: &str, names: Names) -> Vec<String> {
+pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
     let Ok(addresses) = Address::parse_list(bootstrap) else { return Vec::new() };
     let options =
         ConnectionOptions { connect_timeout: TIME_MAX, request_timeout: TIME_MAX, ..ConnectionOptions::default() };
@@ -115,9 +115,9 @@ pub async fn live(env: Env, bootstrap: &str, names: Names) -> Vec<String> {
     let deadline = env.clock.now() + TIME_MAX;
     let asked: BoxFuture<Result<Vec<String>, Error>> = Box::pin(async move {
         Ok(match names {
-            Names::Groups => groups::list(&session).await?.into_iter().map(|listing| listing.group).collect(),
-            Names::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
-            Names::TransactionalIds => transactions::ids(&session).await?,
+            NameKind::Groups => groups::list(&session).await?.into_iter().map(|listing| listing.group).collect(),
+            NameKind::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
+            NameKind::TransactionalIds => transactions::ids(&session).await?,
         })
     });
     tokio::select! {

@@ -5,7 +5,7 @@ use client::admin::configs::{self, Change, Resource, ResourceKind};
 use env::Env;
 use serde_json::json;
 
-use crate::connection_args::{Connect, one_of};
+use crate::connection_args::{ConnectionArgs, one_of};
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
@@ -41,7 +41,7 @@ pub struct Get {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
@@ -90,7 +90,7 @@ pub struct ChangeOptions {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Builds a config resource. The broker name `default` becomes the empty name, which stands for the cluster-wide

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 /// Options of every command that contacts a cluster.
 #[derive(Args, Clone, Debug)]
-pub struct Connect {
+pub struct ConnectionArgs {
     /// Bootstrap servers, as comma-separated host:port [default: KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]
     #[arg(short, long, value_name = "HOST:PORT", visible_alias = "bootstrap", aliases = ["bootstrap-servers", "brokers"])]
     bootstrap_server: Option<String>,
@@ -28,7 +28,7 @@ pub struct Connect {
     timeout: Duration,
 }
 
-impl Connect {
+impl ConnectionArgs {
     pub fn session(&self, env: &Env, console: &mut Console) -> Result<Session, Failure> {
         let variable = console.variables.iter().find(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
         let (text, whence) = match (&self.bootstrap_server, variable) {

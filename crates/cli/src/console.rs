@@ -28,7 +28,7 @@ pub struct Console {
 /// Stdin is read in chunks of this size.
 const INPUT_BYTES: usize = 64 * 1024;
 /// The most chunks of stdin that are read ahead.
-const INPUT_PIECES: usize = 16;
+const INPUT_CHUNKS: usize = 16;
 const OUTPUT_BYTES: usize = 64 * 1024;
 
 impl Console {
@@ -88,7 +88,7 @@ impl Console {
 
     /// Returns a channel of stdin's chunks, which closes at EOF. A separate thread reads stdin, since reading blocks.
     pub fn input(&mut self, env: &Env) -> mpsc::Receiver<io::Result<Bytes>> {
-        let (sender, receiver) = mpsc::channel(INPUT_PIECES);
+        let (sender, receiver) = mpsc::channel(INPUT_CHUNKS);
         let input = self.input.take().expect("a command reads stdin once");
         env.spawn.worker("stdin", Box::new(InputReader { input, sender }));
         receiver
@@ -104,8 +104,8 @@ impl Console {
     async fn line(&mut self, env: &Env) -> Result<String, Failure> {
         let mut input = self.input(env);
         let mut line = Vec::new();
-        while let Some(piece) = input.recv().await {
-            line.extend_from_slice(&piece.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
+        while let Some(chunk) = input.recv().await {
+            line.extend_from_slice(&chunk.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
             if line.contains(&b'\n') {
                 break;
             }
@@ -117,8 +117,8 @@ impl Console {
     pub async fn all_input(&mut self, env: &Env, bytes_max: usize) -> Result<String, Failure> {
         let mut input = self.input(env);
         let mut text = Vec::new();
-        while let Some(piece) = input.recv().await {
-            text.extend_from_slice(&piece.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
+        while let Some(chunk) = input.recv().await {
+            text.extend_from_slice(&chunk.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
             if text.len() > bytes_max {
                 return Err(Failure::new(format!("stdin has more than {bytes_max} bytes")));
             }
@@ -211,17 +211,17 @@ struct InputReader {
 
 impl Worker for InputReader {
     fn step(&mut self) -> Next {
-        let mut piece = vec![0; INPUT_BYTES];
-        let (piece, next) = match self.input.read(&mut piece) {
+        let mut chunk = vec![0; INPUT_BYTES];
+        let (chunk, next) = match self.input.read(&mut chunk) {
             Ok(0) => return Next::Stop,
             Ok(length) => {
-                piece.truncate(length);
-                (Ok(piece.into()), Next::Again)
+                chunk.truncate(length);
+                (Ok(chunk.into()), Next::Again)
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Next::Again,
             Err(error) => (Err(error), Next::Stop),
         };
-        match self.sender.blocking_send(piece) {
+        match self.sender.blocking_send(chunk) {
             Ok(()) => next,
             Err(_) => Next::Stop, // The command has ended and dropped the receiver.
         }

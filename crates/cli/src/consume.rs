@@ -3,13 +3,13 @@ use std::io::{self, Write};
 
 use clap::Args;
 use client::admin::topics;
-use client::consumer::fetcher::Go;
+use client::consumer::fetcher::Flow;
 use client::consumer::{Consumer, RecordSink};
-use client::offsets::{Point, Range};
+use client::offsets::{OffsetRange, OffsetSpec};
 use env::Env;
 use record::{Record, TopicPartition};
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::record_format::Format;
@@ -23,7 +23,7 @@ pub struct Consume {
     /// Where to start, or START:STOP: start, end, 42, +10, -10, @-1h, @2026-11-26, -10:end; with --group it applies to
     /// partitions without a committed offset [default: start]
     #[arg(short, long, value_parser = crate::offset_syntax::parse_range, allow_hyphen_values = true)]
-    offset: Option<Range>,
+    offset: Option<OffsetRange>,
 
     /// Read only these partitions, separated by commas
     #[arg(short, long, value_delimiter = ',', conflicts_with = "group")]
@@ -46,7 +46,7 @@ pub struct Consume {
     format: Format,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Formatted records are written to stdout in chunks of about this size.
@@ -55,8 +55,8 @@ const OUT_BYTES: usize = 64 * 1024;
 pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<(), Failure> {
     let session = consume.connect.session(&env, console)?;
     let partitions = topics::select_partitions(&session, &consume.topics, &consume.partition).await?;
-    let mut range = consume.offset.unwrap_or(Range { start: Point::Start, end: None });
-    range.end = range.end.or(consume.exit.then_some(Point::End));
+    let mut range = consume.offset.unwrap_or(OffsetRange { start: OffsetSpec::Start, end: None });
+    range.end = range.end.or(consume.exit.then_some(OffsetSpec::End));
     let interrupted = console.interrupted();
     let printer = RecordPrinter { console, format: consume.format, left: consume.num, out: Vec::new() };
     let consumer = Consumer::new(session, range, printer, interrupted);
@@ -76,14 +76,14 @@ struct RecordPrinter<'a> {
 }
 
 impl RecordSink for RecordPrinter<'_> {
-    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Go> {
+    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow> {
         self.format.put(&partition.topic, partition.partition, record, &mut self.out);
         if self.out.len() >= OUT_BYTES {
             self.console.output().write_all(&self.out)?;
             self.out.clear();
         }
         self.left = self.left.map(|left| left - 1);
-        Ok(if self.left == Some(0) { Go::Stop } else { Go::On })
+        Ok(if self.left == Some(0) { Flow::Stop } else { Flow::Continue })
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -1,11 +1,11 @@
 //! Parses the offsets and offset ranges of `--offset` and `--to`. The syntax is rpk's, and kcat's keywords work too.
 
-use client::offsets::{Point, Range};
+use client::offsets::{OffsetRange, OffsetSpec};
 
 /// Parses an offset range of the form `START` or `START:STOP`.
-pub fn parse_range(text: &str) -> Result<Range, String> {
+pub fn parse_range(text: &str) -> Result<OffsetRange, String> {
     if let Some(start) = point(text) {
-        return Ok(Range { start, end: None });
+        return Ok(OffsetRange { start, end: None });
     }
     // Timestamps contain colons too, so try each colon as the separator.
     for (at, _) in text.match_indices(':') {
@@ -15,9 +15,9 @@ pub fn parse_range(text: &str) -> Result<Range, String> {
         } else {
             right.to_owned()
         };
-        let start = if left.is_empty() { Some(Point::Start) } else { point(left) };
+        let start = if left.is_empty() { Some(OffsetSpec::Start) } else { point(left) };
         if let (Some(start), Some(end)) = (start, point(&right)) {
-            return Ok(Range { start, end: Some(end) });
+            return Ok(OffsetRange { start, end: Some(end) });
         }
     }
     Err(format!(
@@ -26,7 +26,7 @@ pub fn parse_range(text: &str) -> Result<Range, String> {
     ))
 }
 
-pub fn parse_offset(text: &str) -> Result<Point, String> {
+pub fn parse_offset(text: &str) -> Result<OffsetSpec, String> {
     point(text).ok_or_else(|| {
         format!(
             "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
@@ -35,32 +35,32 @@ pub fn parse_offset(text: &str) -> Result<Point, String> {
     })
 }
 
-fn point(text: &str) -> Option<Point> {
+fn point(text: &str) -> Option<OffsetSpec> {
     match text {
-        "start" | "beginning" | "earliest" => return Some(Point::Start),
-        "end" | "latest" => return Some(Point::End),
+        "start" | "beginning" | "earliest" => return Some(OffsetSpec::Start),
+        "end" | "latest" => return Some(OffsetSpec::End),
         _ => {}
     }
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0 && !text.starts_with('+'));
     match text.as_bytes().first()? {
-        b'+' => number(&text[1..]).map(Point::FromStart),
-        b'-' => number(&text[1..]).map(Point::FromEnd),
+        b'+' => number(&text[1..]).map(OffsetSpec::FromStart),
+        b'-' => number(&text[1..]).map(OffsetSpec::FromEnd),
         b'@' => time(&text[1..]),
-        _ => number(text).map(Point::Offset),
+        _ => number(text).map(OffsetSpec::Offset),
     }
 }
 
-fn time(text: &str) -> Option<Point> {
+fn time(text: &str) -> Option<OffsetSpec> {
     if let Some(ago) = text.strip_prefix('-') {
         let span = crate::connection_args::duration(ago).ok()?;
-        return Some(Point::Ago(i64::try_from(span.as_millis()).ok()?));
+        return Some(OffsetSpec::Ago(i64::try_from(span.as_millis()).ok()?));
     }
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         // A number of up to ten digits is in seconds (enough until the year 2286), and a longer one is in milliseconds.
         let number: i64 = text.parse().ok()?;
-        return Some(Point::Time(if text.len() <= 10 { number * 1000 } else { number }));
+        return Some(OffsetSpec::Time(if text.len() <= 10 { number * 1000 } else { number }));
     }
-    rfc3339_ms(text).map(Point::Time)
+    rfc3339_ms(text).map(OffsetSpec::Time)
 }
 
 /// Parses a time such as `2026-11-26T10:00Z` or `2026-11-26T10:00:00.5+01:00`. A date alone means midnight UTC.
@@ -117,9 +117,9 @@ mod tests {
 
     #[test]
     fn the_grammar_of_rpk_and_the_words_of_kcat() {
-        use Point::{Ago, End, FromEnd, FromStart, Offset, Start, Time};
-        let open = |start| Ok(Range { start, end: None });
-        let closed = |start, end| Ok(Range { start, end: Some(end) });
+        use OffsetSpec::{Ago, End, FromEnd, FromStart, Offset, Start, Time};
+        let open = |start| Ok(OffsetRange { start, end: None });
+        let closed = |start, end| Ok(OffsetRange { start, end: Some(end) });
         for (text, range) in [
             ("start", open(Start)),
             ("beginning", open(Start)),

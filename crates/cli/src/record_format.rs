@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Format {
     Json,
-    Template(Vec<Piece>),
+    Template(Vec<FormatPart>),
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Piece {
+pub enum FormatPart {
     Headers,
     Key,
     KeySize,
@@ -29,25 +29,25 @@ impl Format {
         if text == "json" {
             return Ok(Format::Json);
         }
-        let mut pieces = Vec::new();
+        let mut parts = Vec::new();
         let mut literal = Vec::new();
         let mut letters = text.chars();
         while let Some(letter) = letters.next() {
-            let piece = match letter {
+            let part = match letter {
                 '%' => match letters.next() {
                     Some('%') => {
                         literal.push(b'%');
                         continue;
                     }
-                    Some('h') => Piece::Headers,
-                    Some('k') => Piece::Key,
-                    Some('K') => Piece::KeySize,
-                    Some('o') => Piece::Offset,
-                    Some('p') => Piece::Partition,
-                    Some('d' | 'T') => Piece::Timestamp,
-                    Some('t') => Piece::Topic,
-                    Some('v' | 's') => Piece::Value,
-                    Some('V' | 'S') => Piece::ValueSize,
+                    Some('h') => FormatPart::Headers,
+                    Some('k') => FormatPart::Key,
+                    Some('K') => FormatPart::KeySize,
+                    Some('o') => FormatPart::Offset,
+                    Some('p') => FormatPart::Partition,
+                    Some('d' | 'T') => FormatPart::Timestamp,
+                    Some('t') => FormatPart::Topic,
+                    Some('v' | 's') => FormatPart::Value,
+                    Some('V' | 'S') => FormatPart::ValueSize,
                     other => {
                         let verb = other.map_or("%".to_owned(), |letter| format!("%{letter}"));
                         return Err(format!(
@@ -65,14 +65,14 @@ impl Format {
                 }
             };
             if !literal.is_empty() {
-                pieces.push(Piece::Literal(std::mem::take(&mut literal)));
+                parts.push(FormatPart::Literal(std::mem::take(&mut literal)));
             }
-            pieces.push(piece);
+            parts.push(part);
         }
         if !literal.is_empty() {
-            pieces.push(Piece::Literal(literal));
+            parts.push(FormatPart::Literal(literal));
         }
-        Ok(Format::Template(pieces))
+        Ok(Format::Template(parts))
     }
 
     /// Formats one record and appends it to `out`.
@@ -83,19 +83,19 @@ impl Format {
                 out.extend_from_slice(object.to_string().as_bytes());
                 out.push(b'\n');
             }
-            Format::Template(pieces) => {
-                for piece in pieces {
-                    put_piece(piece, topic, partition, record, out);
+            Format::Template(parts) => {
+                for part in parts {
+                    put_part(part, topic, partition, record, out);
                 }
             }
         }
     }
 }
 
-fn put_piece(piece: &Piece, topic: &str, partition: i32, record: &Record<'_>, out: &mut Vec<u8>) {
+fn put_part(part: &FormatPart, topic: &str, partition: i32, record: &Record<'_>, out: &mut Vec<u8>) {
     let size = |bytes: Option<&[u8]>| bytes.map_or("-1".to_owned(), |bytes| bytes.len().to_string());
-    match piece {
-        Piece::Headers => {
+    match part {
+        FormatPart::Headers => {
             for (index, (name, value)) in record.headers.iter().enumerate() {
                 if index > 0 {
                     out.push(b',');
@@ -105,15 +105,15 @@ fn put_piece(piece: &Piece, topic: &str, partition: i32, record: &Record<'_>, ou
                 out.extend_from_slice(value.unwrap_or_default());
             }
         }
-        Piece::Key => out.extend_from_slice(record.key.unwrap_or_default()),
-        Piece::KeySize => out.extend_from_slice(size(record.key).as_bytes()),
-        Piece::Literal(bytes) => out.extend_from_slice(bytes),
-        Piece::Offset => out.extend_from_slice(record.offset.0.to_string().as_bytes()),
-        Piece::Partition => out.extend_from_slice(partition.to_string().as_bytes()),
-        Piece::Timestamp => out.extend_from_slice(record.timestamp.0.to_string().as_bytes()),
-        Piece::Topic => out.extend_from_slice(topic.as_bytes()),
-        Piece::Value => out.extend_from_slice(record.value.unwrap_or_default()),
-        Piece::ValueSize => out.extend_from_slice(size(record.value).as_bytes()),
+        FormatPart::Key => out.extend_from_slice(record.key.unwrap_or_default()),
+        FormatPart::KeySize => out.extend_from_slice(size(record.key).as_bytes()),
+        FormatPart::Literal(bytes) => out.extend_from_slice(bytes),
+        FormatPart::Offset => out.extend_from_slice(record.offset.0.to_string().as_bytes()),
+        FormatPart::Partition => out.extend_from_slice(partition.to_string().as_bytes()),
+        FormatPart::Timestamp => out.extend_from_slice(record.timestamp.0.to_string().as_bytes()),
+        FormatPart::Topic => out.extend_from_slice(topic.as_bytes()),
+        FormatPart::Value => out.extend_from_slice(record.value.unwrap_or_default()),
+        FormatPart::ValueSize => out.extend_from_slice(size(record.value).as_bytes()),
     }
 }
 

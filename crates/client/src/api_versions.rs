@@ -14,10 +14,10 @@ pub struct Versions {
 }
 
 /// The outcome of an ApiVersions request.
-pub(crate) enum Greeting {
+pub(crate) enum Negotiation {
     Versions(Versions),
     /// The broker does not support this version of ApiVersions, so the client must retry with the given lower version.
-    AskAt(i16),
+    RetryWith(i16),
     Refused(ErrorCode),
 }
 
@@ -43,7 +43,7 @@ impl Versions {
 }
 
 /// Decodes the response to an ApiVersions request that was sent in `version`.
-pub(crate) fn greeting(version: i16, body: &[u8]) -> Result<Greeting, DecodeError> {
+pub(crate) fn decode_negotiation(version: i16, body: &[u8]) -> Result<Negotiation, DecodeError> {
     let error = body.first_chunk().map(|code| i16::from_be_bytes(*code));
     if error == Some(ErrorCode::UnsupportedVersion.code()) {
         // An UNSUPPORTED_VERSION response is always encoded in version 0, and lists at most the versions of ApiVersions
@@ -51,16 +51,16 @@ pub(crate) fn greeting(version: i16, body: &[u8]) -> Result<Greeting, DecodeErro
         let response = ApiVersionsResponseView::decode(0, body)?;
         let own = response.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions.code());
         return Ok(match own.map_or(0, |api| api.max_version) {
-            lower if lower < version => Greeting::AskAt(lower.max(0)),
-            _ => Greeting::Refused(ErrorCode::UnsupportedVersion),
+            lower if lower < version => Negotiation::RetryWith(lower.max(0)),
+            _ => Negotiation::Refused(ErrorCode::UnsupportedVersion),
         });
     }
     let response: ApiVersionsResponse = ApiVersionsResponseView::decode(version, body)?.to_owned();
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::None) => {
             let served = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
-            Ok(Greeting::Versions(Versions { by_key: served.collect() }))
+            Ok(Negotiation::Versions(Versions { by_key: served.collect() }))
         }
-        error => Ok(Greeting::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
+        error => Ok(Negotiation::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
     }
 }

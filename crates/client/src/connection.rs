@@ -13,7 +13,7 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 use crate::address::Address;
 use crate::api_versions::Versions;
 use crate::call_error::CallError;
-use crate::socket::{ConnectionOptions, Sent, Socket};
+use crate::socket::{ConnectionOptions, SentRequest, Socket};
 
 /// The longest time that a request waits for the socket to be replaced by a newly authenticated one.
 const RENEWAL_MAX: Duration = Duration::from_secs(5);
@@ -21,10 +21,10 @@ const RENEWAL_MAX: Duration = Duration::from_secs(5);
 /// A connection to a broker. Clones are cheap, and the socket closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct Connection {
-    line: Arc<Line>,
+    state: Arc<ConnectionState>,
 }
 
-struct Line {
+struct ConnectionState {
     address: Address,
     /// The current socket. It is replaced by a new one before its SASL session expires.
     socket: Mutex<Arc<Socket>>,
@@ -36,8 +36,9 @@ impl Connection {
     /// Connects to the first address of the host that accepts, and negotiates the API versions.
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Connection, CallError> {
         let socket = Arc::new(Socket::open(env, address, options).await?);
-        let line = Line { address: address.clone(), socket: Mutex::new(socket), renewing: AsyncMutex::new(()) };
-        Ok(Connection { line: Arc::new(line) })
+        let state =
+            ConnectionState { address: address.clone(), socket: Mutex::new(socket), renewing: AsyncMutex::new(()) };
+        Ok(Connection { state: Arc::new(state) })
     }
 
     /// Sends a request in the highest version that both sides support, and waits for the response.
@@ -66,9 +67,9 @@ impl Connection {
     ) -> Result<Pending<R>, CallError> {
         loop {
             let socket = self.renewed(timeout).await;
-            match socket.ask(request, version, timeout).await {
-                Ok(Sent { answer, deadline }) => {
-                    return Ok(Pending { socket, answer, version, timeout, deadline, request: PhantomData });
+            match socket.send(request, version, timeout).await {
+                Ok(SentRequest { response, deadline }) => {
+                    return Ok(Pending { socket, response, version, timeout, deadline, request: PhantomData });
                 }
                 Err(error) if !self.has_successor(&socket) => return Err(error),
                 Err(_) => {} // The request was not sent, so it is safe to retry it on the new socket.
@@ -77,12 +78,17 @@ impl Connection {
     }
 
     /// Sends a request that has no response, such as Produce with acks=0, and waits until it is written.
-    pub async fn tell<R: Request>(&self, request: &R, version: i16, timeout: Duration) -> Result<(), CallError> {
+    pub async fn send_one_way<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
         loop {
             let socket = self.renewed(timeout).await;
-            match socket.tell(request, version, timeout).await {
+            match socket.send_one_way(request, version, timeout).await {
                 Err(_) if self.has_successor(&socket) => {}
-                told => return told,
+                sent => return sent,
             }
         }
     }
@@ -101,7 +107,7 @@ impl Connection {
     }
 
     fn socket(&self) -> Arc<Socket> {
-        self.line.socket.lock().clone()
+        self.state.socket.lock().clone()
     }
 
     fn has_successor(&self, socket: &Arc<Socket>) -> bool {
@@ -112,7 +118,7 @@ impl Connection {
     /// takes long, the old socket is used, since its session is still valid.
     async fn renewed(&self, timeout: Duration) -> Arc<Socket> {
         let socket = self.socket();
-        if !socket.must_end() {
+        if !socket.needs_renewal() {
             return socket;
         }
         let clock = &socket.env.clock;
@@ -121,7 +127,7 @@ impl Connection {
             biased;
             socket = self.renew() => socket,
             () = clock.sleep_until(deadline) => {
-                socket.end_later();
+                socket.postpone_renewal();
                 self.socket()
             }
         }
@@ -129,16 +135,16 @@ impl Connection {
 
     /// Replaces the socket once it has no request in flight, so that no request is lost or reordered.
     async fn renew(&self) -> Arc<Socket> {
-        let _alone = self.line.renewing.lock().await;
+        let _alone = self.state.renewing.lock().await;
         let socket = self.socket();
-        if !socket.must_end() {
+        if !socket.needs_renewal() {
             return socket;
         }
         let Some(_nothing_begins) = socket.idle().await else { return socket };
-        match Box::pin(Socket::open(&socket.env, &self.line.address, &socket.options)).await {
+        match Box::pin(Socket::open(&socket.env, &self.state.address, &socket.options)).await {
             Ok(next) if next.versions == socket.versions => {
                 let next = Arc::new(next);
-                *self.line.socket.lock() = next.clone();
+                *self.state.socket.lock() = next.clone();
                 socket.close("another socket has taken its place");
                 next
             }
@@ -148,7 +154,7 @@ impl Connection {
             }
             Err(error) => {
                 tracing::warn!(%error, "the login on a connection ends soon, and there is no new one yet");
-                socket.end_later();
+                socket.postpone_renewal();
                 socket
             }
         }
@@ -158,7 +164,7 @@ impl Connection {
 /// A request in flight. Dropping this value discards the response, but does not cancel the request.
 pub struct Pending<R> {
     socket: Arc<Socket>,
-    answer: oneshot::Receiver<Bytes>,
+    response: oneshot::Receiver<Bytes>,
     version: i16,
     timeout: Duration,
     deadline: env::Instant,
@@ -167,8 +173,8 @@ pub struct Pending<R> {
 
 impl<R: Request> Pending<R> {
     pub async fn response(self) -> Result<Response<R>, CallError> {
-        let Pending { socket, answer, version, timeout, deadline, request } = self;
-        let frame = socket.wait(R::KEY, Sent { answer, deadline }, timeout).await?;
+        let Pending { socket, response, version, timeout, deadline, request } = self;
+        let frame = socket.wait(R::KEY, SentRequest { response, deadline }, timeout).await?;
         let decode = |error| CallError::Decode { api_key: R::KEY, version, error };
         let (_, body) = decode_response_header(R::KEY, version, &frame).map_err(decode)?;
         Ok(Response { body: frame.slice_ref(body), version, request })

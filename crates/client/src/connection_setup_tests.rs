@@ -16,12 +16,12 @@ use crate::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A simulated network whose DNS resolves every name to the addresses that the test has set.
-struct Names {
+struct FakeDns {
     net: Arc<dyn Net>,
     addresses: Arc<Mutex<Vec<SocketAddr>>>,
 }
 
-impl Net for Names {
+impl Net for FakeDns {
     fn listen(&self, address: SocketAddr, wanted: Listening) -> io::Result<Box<dyn Listener>> {
         self.net.listen(address, wanted)
     }
@@ -52,7 +52,8 @@ fn with_hosts<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Hosts) 
         let [alive_at, dead_at] = [&alive, &dead].map(|machine| SocketAddr::new(machine.ip(), 9092));
         let _listener = alive.env().net.listen(alive_at, Listening::with_backlog(16)).unwrap();
         let addresses = Arc::new(Mutex::new(vec![dead_at]));
-        let env = Env { net: Arc::new(Names { net: client.env().net, addresses: addresses.clone() }), ..client.env() };
+        let env =
+            Env { net: Arc::new(FakeDns { net: client.env().net, addresses: addresses.clone() }), ..client.env() };
         test(Hosts { world, env, name: Address::new("kafka-2", 9092), addresses, alive: alive_at, dead: dead_at })
             .await;
     });
@@ -99,9 +100,9 @@ fn the_setup_timeout_doubles_up_to_its_limit_until_a_connection_is_made() {
 }
 
 /// A `tracing` subscriber that counts the logged warnings.
-struct Warnings(Arc<AtomicUsize>);
+struct WarningCounter(Arc<AtomicUsize>);
 
-impl Subscriber for Warnings {
+impl Subscriber for WarningCounter {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         *metadata.level() == Level::WARN
     }
@@ -127,7 +128,7 @@ impl Subscriber for Warnings {
 #[test]
 fn a_lasting_failure_is_reported_once_a_minute_until_the_link_works_or_is_unused() {
     let warnings = Arc::new(AtomicUsize::new(0));
-    let _subscribed = tracing::subscriber::set_default(Warnings(warnings.clone()));
+    let _subscribed = tracing::subscriber::set_default(WarningCounter(warnings.clone()));
     with_hosts(|Hosts { world, env, name, .. }| async move {
         let links = Links::default();
         let attempt = |purpose| links.attempt(&env, Some(2), &name, purpose);

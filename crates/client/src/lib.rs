@@ -32,7 +32,7 @@ pub use metadata_cache::{Broker, Client, Cluster, Partition, Purpose, Topic, Top
 pub use reach::reach;
 pub use session::{Session, partition_name};
 pub use socket::ConnectionOptions;
-pub use tls_sasl::{Credentials, Login, TokenOf};
+pub use tls_sasl::{Credentials, SecuritySettings, TokenSupplier};
 
 #[cfg(test)]
 mod connection_setup_tests;

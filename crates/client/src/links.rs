@@ -69,11 +69,11 @@ struct Link {
     /// The number of attempts in progress.
     attempts: usize,
     succeeded_at: Instant,
-    failure: Option<Failure>,
+    failure: Option<LinkFailure>,
 }
 
 #[derive(Debug)]
-struct Failure {
+struct LinkFailure {
     node: Option<i32>,
     /// The cause of the failure and its remedy, as a message for the operator.
     cause: String,
@@ -259,7 +259,7 @@ impl Attempt {
         }
         let has_waited = matches!(kind, FailureKind::Setup | FailureKind::Timeout);
         let since = link.failure.as_ref().map_or(if has_waited { self.began } else { now }, |failure| failure.since);
-        link.failure = Some(Failure { node: self.node, cause, kind, since, last_at: now });
+        link.failure = Some(LinkFailure { node: self.node, cause, kind, since, last_at: now });
         if peer.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL)
             && let Some(problem) = peer.problem(now)
         {
@@ -299,7 +299,7 @@ impl Peer {
         let failures = self.links.iter().filter_map(|(purpose, link)| Some((*purpose, link.current_failure(now)?)));
         let lasting = failures.filter(|(_, failure)| failure.is_lasting());
         let (_, oldest) = lasting.clone().min_by_key(|(_, failure)| failure.since)?;
-        let (purposes, alike): (Vec<&str>, Vec<&Failure>) =
+        let (purposes, alike): (Vec<&str>, Vec<&LinkFailure>) =
             lasting.filter(|(_, failure)| failure.cause == oldest.cause).unzip();
         let name = self.name(alike.iter().find_map(|failure| failure.node));
         let seconds = (now - oldest.since).as_secs().max(1);
@@ -308,12 +308,12 @@ impl Peer {
 }
 
 impl Link {
-    fn current_failure(&self, now: Instant) -> Option<&Failure> {
+    fn current_failure(&self, now: Instant) -> Option<&LinkFailure> {
         self.failure.as_ref().filter(|failure| self.attempts > 0 || now - failure.last_at < UNUSED_AFTER)
     }
 }
 
-impl Failure {
+impl LinkFailure {
     fn is_lasting(&self) -> bool {
         self.kind == FailureKind::Permanent || self.last_at - self.since >= LASTING_AFTER
     }

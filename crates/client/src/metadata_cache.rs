@@ -22,20 +22,20 @@ use crate::socket::ConnectionOptions;
 /// A client of one cluster. Clones are cheap, and share the connections and the metadata cache.
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
 }
 
-struct Shared {
+struct ClientState {
     env: Env,
     bootstrap: Vec<Address>,
     options: ConnectionOptions,
     cluster: Mutex<Arc<Cluster>>,
     // The connection pool, with at most one connection per broker address and purpose.
-    connections: Mutex<BTreeMap<(Address, Purpose), Slot>>,
+    connections: Mutex<BTreeMap<(Address, Purpose), ConnectionSlot>>,
 }
 
 /// An entry of the connection pool. Its lock is held while connecting, so concurrent callers share one new connection.
-type Slot = Arc<AsyncMutex<Option<Connection>>>;
+type ConnectionSlot = Arc<AsyncMutex<Option<Connection>>>;
 
 /// What a connection is used for. Requests that may wait long get their own connection, since a broker responds in
 /// order.
@@ -110,7 +110,7 @@ impl Client {
     /// Creates a client. It opens its connections only when they are needed.
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Client {
         assert!(!bootstrap.is_empty(), "a client needs somebody to ask");
-        let shared = Shared { env, bootstrap, options, cluster: Mutex::default(), connections: Mutex::default() };
+        let shared = ClientState { env, bootstrap, options, cluster: Mutex::default(), connections: Mutex::default() };
         Client { shared: Arc::new(shared) }
     }
 

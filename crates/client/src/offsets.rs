@@ -10,7 +10,7 @@ use crate::{Error, Session, partition_name};
 
 /// A position in a partition, which ListOffsets resolves to an offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Point {
+pub enum OffsetSpec {
     /// The current log start offset.
     Start,
     /// The current end offset, just after the last record.
@@ -27,10 +27,10 @@ pub enum Point {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Range {
-    pub start: Point,
+pub struct OffsetRange {
+    pub start: OffsetSpec,
     /// The position at which reading stops, or `None` to read without end.
-    pub end: Option<Point>,
+    pub end: Option<OffsetSpec>,
 }
 
 /// The special timestamps with which ListOffsets requests the latest and the earliest offset.
@@ -40,7 +40,7 @@ const EARLIEST: i64 = -2;
 
 /// A partition's log start offset, and the offset after its last record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Bounds {
+pub struct OffsetBounds {
     pub start: i64,
     pub end: i64,
 }
@@ -68,12 +68,12 @@ pub(crate) async fn at(session: &Session, partitions: &[TopicPartition], timesta
 pub async fn bounds(
     session: &Session,
     partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, Bounds>, Error> {
+) -> Result<BTreeMap<TopicPartition, OffsetBounds>, Error> {
     let starts = at(session, partitions, EARLIEST).await?;
     let ends = at(session, partitions, LATEST).await?;
     let bounds = |(partition, start): (TopicPartition, i64)| {
         let end = ends[&partition].max(start);
-        (partition, Bounds { start, end })
+        (partition, OffsetBounds { start, end })
     };
     Ok(starts.into_iter().map(bounds).collect())
 }
@@ -83,12 +83,12 @@ pub async fn bounds(
 pub async fn resolve(
     session: &Session,
     partitions: &[TopicPartition],
-    point: Point,
-    bounds: &BTreeMap<TopicPartition, Bounds>,
+    point: OffsetSpec,
+    bounds: &BTreeMap<TopicPartition, OffsetBounds>,
 ) -> Result<Offsets, Error> {
     let timestamp = match point {
-        Point::Time(ms) => Some(ms),
-        Point::Ago(ms) => Some(session.env.clock.wall_ms() - ms),
+        OffsetSpec::Time(ms) => Some(ms),
+        OffsetSpec::Ago(ms) => Some(session.env.clock.wall_ms() - ms),
         _ => None,
     };
     let of_time = match timestamp {
@@ -97,19 +97,19 @@ pub async fn resolve(
     };
     let mut offsets = Offsets::new();
     for partition in partitions {
-        let Bounds { start, end } = bounds[partition];
+        let OffsetBounds { start, end } = bounds[partition];
         let offset = match point {
-            Point::Start => start,
-            Point::End => end,
-            Point::FromStart(count) => start.saturating_add(count).min(end),
-            Point::FromEnd(count) => end.saturating_sub(count).max(start),
-            Point::Offset(offset) if offset > end => {
+            OffsetSpec::Start => start,
+            OffsetSpec::End => end,
+            OffsetSpec::FromStart(count) => start.saturating_add(count).min(end),
+            OffsetSpec::FromEnd(count) => end.saturating_sub(count).max(start),
+            OffsetSpec::Offset(offset) if offset > end => {
                 let (topic, index) = (&partition.topic, partition.partition);
                 let what = format!("{topic}/{index} has no offset {offset}");
                 return Err(Error::not_found(what).hint(format!("its offsets are {start} to {end}")));
             }
-            Point::Offset(offset) => offset.max(start),
-            Point::Time(_) | Point::Ago(_) => match of_time[partition] {
+            OffsetSpec::Offset(offset) => offset.max(start),
+            OffsetSpec::Time(_) | OffsetSpec::Ago(_) => match of_time[partition] {
                 -1 => end, // No record is at or after the timestamp.
                 offset => offset,
             },

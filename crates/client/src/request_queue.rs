@@ -15,60 +15,64 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 const READ_BYTES: usize = 64 * 1024;
 
 /// The state that a socket shares with its reader task and its writer task.
-pub(crate) struct Shared {
-    queue: Mutex<Queue>,
+pub(crate) struct RequestQueue {
+    queue: Mutex<QueueState>,
     /// This semaphore has one permit for each request that may be in flight.
     pub in_flight: Arc<Semaphore>,
     /// This semaphore is closed when the connection closes, which stops the reader and the writer task.
     stop: Semaphore,
 }
 
-struct Queue {
+struct QueueState {
     /// The frames for the writer task, or `None` once the connection is closed. The in-flight permits bound their number.
-    frames: Option<mpsc::UnboundedSender<Outgoing>>,
-    waiting: VecDeque<Waiting>,
+    frames: Option<mpsc::UnboundedSender<OutgoingFrame>>,
+    waiting: VecDeque<InFlightRequest>,
     next_correlation_id: i32,
     closed: Option<String>,
 }
 
 /// A request frame to be written. If the request has no response, `written` signals when it has been sent.
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingFrame {
     frame: Vec<u8>,
     written: Option<oneshot::Sender<()>>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-struct Waiting {
+struct InFlightRequest {
     correlation_id: i32,
-    answer: oneshot::Sender<Bytes>,
+    response: oneshot::Sender<Bytes>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Shared {
-    pub fn new(in_flight_max: usize) -> (Arc<Shared>, mpsc::UnboundedReceiver<Outgoing>) {
+impl RequestQueue {
+    pub fn new(in_flight_max: usize) -> (Arc<RequestQueue>, mpsc::UnboundedReceiver<OutgoingFrame>) {
         let (frames, receiver) = mpsc::unbounded_channel();
-        let queue = Queue { frames: Some(frames), waiting: VecDeque::new(), next_correlation_id: 0, closed: None };
+        let queue = QueueState { frames: Some(frames), waiting: VecDeque::new(), next_correlation_id: 0, closed: None };
         let in_flight = Arc::new(Semaphore::new(in_flight_max.max(1)));
-        (Arc::new(Shared { queue: Mutex::new(queue), in_flight, stop: Semaphore::new(0) }), receiver)
+        (Arc::new(RequestQueue { queue: Mutex::new(queue), in_flight, stop: Semaphore::new(0) }), receiver)
     }
 
     /// Assigns a correlation id to a request frame and queues it. The returned channel gets the response without its
     /// length prefix.
-    pub fn ask(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<Bytes>, String> {
-        let (answer, receiver) = oneshot::channel();
+    pub fn send(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<Bytes>, String> {
+        let (response, receiver) = oneshot::channel();
         let mut queue = self.queue.lock();
         let correlation_id = queue.number(&mut frame);
-        queue.push(Outgoing { frame, written: None, _permit: None })?;
-        queue.waiting.push_back(Waiting { correlation_id, answer, _permit: permit });
+        queue.push(OutgoingFrame { frame, written: None, _permit: None })?;
+        queue.waiting.push_back(InFlightRequest { correlation_id, response, _permit: permit });
         Ok(receiver)
     }
 
     /// Queues a request that has no response (acks=0). The returned channel signals when it has been written.
-    pub fn tell(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<()>, String> {
+    pub fn send_one_way(
+        &self,
+        mut frame: Vec<u8>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<oneshot::Receiver<()>, String> {
         let (written, receiver) = oneshot::channel();
         let mut queue = self.queue.lock();
         queue.number(&mut frame);
-        queue.push(Outgoing { frame, written: Some(written), _permit: Some(permit) })?;
+        queue.push(OutgoingFrame { frame, written: Some(written), _permit: Some(permit) })?;
         Ok(receiver)
     }
 
@@ -93,14 +97,14 @@ impl Shared {
         assert!(never.is_err(), "nobody adds permits to this semaphore");
     }
 
-    fn answer(&self, frame: Bytes) -> Result<(), String> {
+    fn complete_request(&self, frame: Bytes) -> Result<(), String> {
         let mut queue = self.queue.lock();
         let id = frame.first_chunk().map(|id| i32::from_be_bytes(*id)).ok_or("an answer of less than four bytes")?;
         let Some(waiting) = queue.waiting.pop_front() else { return Err("an answer that nobody asked for".to_owned()) };
         if waiting.correlation_id != id {
             return Err(format!("an answer to request {id}, and {} is next", waiting.correlation_id));
         }
-        let _ = waiting.answer.send(frame); // The caller may have dropped its receiver.
+        let _ = waiting.response.send(frame); // The caller may have dropped its receiver.
         Ok(())
     }
 }
@@ -108,7 +112,7 @@ impl Shared {
 /// The position of the correlation id in a request frame: after the length, the API key and the API version.
 const CORRELATION_ID: std::ops::Range<usize> = 8..12;
 
-impl Queue {
+impl QueueState {
     fn number(&mut self, frame: &mut [u8]) -> i32 {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1) & i32::MAX;
@@ -116,7 +120,7 @@ impl Queue {
         id
     }
 
-    fn push(&mut self, outgoing: Outgoing) -> Result<(), String> {
+    fn push(&mut self, outgoing: OutgoingFrame) -> Result<(), String> {
         let closed = || self.closed.clone().unwrap_or_else(|| "closed".to_owned());
         let frames = self.frames.as_ref().ok_or_else(closed)?;
         frames.send(outgoing).map_err(|_| "the task that writes is gone".to_owned())
@@ -124,12 +128,12 @@ impl Queue {
 }
 
 pub(crate) async fn write(
-    shared: Arc<Shared>,
+    shared: Arc<RequestQueue>,
     mut sender: Box<dyn Send>,
-    mut frames: mpsc::UnboundedReceiver<Outgoing>,
+    mut frames: mpsc::UnboundedReceiver<OutgoingFrame>,
 ) {
     let work = async {
-        while let Some(Outgoing { frame, written, _permit }) = frames.recv().await {
+        while let Some(OutgoingFrame { frame, written, _permit }) = frames.recv().await {
             sender.write_all(&frame).await?;
             if frames.is_empty() || written.is_some() {
                 sender.flush().await?;
@@ -150,7 +154,7 @@ pub(crate) async fn write(
     }
 }
 
-pub(crate) async fn read(shared: Arc<Shared>, mut receiver: Box<dyn Receive>, response_bytes_max: usize) {
+pub(crate) async fn read(shared: Arc<RequestQueue>, mut receiver: Box<dyn Receive>, response_bytes_max: usize) {
     let work = async {
         loop {
             let frame = match frame(&mut receiver, response_bytes_max).await {
@@ -158,7 +162,7 @@ pub(crate) async fn read(shared: Arc<Shared>, mut receiver: Box<dyn Receive>, re
                 Ok(None) => return "closed by the broker".to_owned(),
                 Err(error) => return error.to_string(),
             };
-            if let Err(reason) = shared.answer(frame) {
+            if let Err(reason) = shared.complete_request(frame) {
                 return reason;
             }
         }

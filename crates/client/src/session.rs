@@ -165,7 +165,7 @@ impl Session {
                     }
                     failure
                 }
-                Err(error) if self.may_come_back(&error) => error.into(),
+                Err(error) if self.may_be_restarting(&error) => error.into(),
                 Err(error) => return Err(error.into()),
             };
             if !self.backoff(deadline).await {
@@ -176,7 +176,7 @@ impl Session {
 
     /// Whether to retry a failed connection. A cluster that has responded before may be restarting; if it never has,
     /// the bootstrap address is probably wrong.
-    fn may_come_back(&self, error: &CallError) -> bool {
+    fn may_be_restarting(&self, error: &CallError) -> bool {
         error.is_retriable() && !self.client.cluster().brokers.is_empty()
     }
 }

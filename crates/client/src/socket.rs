@@ -10,10 +10,10 @@ use protocol::{ApiKey, Request, decode_response_header, encode_request};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::address::Address;
-use crate::api_versions::{Greeting, Versions, greeting};
+use crate::api_versions::{Negotiation, Versions, decode_negotiation};
 use crate::call_error::CallError;
 use crate::connector::reach_within;
-use crate::request_queue::{self, Shared};
+use crate::request_queue::{self, RequestQueue};
 
 /// The client id, timeouts and limits of a connection.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -42,13 +42,13 @@ impl Default for ConnectionOptions {
 }
 
 /// A queued request, with the channel and the deadline of its response.
-pub(crate) struct Sent {
-    pub answer: oneshot::Receiver<Bytes>,
+pub(crate) struct SentRequest {
+    pub response: oneshot::Receiver<Bytes>,
     pub deadline: env::Instant,
 }
 
 pub(crate) struct Socket {
-    shared: Arc<Shared>,
+    shared: Arc<RequestQueue>,
     pub env: Env,
     pub options: ConnectionOptions,
     peer: String,
@@ -56,7 +56,7 @@ pub(crate) struct Socket {
     /// The time, in nanoseconds, from which this socket should be replaced because its SASL session expires soon.
     renew_at: AtomicU64,
     /// Whether a request that has no response (Produce with acks=0) has been sent on this socket.
-    has_told: AtomicBool,
+    has_sent_one_way: AtomicBool,
 }
 
 impl Drop for Socket {
@@ -66,23 +66,25 @@ impl Drop for Socket {
 }
 
 /// The backoff after a failed attempt to replace a socket whose SASL session expires soon.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
+const RENEWAL_BACKOFF: Duration = Duration::from_secs(10);
 /// The newest version of ApiVersions that does not carry the expected cluster id and node id.
-const GREETING_VERSION: i16 = 4;
+const API_VERSIONS_VERSION: i16 = 4;
 
 impl Socket {
     /// Connects to the first address of the host that accepts, and negotiates the API versions.
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Socket, CallError> {
         let lookup_timeout = options.request_timeout.max(options.connect_timeout);
         let connection = reach_within(env, address, lookup_timeout, options.connect_timeout).await?;
-        let (shared, frames) = Shared::new(options.in_flight_max);
+        let (shared, frames) = RequestQueue::new(options.in_flight_max);
         let env::net::Connection { receiver, sender, renew_at, .. } = connection;
         env.spawn.task("client-write", Box::pin(request_queue::write(shared.clone(), sender, frames)));
         let bytes_max = options.response_bytes_max;
         env.spawn.task("client-read", Box::pin(request_queue::read(shared.clone(), receiver, bytes_max)));
         let (env, options, versions) = (env.clone(), options.clone(), Versions::default());
-        let (renew_at, has_told) = (AtomicU64::new(renew_at.unwrap_or(env::Instant::NEVER).0), AtomicBool::new(false));
-        let mut socket = Socket { shared, env, options, peer: address.to_string(), versions, renew_at, has_told };
+        let (renew_at, has_sent_one_way) =
+            (AtomicU64::new(renew_at.unwrap_or(env::Instant::NEVER).0), AtomicBool::new(false));
+        let mut socket =
+            Socket { shared, env, options, peer: address.to_string(), versions, renew_at, has_sent_one_way };
         socket.versions = socket.negotiate().await?;
         Ok(socket)
     }
@@ -96,14 +98,14 @@ impl Socket {
     }
 
     /// Whether this socket should be replaced because its SASL session expires soon.
-    pub fn must_end(&self) -> bool {
+    pub fn needs_renewal(&self) -> bool {
         let renew_at = self.renew_at.load(Ordering::Relaxed);
         renew_at != env::Instant::NEVER.0 && self.env.clock.now().0 >= renew_at && !self.is_closed()
     }
 
     /// Postpones the replacement of this socket, after an attempt to replace it has failed or is taking long.
-    pub fn end_later(&self) {
-        self.renew_at.store((self.env.clock.now() + RENEWAL_PAUSE).0, Ordering::Relaxed);
+    pub fn postpone_renewal(&self) {
+        self.renew_at.store((self.env.clock.now() + RENEWAL_BACKOFF).0, Ordering::Relaxed);
     }
 
     /// Waits until the broker has processed all requests, and returns all in-flight permits, so that no new request is
@@ -111,19 +113,19 @@ impl Socket {
     pub async fn idle(&self) -> Option<OwnedSemaphorePermit> {
         let all = self.options.in_flight_max.max(1) as u32;
         let permits = self.shared.in_flight.clone().acquire_many_owned(all).await.ok()?;
-        if self.has_told.load(Ordering::Relaxed) {
+        if self.has_sent_one_way.load(Ordering::Relaxed) {
             // A broker processes requests in order, so the response to this one proves that earlier acks=0 requests are
             // done.
             let frame = self.encode(&ApiVersionsRequest::default(), 0).ok()?;
             let own = Arc::new(Semaphore::new(1)).try_acquire_owned().ok()?;
-            self.shared.ask(frame, own).ok()?.await.ok()?;
+            self.shared.send(frame, own).ok()?.await.ok()?;
         }
         Some(permits)
     }
 
     async fn negotiate(&self) -> Result<Versions, CallError> {
         let api_key = ApiKey::ApiVersions;
-        let mut version = GREETING_VERSION;
+        let mut version = API_VERSIONS_VERSION;
         loop {
             let request = ApiVersionsRequest {
                 client_software_name: "ottla".to_owned(),
@@ -132,14 +134,14 @@ impl Socket {
             };
             let request = if version < 3 { ApiVersionsRequest::default() } else { request };
             let timeout = self.options.request_timeout;
-            let sent = self.ask(&request, version, timeout).await?;
+            let sent = self.send(&request, version, timeout).await?;
             let frame = self.wait(api_key, sent, timeout).await?;
             let decode = |error| CallError::Decode { api_key, version, error };
             let (_, body) = decode_response_header(api_key, version, &frame).map_err(decode)?;
-            match greeting(version, body).map_err(decode)? {
-                Greeting::Versions(versions) => return Ok(versions),
-                Greeting::AskAt(lower) => version = lower,
-                Greeting::Refused(error) => return Err(self.closed(format!("ApiVersions was refused: {error}"))),
+            match decode_negotiation(version, body).map_err(decode)? {
+                Negotiation::Versions(versions) => return Ok(versions),
+                Negotiation::RetryWith(lower) => version = lower,
+                Negotiation::Refused(error) => return Err(self.closed(format!("ApiVersions was refused: {error}"))),
             }
         }
     }
@@ -152,20 +154,30 @@ impl Socket {
         })
     }
 
-    pub async fn ask<R: Request>(&self, request: &R, version: i16, timeout: Duration) -> Result<Sent, CallError> {
+    pub async fn send<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<SentRequest, CallError> {
         let deadline = self.env.clock.now() + timeout;
         let frame = self.encode(request, version)?;
         let permit = self.permit(R::KEY, deadline, timeout).await?;
-        let answer = self.shared.ask(frame, permit).map_err(|reason| self.closed(reason))?;
-        Ok(Sent { answer, deadline })
+        let response = self.shared.send(frame, permit).map_err(|reason| self.closed(reason))?;
+        Ok(SentRequest { response, deadline })
     }
 
-    pub async fn tell<R: Request>(&self, request: &R, version: i16, timeout: Duration) -> Result<(), CallError> {
+    pub async fn send_one_way<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
         let deadline = self.env.clock.now() + timeout;
         let frame = self.encode(request, version)?;
         let permit = self.permit(R::KEY, deadline, timeout).await?;
-        self.has_told.store(true, Ordering::Relaxed);
-        let written = self.shared.tell(frame, permit).map_err(|reason| self.closed(reason))?;
+        self.has_sent_one_way.store(true, Ordering::Relaxed);
+        let written = self.shared.send_one_way(frame, permit).map_err(|reason| self.closed(reason))?;
         tokio::select! {
             biased;
             written = written => written.map_err(|_| self.closed("closed")),
@@ -187,10 +199,10 @@ impl Socket {
         }
     }
 
-    pub async fn wait(&self, api_key: ApiKey, sent: Sent, timeout: Duration) -> Result<Bytes, CallError> {
+    pub async fn wait(&self, api_key: ApiKey, sent: SentRequest, timeout: Duration) -> Result<Bytes, CallError> {
         tokio::select! {
             biased;
-            answer = sent.answer => answer.map_err(|_| self.closed("closed")),
+            response = sent.response => response.map_err(|_| self.closed("closed")),
             () = self.env.clock.sleep_until(sent.deadline) => Err(self.timed_out(api_key, timeout)),
         }
     }

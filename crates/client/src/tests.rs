@@ -13,10 +13,10 @@ use crate::*;
 
 /// How the fake broker reacts to a request.
 enum Reaction {
-    Answer(Vec<u8>),
+    Respond(Vec<u8>),
     /// The fake broker writes exactly these bytes.
     Raw(Vec<u8>),
-    Silence,
+    NoResponse,
     Hang,
 }
 
@@ -49,8 +49,8 @@ async fn serve(mut connection: env::net::Connection, script: fn(RequestFrame<'_>
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         connection.receiver.read_exact(&mut frame).await.unwrap();
         match script(RequestFrame::parse(&frame).unwrap(), port) {
-            Reaction::Answer(bytes) | Reaction::Raw(bytes) => connection.sender.write_all(&bytes).await.unwrap(),
-            Reaction::Silence => {}
+            Reaction::Respond(bytes) | Reaction::Raw(bytes) => connection.sender.write_all(&bytes).await.unwrap(),
+            Reaction::NoResponse => {}
             Reaction::Hang => return,
         }
     }
@@ -70,7 +70,7 @@ fn versions(request: &RequestFrame<'_>) -> Reaction {
 }
 
 fn answer<M: protocol::Message>(request: &RequestFrame<'_>, version: i16, response: &M) -> Reaction {
-    Reaction::Answer(encode_response(response, request.api_key, version, request.correlation_id).unwrap())
+    Reaction::Respond(encode_response(response, request.api_key, version, request.correlation_id).unwrap())
 }
 
 /// A fake broker's script: it responds to ApiVersions and Metadata, and echoes the client id and correlation id as a
@@ -123,7 +123,7 @@ async fn versions_are_negotiated_and_the_highest_common_one_is_used() {
 }
 
 #[tokio::test]
-async fn a_broker_that_knows_only_an_older_api_versions_is_asked_again() {
+async fn api_versions_is_retried_in_an_older_version() {
     fn old(request: RequestFrame<'_>, _: u16) -> Reaction {
         if request.api_version > 1 {
             let own = ApiVersion { api_key: 18, min_version: 0, max_version: 1, ..Default::default() };
@@ -144,7 +144,7 @@ async fn a_broker_that_knows_only_an_older_api_versions_is_asked_again() {
 }
 
 #[tokio::test]
-async fn many_requests_are_under_way_and_each_gets_its_own_answer() {
+async fn each_request_in_flight_gets_its_own_response() {
     let connection = open(well_behaved, &ConnectionOptions { in_flight_max: 100, ..options() }).await.unwrap();
     let mut pending = Vec::new();
     for _ in 0..100 {
@@ -161,9 +161,9 @@ async fn many_requests_are_under_way_and_each_gets_its_own_answer() {
 }
 
 #[tokio::test]
-async fn silence_ends_in_a_timeout_for_all_who_wait() {
+async fn a_missing_response_times_out_all_requests_in_flight() {
     fn silent(request: RequestFrame<'_>, _: u16) -> Reaction {
-        if request.api_key == ApiKey::ApiVersions { versions(&request) } else { Reaction::Silence }
+        if request.api_key == ApiKey::ApiVersions { versions(&request) } else { Reaction::NoResponse }
     }
     let connection = open(silent, &ConnectionOptions { in_flight_max: 2, ..options() }).await.unwrap();
     let short = Duration::from_millis(50);
@@ -179,7 +179,7 @@ async fn silence_ends_in_a_timeout_for_all_who_wait() {
 }
 
 #[tokio::test]
-async fn bad_answers_end_the_connection_with_a_reason() {
+async fn bad_responses_close_the_connection_with_a_reason() {
     async fn reason(script: fn(RequestFrame<'_>, u16) -> Reaction) -> String {
         let connection = open(script, &ConnectionOptions { response_bytes_max: 1000, ..options() }).await.unwrap();
         connection.call(&ListGroupsRequest::default()).await.unwrap_err().to_string()
@@ -233,7 +233,7 @@ async fn a_client_finds_brokers_and_shares_connections() {
 fn a_frozen_first_broker_does_not_hold_up_the_others() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
         let env = world.machine("all").env();
-        let bootstrap = [FakeBroker::start(&env, |_, _| Reaction::Silence), FakeBroker::start(&env, well_behaved)];
+        let bootstrap = [FakeBroker::start(&env, |_, _| Reaction::NoResponse), FakeBroker::start(&env, well_behaved)];
         let client = Client::new(env, bootstrap.map(|broker| broker.address).to_vec(), ConnectionOptions::default());
         let began = world.now();
         client.metadata(Topics::None).await.unwrap();
@@ -274,13 +274,13 @@ fn addresses_are_read_and_written() {
 }
 
 /// A network whose connections must be replaced after a second, and which refuses all connections after the third.
-struct ShortLived {
+struct ShortLivedNet {
     connections: std::sync::Arc<std::sync::atomic::AtomicUsize>,
     net: std::sync::Arc<dyn env::Net>,
     clock: std::sync::Arc<dyn env::Clock>,
 }
 
-impl env::Net for ShortLived {
+impl env::Net for ShortLivedNet {
     fn listen(&self, address: std::net::SocketAddr, wanted: Listening) -> std::io::Result<Box<dyn Listener>> {
         self.net.listen(address, wanted)
     }
@@ -300,11 +300,11 @@ impl env::Net for ShortLived {
 
 /// Requests keep flowing in order while their socket is replaced.
 #[test]
-fn a_connection_whose_login_ends_is_replaced_between_two_requests() {
+fn a_socket_whose_sasl_session_expires_is_replaced_between_two_requests() {
     env::sim::simulate(env::sim::Settings::seed(7), |world| async move {
         let own = world.machine("both").env();
         let asked = std::sync::Arc::<std::sync::atomic::AtomicUsize>::default();
-        let net = ShortLived { connections: asked.clone(), net: own.net.clone(), clock: own.clock.clone() };
+        let net = ShortLivedNet { connections: asked.clone(), net: own.net.clone(), clock: own.clock.clone() };
         let broker = FakeBroker::start(&own, well_behaved);
         let env = Env { net: std::sync::Arc::new(net), ..own };
         let connection = Connection::open(&env, &broker.address, &options()).await.unwrap();

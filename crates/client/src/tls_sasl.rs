@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The TLS and SASL settings of outgoing connections.
 #[derive(Clone, Default)]
-pub struct Login {
+pub struct SecuritySettings {
     pub tls: Option<Arc<dyn TlsClient>>,
     pub sasl: Option<Credentials>,
 }
@@ -39,14 +39,14 @@ pub enum Credentials {
     },
     /// An OAuth token, which authenticates with SASL/OAUTHBEARER.
     Token {
-        current: Arc<TokenOf>,
+        current: Arc<TokenSupplier>,
         /// The SASL extensions (KIP-342) that are sent with the token.
         extensions: Vec<(String, Secret)>,
     },
 }
 
 /// A function that returns the current OAuth token. Its error messages must not contain secrets.
-pub type TokenOf = dyn Fn() -> BoxFuture<Result<Secret, String>> + Send + Sync;
+pub type TokenSupplier = dyn Fn() -> BoxFuture<Result<Secret, String>> + Send + Sync;
 
 impl Credentials {
     fn mechanism(&self) -> Mechanism {
@@ -72,7 +72,7 @@ impl Credentials {
     }
 }
 
-impl Login {
+impl SecuritySettings {
     /// Returns a copy of `env` whose outgoing connections use these TLS and SASL settings.
     pub fn secure(self, env: &Env) -> Env {
         if self.tls.is_none() && self.sasl.is_none() {
@@ -85,7 +85,7 @@ impl Login {
 
 struct SecuredNet {
     env: Env,
-    login: Login,
+    login: SecuritySettings,
     /// The host name that each address was resolved from, against which TLS verifies the server's certificate.
     hosts: Arc<Mutex<BTreeMap<SocketAddr, String>>>,
 }
@@ -94,7 +94,7 @@ struct SecuredNet {
 /// host again.
 const HOSTS_MAX: usize = 10_000;
 /// The size limit of a response during SASL authentication.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// Kafka supports SaslAuthenticate version 1 since release 2.2.
 const AUTHENTICATE_VERSION: i16 = 1;
 const HANDSHAKE_VERSION: i16 = 1;
@@ -116,11 +116,11 @@ impl Net for SecuredNet {
             }
             if let Some(credentials) = &login.sasl {
                 let exchange = credentials.exchange().await?;
-                let [chance, random @ ..] = random;
-                let lasts = log_in(&mut connection, exchange, credentials.mechanism(), random).await?;
+                let [jitter, random @ ..] = random;
+                let lasts = authenticate(&mut connection, exchange, credentials.mechanism(), random).await?;
                 // Like Kafka's clients, re-authenticate at a random point between 85 and 95 % of the session lifetime,
                 // to spread the load.
-                let part = 85 + u32::from(chance) * 10 / 255;
+                let part = 85 + u32::from(jitter) * 10 / 255;
                 connection.renew_at = lasts.map(|lasts| clock.now() + lasts * part / 100);
             }
             Ok(connection)
@@ -142,29 +142,29 @@ impl Net for SecuredNet {
 }
 
 /// Runs the SASL handshake and authentication. Returns the session lifetime, if the broker limits it.
-async fn log_in(
+async fn authenticate(
     connection: &mut env::Connection,
     mut exchange: ClientExchange,
     mechanism: Mechanism,
     random: [u8; 24],
 ) -> io::Result<Option<Duration>> {
     let handshake = SaslHandshakeRequest { mechanism: mechanism.name().to_owned(), ..Default::default() };
-    let answer = ask(connection, &handshake, HANDSHAKE_VERSION).await?;
-    if answer.error_code != 0 {
-        let served = answer.mechanisms.join(", ");
+    let response = call(connection, &handshake, HANDSHAKE_VERSION).await?;
+    if response.error_code != 0 {
+        let served = response.mechanisms.join(", ");
         return Err(refused(format!("the server does not take logins by {mechanism}, but by {served}")));
     }
     let mut message = Some(exchange.begin(random));
     let mut lasts_ms = 0;
     while let Some(bytes) = message {
         let request = SaslAuthenticateRequest { auth_bytes: bytes.into(), ..Default::default() };
-        let answer = ask(connection, &request, AUTHENTICATE_VERSION).await?;
-        if answer.error_code != 0 {
-            let error = ErrorCode::from_code(answer.error_code).map_or_else(String::new, |error| error.to_string());
-            return Err(refused(answer.error_message.unwrap_or(error)));
+        let response = call(connection, &request, AUTHENTICATE_VERSION).await?;
+        if response.error_code != 0 {
+            let error = ErrorCode::from_code(response.error_code).map_or_else(String::new, |error| error.to_string());
+            return Err(refused(response.error_message.unwrap_or(error)));
         }
-        message = exchange.next(&answer.auth_bytes).map_err(refused)?;
-        lasts_ms = answer.session_lifetime_ms;
+        message = exchange.next(&response.auth_bytes).map_err(refused)?;
+        lasts_ms = response.session_lifetime_ms;
     }
     Ok(u64::try_from(lasts_ms).ok().filter(|lasts_ms| *lasts_ms > 0).map(Duration::from_millis))
 }
@@ -174,18 +174,18 @@ fn refused(why: String) -> io::Error {
 }
 
 /// Sends a request and waits for its response. No other request may be in flight on the connection.
-async fn ask<R: Request>(connection: &mut env::Connection, request: &R, version: i16) -> io::Result<R::Response> {
+async fn call<R: Request>(connection: &mut env::Connection, request: &R, version: i16) -> io::Result<R::Response> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     let frame = protocol::encode_request(request, version, 0, Some("ottla")).map_err(|error| invalid(&error))?;
     connection.sender.write_all(&frame).await?;
     connection.sender.flush().await?;
     let length = connection.receiver.read_u32().await? as usize;
-    if length > ANSWER_BYTES_MAX {
+    if length > RESPONSE_BYTES_MAX {
         return Err(invalid(&"the server does not speak Kafka's protocol, or expects TLS"));
     }
-    let mut answer = vec![0; length];
-    connection.receiver.read_exact(&mut answer).await?;
-    let (_, body) = decode_response_header(R::KEY, version, &answer).map_err(|error| invalid(&error))?;
+    let mut response = vec![0; length];
+    connection.receiver.read_exact(&mut response).await?;
+    let (_, body) = decode_response_header(R::KEY, version, &response).map_err(|error| invalid(&error))?;
     let view = <R::Response as protocol::Message>::View::decode(version, body).map_err(|error| invalid(&error))?;
     Ok(protocol::View::to_message(&view))
 }

@@ -5,11 +5,11 @@ use clap::{Args, Subcommand};
 use client::admin::acls::{self, AclBinding, AclDescription};
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
-use selection::Choice;
+use selection::AclSelection;
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
@@ -24,33 +24,33 @@ pub enum AclCommand {
 #[derive(Args, Debug)]
 pub struct List {
     #[command(flatten)]
-    choice: Choice,
+    selection: AclSelection,
 
     /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
 pub struct Add {
     #[command(flatten)]
-    choice: Choice,
+    selection: AclSelection,
 
     /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
 pub struct Remove {
     #[command(flatten)]
-    choice: Choice,
+    selection: AclSelection,
 
     /// Only show which ACLs would be removed
     #[arg(short = 'd', long)]
@@ -65,7 +65,7 @@ pub struct Remove {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub async fn run(command: AclCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
@@ -80,7 +80,7 @@ impl List {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
         let mut entries = acls::describe(&session).await?;
-        entries.retain(|entry| self.choice.is_about(entry));
+        entries.retain(|entry| self.selection.applies_to(entry));
         table(&entries).print(self.output, console)?;
         if entries.is_empty() {
             console.say("no entry matches");
@@ -91,7 +91,7 @@ impl List {
 
 impl Add {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let entries = self.choice.entries()?;
+        let entries = self.selection.entries()?;
         let session = self.connect.session(&env, console)?;
         let (added, failures) = acls::create(&session, entries).await?;
         table(&added).print(self.output, console)?;
@@ -102,13 +102,13 @@ impl Add {
 
 impl Remove {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        if self.choice.is_empty() {
+        if self.selection.is_empty() {
             let failure = Failure::usage("this would remove all entries");
             return Err(failure.remedy("say which: --allow, --deny, --operation, --topic, --group, ..."));
         }
         let session = self.connect.session(&env, console)?;
         let mut entries = acls::describe(&session).await?;
-        entries.retain(|entry| self.choice.names(entry));
+        entries.retain(|entry| self.selection.names(entry));
         table(&entries).print(self.output, console)?;
         console.flush()?;
         let count = entries_counted(entries.len());

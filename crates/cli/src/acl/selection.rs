@@ -7,7 +7,7 @@ use crate::completions;
 use crate::failure::Failure;
 
 #[derive(Args, Debug)]
-pub struct Choice {
+pub struct AclSelection {
     /// Principal that is allowed, such as User:alice; `User:*` means everybody
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
     allow: Vec<String>,
@@ -18,7 +18,7 @@ pub struct Choice {
 
     /// Operations, separated by commas; `produce` and `consume` stand for all that a producer or a consumer needs
     #[arg(long, value_enum, value_delimiter = ',', value_name = "OPERATION")]
-    operation: Vec<Act>,
+    operation: Vec<OperationArg>,
 
     /// Topic name; `orders*` means every topic whose name begins with `orders`
     #[arg(short, long, value_name = "NAME", add = completions::topics())]
@@ -46,7 +46,7 @@ pub struct Choice {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-enum Act {
+enum OperationArg {
     Produce,
     Consume,
     All,
@@ -65,39 +65,39 @@ enum Act {
     TwoPhaseCommit,
 }
 
-impl Act {
+impl OperationArg {
     /// Expands this option to ACL operations. `produce` and `consume` match `kafka-acls --producer` and `--consumer`.
     fn operations(self, on: ResourceType) -> Vec<Operation> {
         use Operation::{Create, Describe, Read, Write};
         let one = match self {
-            Act::Produce => {
+            OperationArg::Produce => {
                 return match on {
                     ResourceType::Topic => vec![Write, Create, Describe],
                     ResourceType::TransactionalId => vec![Write, Describe],
                     _ => Vec::new(),
                 };
             }
-            Act::Consume => {
+            OperationArg::Consume => {
                 return match on {
                     ResourceType::Topic => vec![Read, Describe],
                     ResourceType::Group => vec![Read],
                     _ => Vec::new(),
                 };
             }
-            Act::All => Operation::All,
-            Act::Read => Read,
-            Act::Write => Write,
-            Act::Create => Create,
-            Act::Delete => Operation::Delete,
-            Act::Alter => Operation::Alter,
-            Act::Describe => Describe,
-            Act::ClusterAction => Operation::ClusterAction,
-            Act::DescribeConfigs => Operation::DescribeConfigs,
-            Act::AlterConfigs => Operation::AlterConfigs,
-            Act::IdempotentWrite => Operation::IdempotentWrite,
-            Act::CreateTokens => Operation::CreateTokens,
-            Act::DescribeTokens => Operation::DescribeTokens,
-            Act::TwoPhaseCommit => Operation::TwoPhaseCommit,
+            OperationArg::All => Operation::All,
+            OperationArg::Read => Read,
+            OperationArg::Write => Write,
+            OperationArg::Create => Create,
+            OperationArg::Delete => Operation::Delete,
+            OperationArg::Alter => Operation::Alter,
+            OperationArg::Describe => Describe,
+            OperationArg::ClusterAction => Operation::ClusterAction,
+            OperationArg::DescribeConfigs => Operation::DescribeConfigs,
+            OperationArg::AlterConfigs => Operation::AlterConfigs,
+            OperationArg::IdempotentWrite => Operation::IdempotentWrite,
+            OperationArg::CreateTokens => Operation::CreateTokens,
+            OperationArg::DescribeTokens => Operation::DescribeTokens,
+            OperationArg::TwoPhaseCommit => Operation::TwoPhaseCommit,
         };
         vec![one]
     }
@@ -121,7 +121,7 @@ fn pattern(name: &str) -> (PatternType, &str) {
     }
 }
 
-impl Choice {
+impl AclSelection {
     pub fn is_empty(&self) -> bool {
         self.principals().is_empty() && self.operation.is_empty() && self.resources().is_empty() && self.host.is_empty()
     }
@@ -195,7 +195,7 @@ impl Choice {
     }
 
     /// Whether this ACL applies to the selected resources: an ACL for `ord*` applies to `--topic orders`.
-    pub fn is_about(&self, entry: &AclBinding) -> bool {
+    pub fn applies_to(&self, entry: &AclBinding) -> bool {
         self.matches(entry, |pattern| if pattern == PatternType::Literal { AclFilter::MATCH } else { pattern.code() })
     }
 
@@ -247,21 +247,21 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestArguments {
         #[command(flatten)]
-        choice: Choice,
+        selection: AclSelection,
     }
 
-    fn choice(line: &str) -> Choice {
-        Line::try_parse_from(std::iter::once("acl").chain(line.split(' ')))
+    fn selection(line: &str) -> AclSelection {
+        TestArguments::try_parse_from(std::iter::once("acl").chain(line.split(' ')))
             .unwrap_or_else(|error| panic!("{error}"))
-            .choice
+            .selection
     }
 
     #[test]
     fn every_combination_is_an_entry() {
         let line = "--allow alice --deny User:bob --operation consume --topic orders* --group billing --host 10.0.0.1";
-        let entries = choice(line).entries().unwrap();
+        let entries = selection(line).entries().unwrap();
         assert_eq!(entries.len(), 2 * (2 + 1));
         assert!(entries.iter().all(|entry| entry.host == "10.0.0.1"));
         let first = &entries[0];
@@ -277,18 +277,19 @@ mod tests {
             ("--allow alice --operation read --cluster", "cluster-action"),
             ("--allow alice --operation consume --transactional-id t", "two-phase-commit"),
         ] {
-            let failure = choice(line).entries().unwrap_err();
+            let failure = selection(line).entries().unwrap_err();
             assert!(failure.remedy.as_deref().unwrap().contains(text), "{line}: {failure}");
         }
     }
 
     #[test]
     fn a_name_is_listed_with_all_that_covers_it_and_removed_alone() {
-        let entries = choice("--allow alice --operation read --topic orders --topic ord* --topic *").entries().unwrap();
-        let orders = choice("--topic orders");
-        assert_eq!(entries.iter().filter(|entry| orders.is_about(entry)).count(), 3);
+        let entries =
+            selection("--allow alice --operation read --topic orders --topic ord* --topic *").entries().unwrap();
+        let orders = selection("--topic orders");
+        assert_eq!(entries.iter().filter(|entry| orders.applies_to(entry)).count(), 3);
         assert_eq!(entries.iter().filter(|entry| orders.names(entry)).count(), 1);
-        let beginning = choice("--topic ord* --deny alice");
+        let beginning = selection("--topic ord* --deny alice");
         assert_eq!(entries.iter().filter(|entry| beginning.names(entry)).count(), 0);
     }
 }

@@ -4,14 +4,14 @@ use std::io;
 
 use clap::Args;
 use client::admin::topics;
-use client::consumer::fetcher::{Fetcher, Go};
+use client::consumer::fetcher::{Fetcher, Flow};
 use client::consumer::{RecordSink, positions};
-use client::offsets::{Point, Range};
+use client::offsets::{OffsetRange, OffsetSpec};
 use env::Env;
 use record::{Record, TopicPartition};
 
 use super::report::Report;
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::Output;
@@ -25,7 +25,7 @@ pub struct Consume {
     /// Where to start, or START:STOP: start, end, 42, +10, -10, @-1h, @2026-11-26, -10:end [default: from the start to
     /// the current end; with --num, until COUNT records are read]
     #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_range, allow_hyphen_values = true)]
-    offset: Option<Range>,
+    offset: Option<OffsetRange>,
 
     /// Stop after this many records
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
@@ -36,16 +36,16 @@ pub struct Consume {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Consume {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
         let partitions = topics::select_partitions(&session, &self.topics, &[]).await?;
-        let mut range = self.offset.unwrap_or(Range { start: Point::Start, end: None });
+        let mut range = self.offset.unwrap_or(OffsetRange { start: OffsetSpec::Start, end: None });
         if self.num.is_none() {
-            range.end = range.end.or(Some(Point::End));
+            range.end = range.end.or(Some(OffsetSpec::End));
         }
 
         let positions = positions(&session, range, &partitions, &BTreeMap::new()).await?;
@@ -59,7 +59,7 @@ impl Consume {
         let mut left = self.num;
         while !fetcher.is_at_end() {
             let retry = fetcher.dispatch(&session, env.clock.now());
-            let wake = retry.into_iter().fold(report.moves_at(), env::Instant::min);
+            let wake = retry.into_iter().fold(report.next_progress_at(), env::Instant::min);
             let done = tokio::select! {
                 biased;
                 () = &mut interrupted => {
@@ -78,7 +78,7 @@ impl Consume {
                     report.times.add(took);
                 }
 
-                if go == Go::Stop {
+                if go == Flow::Stop {
                     break;
                 }
             }
@@ -95,11 +95,11 @@ struct RecordCounter<'a> {
 }
 
 impl RecordSink for RecordCounter<'_> {
-    fn write(&mut self, _: &TopicPartition, record: &Record<'_>) -> io::Result<Go> {
+    fn write(&mut self, _: &TopicPartition, record: &Record<'_>) -> io::Result<Flow> {
         self.report.records += 1;
         self.report.bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
         *self.left = self.left.map(|left| left - 1);
-        Ok(if *self.left == Some(0) { Go::Stop } else { Go::On })
+        Ok(if *self.left == Some(0) { Flow::Stop } else { Flow::Continue })
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use clap::Args;
-use client::producer::{Acknowledged, Producer, ProducerConfig, ProducerRecord};
+use client::producer::{AcknowledgedBatch, Producer, ProducerConfig, ProducerRecord};
 use env::{Env, Instant};
 
 use super::report::Report;
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::produce::{Acks, Codec};
@@ -53,13 +53,13 @@ pub struct Produce {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// Each record value is a slice of one random buffer, which is this many bytes longer than a value.
 const RANDOM_BYTES: usize = 64 << 10;
 /// The benchmark generates at most this many bytes of records before it handles responses again.
-const TURN_BYTES: usize = 256 << 10;
+const BURST_BYTES: usize = 256 << 10;
 
 impl Produce {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
@@ -67,10 +67,10 @@ impl Produce {
         let (acks, compression) = (self.acks.code(), self.compression.compression());
         let (batch_bytes, linger) = (self.batch_bytes as usize, self.linger);
         let config = ProducerConfig { acks, compression, batch_bytes, linger, ..ProducerConfig::default() };
-        let sender = Producer::open(session, self.topic, config).await?;
+        let producer = Producer::open(session, self.topic, config).await?;
         let mut random = vec![0; RANDOM_BYTES + self.size as usize];
         env.rng.fill(&mut random);
-        let run = Run {
+        let run = ProduceBenchmark {
             began: env.clock.now(),
             report: Report::new(Some(self.num), env.clock.now()),
             waiting: BTreeMap::new(),
@@ -79,18 +79,18 @@ impl Produce {
             random,
             size: self.size as usize,
             rate: self.rate,
-            sender,
+            producer,
             env,
         };
         run.measure(self.output, console).await
     }
 }
 
-struct Run {
+struct ProduceBenchmark {
     env: Env,
     began: Instant,
     report: Report,
-    sender: Producer,
+    producer: Producer,
     /// The creation time of each unacknowledged record, by partition. The producer's buffer limits their number.
     waiting: BTreeMap<i32, VecDeque<Instant>>,
     appended: u64,
@@ -100,17 +100,17 @@ struct Run {
     rate: Option<u64>,
 }
 
-impl Run {
+impl ProduceBenchmark {
     async fn measure(mut self, output: Output, console: &mut Console) -> Result<(), Failure> {
         let mut interrupted = console.interrupted();
         let mut was_interrupted = false;
-        while self.appended < self.goal || !self.sender.is_empty() {
+        while self.appended < self.goal || !self.producer.is_empty() {
             let now = self.env.clock.now();
             let due = self.due(now);
-            let has_room = self.sender.has_capacity();
-            let wake = self.sender.dispatch(now, self.appended == self.goal);
-            let next = if self.appended < self.goal && has_room { self.due_at(self.appended + 1) } else { None };
-            let wake = wake.into_iter().chain(next).fold(self.report.moves_at(), Instant::min);
+            let has_capacity = self.producer.has_capacity();
+            let wake = self.producer.dispatch(now, self.appended == self.goal);
+            let next = if self.appended < self.goal && has_capacity { self.due_at(self.appended + 1) } else { None };
+            let wake = wake.into_iter().chain(next).fold(self.report.next_progress_at(), Instant::min);
             tokio::select! {
                 biased;
                 () = &mut interrupted, if !was_interrupted => {
@@ -118,11 +118,11 @@ impl Run {
                     // once.
                     (was_interrupted, self.goal) = (true, self.appended);
                 }
-                done = self.sender.completion() => {
-                    let acknowledged = self.sender.complete(done).await?;
+                done = self.producer.completion() => {
+                    let acknowledged = self.producer.complete(done).await?;
                     self.note(&acknowledged);
                 }
-                () = std::future::ready(()), if self.appended < due && has_room => self.make(due, now),
+                () = std::future::ready(()), if self.appended < due && has_capacity => self.make(due, now),
                 () = self.env.clock.sleep_until(wake) => {}
             }
             self.report.progress(self.env.clock.now(), console);
@@ -148,21 +148,21 @@ impl Run {
 
     fn make(&mut self, due: u64, now: Instant) {
         let mut made_bytes = 0;
-        while self.appended < due && made_bytes < TURN_BYTES {
+        while self.appended < due && made_bytes < BURST_BYTES {
             let at = (self.env.rng.next_u64() % RANDOM_BYTES as u64) as usize;
             let value = self.random[at..at + self.size].to_vec();
             self.appended += 1;
             // Measure a late record's latency from the time when it was due, to avoid coordinated omission.
             let since = self.due_at(self.appended).map_or(now, |at| at.min(now));
             let record = ProducerRecord { number: self.appended, value: Some(value), ..ProducerRecord::default() };
-            self.waiting.entry(self.sender.append(&record, now)).or_default().push_back(since);
+            self.waiting.entry(self.producer.append(&record, now)).or_default().push_back(since);
             made_bytes += self.size.max(64);
         }
     }
 
-    fn note(&mut self, acknowledged: &[Acknowledged]) {
+    fn note(&mut self, acknowledged: &[AcknowledgedBatch]) {
         let now = self.env.clock.now();
-        for Acknowledged { partition, records, .. } in acknowledged {
+        for AcknowledgedBatch { partition, records, .. } in acknowledged {
             for since in self.waiting.entry(*partition).or_default().drain(..*records as usize) {
                 self.report.times.add(now.since(since));
             }

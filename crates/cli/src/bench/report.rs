@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::table::{Output, Table};
 
 /// The interval at which the progress line is updated.
-const MOVES: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 const BAR_WIDTH: usize = 20;
 
@@ -22,29 +22,29 @@ pub struct Report {
     pub bytes: u64,
     /// The latency of each produced record, or of each Fetch request that returned records.
     pub times: Latencies,
-    moves_at: Instant,
+    next_progress_at: Instant,
     records_then: u64,
     bytes_then: u64,
 }
 
 impl Report {
     pub fn new(goal: Option<u64>, now: Instant) -> Report {
-        let (records, bytes, moves_at) = (0, 0, now + MOVES);
+        let (records, bytes, next_progress_at) = (0, 0, now + PROGRESS_INTERVAL);
         let times = Latencies::default();
-        Report { began: now, goal, records, bytes, times, moves_at, records_then: 0, bytes_then: 0 }
+        Report { began: now, goal, records, bytes, times, next_progress_at, records_then: 0, bytes_then: 0 }
     }
 
     /// Returns when the progress line is updated next.
-    pub fn moves_at(&self) -> Instant {
-        self.moves_at
+    pub fn next_progress_at(&self) -> Instant {
+        self.next_progress_at
     }
 
     /// Updates the progress line if the interval has passed. It is shown only on a terminal.
     pub fn progress(&mut self, now: Instant, console: &mut Console) {
-        if now < self.moves_at {
+        if now < self.next_progress_at {
             return;
         }
-        let seconds = (now.since(self.moves_at) + MOVES).as_secs_f64();
+        let seconds = (now.since(self.next_progress_at) + PROGRESS_INTERVAL).as_secs_f64();
         let share = match self.goal {
             Some(goal) if goal > 0 => bar(self.records as f64 / goal as f64),
             _ => String::new(),
@@ -54,7 +54,7 @@ impl Report {
         let p99 = self.times.quantile_ms(0.99);
         console.progress(&format!("{share}{records:.0} records/s  {mib:.1} MiB/s  p99 {p99:.1} ms"));
         (self.records_then, self.bytes_then) = (self.records, self.bytes);
-        self.moves_at = now + MOVES;
+        self.next_progress_at = now + PROGRESS_INTERVAL;
     }
 
     pub fn print(&self, now: Instant, output: Output, console: &mut Console) -> Result<(), Failure> {

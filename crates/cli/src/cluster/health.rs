@@ -5,7 +5,7 @@ use env::Env;
 use protocol::TaggedField;
 use serde_json::json;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::table::{Output, Table, to_json};
@@ -17,7 +17,7 @@ pub struct Health {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// A row of the health table names at most this many brokers or partitions, but counts all of them.

@@ -5,7 +5,7 @@ use client::admin::quorum;
 use env::Env;
 
 use super::listed;
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 
@@ -31,7 +31,7 @@ pub struct Add {
     listener: Option<String>,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
@@ -40,7 +40,7 @@ pub struct Remove {
     id: i32,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub async fn run(command: VoterCommand, env: Env, console: &mut Console) -> Result<(), Failure> {

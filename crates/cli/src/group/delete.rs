@@ -4,7 +4,7 @@ use client::admin::groups;
 use env::Env;
 use protocol::ErrorCode;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 
@@ -23,7 +23,7 @@ pub struct Delete {
     if_exists: bool,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Delete {

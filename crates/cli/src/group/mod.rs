@@ -8,7 +8,7 @@ use client::admin::groups::{self, Group, GroupMember, GroupProgress};
 use env::Env;
 use serde_json::{Value, json};
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
@@ -38,7 +38,7 @@ pub struct Describe {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
@@ -48,7 +48,7 @@ pub struct List {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub async fn run(command: GroupCommand, env: Env, console: &mut Console) -> Result<(), Failure> {

@@ -3,13 +3,13 @@
 
 use std::fmt::Write as _;
 
-use client::admin::offset_reset::Goals;
+use client::admin::offset_reset::TargetOffsets;
 use record::TopicPartition;
 
 use crate::failure::Failure;
 
-pub fn parse(text: &str) -> Result<Goals, Failure> {
-    let mut goals = Goals::new();
+pub fn parse(text: &str) -> Result<TargetOffsets, Failure> {
+    let mut goals = TargetOffsets::new();
     for (index, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
@@ -34,7 +34,7 @@ fn goal(line: &str) -> Option<(TopicPartition, Option<i64>)> {
     (!topic.is_empty()).then(|| (TopicPartition::new(topic, partition), offset))
 }
 
-pub fn write(goals: &Goals) -> String {
+pub fn write(goals: &TargetOffsets) -> String {
     let mut text = String::new();
     for (place, offset) in goals {
         let _ = match offset {
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_again() {
-        let goals = Goals::from([
+        let goals = TargetOffsets::from([
             (TopicPartition::new("a.b-c", 0), Some(7)),
             (TopicPartition::new("a.b-c", 11), None),
             (TopicPartition::new("z", 3), Some(i64::MAX)),

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use client::admin::offset_reset::{self, Goals, ResetTarget};
-use client::offsets::Point;
+use client::admin::offset_reset::{self, ResetTarget, TargetOffsets};
+use client::offsets::OffsetSpec;
 use env::Env;
 
 use super::offsets_csv;
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, counted};
@@ -22,7 +22,7 @@ pub struct Seek {
 
     /// Offset at which the group resumes: start, end, 42, +10, -10, @-1h, @2026-11-26
     #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_offset, allow_hyphen_values = true)]
-    to: Option<Point>,
+    to: Option<OffsetSpec>,
 
     /// Only these topics, also ones that the group has not read yet [default: all with committed offsets]
     #[arg(
@@ -56,7 +56,7 @@ pub struct Seek {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// The size limit of an offsets file, enough for 10,000 partitions with long topic names.
@@ -102,7 +102,7 @@ impl Seek {
     }
 
     /// Saves the old offsets before the reset, and returns the shell command that restores them.
-    fn write_undo(&self, undo: &Goals, env: &Env) -> Result<String, Failure> {
+    fn write_undo(&self, undo: &TargetOffsets, env: &Env) -> Result<String, Failure> {
         let text = offsets_csv::write(undo);
         let group = quoted(&self.group);
         match &self.undo {

@@ -47,7 +47,7 @@ enum DumpOutput {
     Json,
 }
 
-enum Said {
+enum DumpEvent {
     File(PathBuf),
     Line(Line),
     Failed(Failure),
@@ -56,10 +56,10 @@ enum Said {
 pub async fn run(dump: Dump, env: Env, console: &mut Console) -> Result<(), Failure> {
     let depth = Depth { records: dump.records || dump.contents, contents: dump.contents };
     let (disk, paths, output) = (env.disk.clone(), dump.paths, dump.output);
-    let job = move |sender: &mpsc::Sender<Said>| {
+    let job = move |sender: &mpsc::Sender<DumpEvent>| {
         for path in paths {
             if let Err(failure) = dump_path(&disk, &path, depth, sender) {
-                let _ = sender.blocking_send(Said::Failed(failure));
+                let _ = sender.blocking_send(DumpEvent::Failed(failure));
             }
         }
     };
@@ -67,15 +67,15 @@ pub async fn run(dump: Dump, env: Env, console: &mut Console) -> Result<(), Fail
     let mut file = PathBuf::new();
     on_a_thread(&env, console, job, |console, said| {
         match said {
-            Said::Failed(failure) => failures.push(failure),
-            Said::File(path) => {
+            DumpEvent::Failed(failure) => failures.push(failure),
+            DumpEvent::File(path) => {
                 if output == DumpOutput::Text {
                     console.print(&format!("Dumping {}", path.display()))?;
                 }
                 file = path;
             }
-            Said::Line(line) if output == DumpOutput::Text => console.print(&line.to_string())?,
-            Said::Line(line) => console.print(&to_json(&file, &line).to_string())?,
+            DumpEvent::Line(line) if output == DumpOutput::Text => console.print(&line.to_string())?,
+            DumpEvent::Line(line) => console.print(&to_json(&file, &line).to_string())?,
         }
         Ok(())
     })
@@ -99,7 +99,7 @@ fn to_json(file: &Path, line: &Line) -> serde_json::Value {
 }
 
 /// Dumps a file, or all files in a directory and below it, in the order of their names.
-fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
+fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
     if is_metadata(path) || path.parent().is_some_and(is_metadata) {
         let directory = if is_metadata(path) { path } else { path.parent().expect("just seen") };
         return match quorum::kraft::is_quorum(&**disk, directory) {
@@ -137,8 +137,8 @@ fn is_metadata(path: &Path) -> bool {
 }
 
 /// Dumps one file. Returns false if the file is not of a known kind.
-fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<Said>) -> Result<bool, Failure> {
-    let mut file = Some(Said::File(path.to_owned()));
+fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<DumpEvent>) -> Result<bool, Failure> {
+    let mut file = Some(DumpEvent::File(path.to_owned()));
     let decode: inspect::Decode<'_> = match directory_name(path) {
         Some(name) if name.starts_with("__consumer_offsets-") => &decode_group_record,
         Some(name) if name.starts_with("__cluster_metadata-") => &decode_metadata_record,
@@ -147,7 +147,7 @@ fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<S
         _ => &|_| None,
     };
     let mut out = |line| {
-        let mut said = file.take().into_iter().chain([Said::Line(line)]);
+        let mut said = file.take().into_iter().chain([DumpEvent::Line(line)]);
         said.all(|said| sender.blocking_send(said).is_ok())
     };
     inspect::dump(disk, path, depth, decode, &mut out).map_err(|error| failure(path, &error))
@@ -209,13 +209,13 @@ fn decode_transaction_record(record: &Record<'_>) -> Option<String> {
 
 /// Dumps all files of the KRaft metadata log together. The output calls a batch an "entry", as for the older on-disk
 /// format 1.
-fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
-    let _ = sender.blocking_send(Said::File(directory.to_owned()));
+fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
+    let _ = sender.blocking_send(DumpEvent::File(directory.to_owned()));
     let found = quorum::kraft::inspect(disk, directory).map_err(|error| match &error {
         quorum::kraft::OpenError::Storage(error) => failure(directory, error),
         error => Failure { exit: Exit::Unhealthy, ..Failure::new(error.to_string()) },
     })?;
-    let say = |line| drop(sender.blocking_send(Said::Line(line)));
+    let say = |line| drop(sender.blocking_send(DumpEvent::Line(line)));
     let records = |records: &[Bytes]| {
         for record in records {
             match MetadataRecord::decode(record) {
@@ -227,7 +227,7 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Sai
     if let Some((id, all)) = &found.snapshot {
         say(Line::new().text("snapshot", "").number("index", id.offset.0 - 1).number("term", id.epoch.0));
         for said in all {
-            if let quorum::kraft::Said::Records(values) = said {
+            if let quorum::kraft::DumpEvent::Records(values) = said {
                 records(values);
             }
         }
@@ -235,9 +235,9 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Sai
     for batch in &found.batches {
         let line = Line::new().number("index", batch.base.0).number("term", batch.epoch.0);
         match &batch.said {
-            quorum::kraft::Said::EpochBegan => say(line.text("kind", "term-start")),
-            quorum::kraft::Said::Quorum => say(line.text("kind", "quorum")),
-            quorum::kraft::Said::Records(values) => {
+            quorum::kraft::DumpEvent::EpochBegan => say(line.text("kind", "term-start")),
+            quorum::kraft::DumpEvent::Quorum => say(line.text("kind", "quorum")),
+            quorum::kraft::DumpEvent::Records(values) => {
                 say(line.text("kind", "records").number("size", batch.size_bytes as u64));
                 records(values);
             }
@@ -248,11 +248,11 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Sai
 }
 
 /// Dumps all files of a metadata log that has the older on-disk format 1.
-fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
-    let _ = sender.blocking_send(Said::File(directory.to_owned()));
+fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
+    let _ = sender.blocking_send(DumpEvent::File(directory.to_owned()));
     let found = quorum::inspect(disk, directory)
         .map_err(|error| Failure { exit: Exit::Unhealthy, ..Failure::new(error.to_string()) })?;
-    let say = |line| drop(sender.blocking_send(Said::Line(line)));
+    let say = |line| drop(sender.blocking_send(DumpEvent::Line(line)));
     let records = |bytes: &[u8]| {
         for record in metadata::format1::decode(bytes) {
             match record {

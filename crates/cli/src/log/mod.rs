@@ -27,7 +27,7 @@ pub async fn run(command: LogCommand, env: Env, console: &mut Console) -> Result
 }
 
 /// The most results of a background job that may be queued for printing.
-const SAID_MAX: usize = 1024;
+const QUEUED_RESULTS_MAX: usize = 1024;
 
 /// Runs `job`, which does blocking disk I/O, on its own thread. Passes its results to `take` until the job ends or the
 /// user presses Ctrl-C.
@@ -37,8 +37,8 @@ async fn on_a_thread<T: Send + 'static>(
     job: impl FnOnce(&mpsc::Sender<T>) + Send + 'static,
     mut take: impl FnMut(&mut Console, T) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (sender, mut said) = mpsc::channel(SAID_MAX);
-    let _worker = env.spawn.worker("log", Box::new(Once { job: Some((job, sender)) }));
+    let (sender, mut said) = mpsc::channel(QUEUED_RESULTS_MAX);
+    let _worker = env.spawn.worker("log", Box::new(OneShotWorker { job: Some((job, sender)) }));
     let mut interrupted = console.interrupted();
     loop {
         tokio::select! {
@@ -52,11 +52,11 @@ async fn on_a_thread<T: Send + 'static>(
     }
 }
 
-struct Once<J, T> {
+struct OneShotWorker<J, T> {
     job: Option<(J, mpsc::Sender<T>)>,
 }
 
-impl<J: FnOnce(&mpsc::Sender<T>) + Send, T: Send> Worker for Once<J, T> {
+impl<J: FnOnce(&mpsc::Sender<T>) + Send, T: Send> Worker for OneShotWorker<J, T> {
     fn step(&mut self) -> Next {
         if let Some((job, sender)) = self.job.take() {
             job(&sender);

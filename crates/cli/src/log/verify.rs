@@ -8,7 +8,7 @@ use env::disk::read_file;
 use env::{Disk, Env};
 use metadata::format1::Format1;
 use metadata::{Image, Loader, RemovedTopics};
-use quorum::kraft::Said;
+use quorum::kraft::DumpEvent;
 use record::BrokerId;
 use serde_json::{Value, json};
 use storage::inspect::{self, Finding, LogReport, Remedy, Report};
@@ -30,7 +30,7 @@ pub struct Verify {
 }
 
 /// The verification results of one log directory.
-struct Verified {
+struct VerifiedDirectory {
     report: Report,
     /// The replayed metadata log, or `None` if the directory has none or it is corrupt.
     metadata: Option<Metadata>,
@@ -45,7 +45,7 @@ struct Metadata {
 pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), Failure> {
     let disk = env.disk.clone();
     let directories = verify.directories.clone();
-    let job = move |sender: &tokio::sync::mpsc::Sender<Result<Verified, Failure>>| {
+    let job = move |sender: &tokio::sync::mpsc::Sender<Result<VerifiedDirectory, Failure>>| {
         for directory in directories {
             let verified = verify_directory(&disk, &directory);
             if sender.blocking_send(verified).is_err() {
@@ -80,7 +80,7 @@ pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), 
     }
 }
 
-fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Verified, Failure> {
+fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDirectory, Failure> {
     if !is_data_directory(&**disk, directory) {
         let failure = Failure::not_found(format!("{} is no data directory", directory.display()));
         return Err(
@@ -95,7 +95,7 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Verified, 
         Err(_) => None, // Only the first of several log directories has a metadata log.
     };
     report.logs.sort_by(|one, other| (&one.name, one.log_id).cmp(&(&other.name, other.log_id)));
-    Ok(Verified { report, metadata })
+    Ok(VerifiedDirectory { report, metadata })
 }
 
 /// Whether `directory` looks like a log directory. Also true if it is incomplete or unreadable, so that verification
@@ -107,7 +107,7 @@ fn is_data_directory(disk: &dyn Disk, directory: &Path) -> bool {
 
 /// Adds findings for stray logs (logs that are no replicas in the metadata), for each broker whose metadata log was
 /// verified.
-fn find_strays(all: &mut [Verified]) {
+fn find_strays(all: &mut [VerifiedDirectory]) {
     let images: Vec<(MetaProperties, Image)> =
         all.iter().filter_map(|one| Some((one.report.facts.clone()?, one.metadata.as_ref()?.image.clone()))).collect();
     for (facts, image) in images {
@@ -151,7 +151,7 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
     let mut loader = Loader::default();
     let of_snapshot = found.snapshot.iter().flat_map(|(_, said)| said);
     for said in of_snapshot.chain(found.batches.iter().map(|batch| &batch.said)) {
-        let Said::Records(records) = said else { continue };
+        let DumpEvent::Records(records) = said else { continue };
         if let Err(error) = records.iter().try_for_each(|record| loader.load(record)) {
             findings.push(refused(&error));
             return None;
@@ -216,8 +216,8 @@ fn is_missing(error: &OpenError) -> bool {
     matches!(error, OpenError::Io { error, .. } if error.contains("No such file") || error.contains("not found"))
 }
 
-fn to_json(verified: &Verified) -> Value {
-    let Verified { report, metadata } = verified;
+fn to_json(verified: &VerifiedDirectory) -> Value {
+    let VerifiedDirectory { report, metadata } = verified;
     let logs = report.logs.iter().map(|log| {
         json!({
             "topic": &*log.name.topic, "partition": log.name.partition, "log": format!("{:x}", log.log_id),
@@ -268,8 +268,8 @@ fn durability(durability: Durability) -> &'static str {
     }
 }
 
-fn print(verified: &Verified, console: &mut Console) -> Result<(), Failure> {
-    let Verified { report, metadata } = verified;
+fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Failure> {
+    let VerifiedDirectory { report, metadata } = verified;
     let whose = match &report.facts {
         Some(facts) => format!("node {} of cluster {}", facts.node_id, facts.cluster_id),
         None => "unknown node".to_owned(),

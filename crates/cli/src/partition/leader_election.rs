@@ -5,7 +5,7 @@ use clap::{ArgGroup, Args};
 use client::admin::elections;
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, counted};
@@ -43,7 +43,7 @@ pub struct Elect {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Elect {

@@ -8,7 +8,7 @@ use crate::text_encoding::{MARK, not_utf_8};
 
 /// The input format, and the key and headers that all records share.
 #[derive(Clone, Debug, Default)]
-pub struct Shape {
+pub struct InputOptions {
     pub delimiter: Vec<u8>,
     pub empty_is_null: bool,
     pub headers: Vec<(String, String)>,
@@ -18,8 +18,8 @@ pub struct Shape {
 }
 
 /// Splits input chunks of any length into records.
-pub struct Reader {
-    shape: Shape,
+pub struct RecordReader {
+    options: InputOptions,
     rest: Vec<u8>,
     /// The part of `rest` before this index has already been searched for a delimiter.
     searched: usize,
@@ -30,30 +30,30 @@ pub struct Reader {
 /// The size limit of one input record. No broker accepts a larger one, so such an input probably lacks delimiters.
 const RECORD_BYTES_MAX: usize = 128 << 20;
 
-impl Reader {
-    pub fn new(shape: Shape) -> Reader {
-        Reader { shape, rest: Vec::new(), searched: 0, number: 0, has_begun: false }
+impl RecordReader {
+    pub fn new(options: InputOptions) -> RecordReader {
+        RecordReader { options, rest: Vec::new(), searched: 0, number: 0, has_begun: false }
     }
 
     /// Parses a chunk, and adds the completed records to `records`. After an error, `records` has those before the
     /// invalid one.
-    pub fn take(&mut self, piece: &[u8], records: &mut Vec<ProducerRecord>) -> Result<(), Failure> {
-        self.rest.extend_from_slice(piece);
+    pub fn take(&mut self, chunk: &[u8], records: &mut Vec<ProducerRecord>) -> Result<(), Failure> {
+        self.rest.extend_from_slice(chunk);
         if !self.has_begun {
             if MARK.starts_with(&self.rest) && self.rest.len() < MARK.len() {
                 return Ok(()); // The next chunk may complete a byte-order mark.
             }
             self.has_begun = true;
-            self.look_at_the_mark()?;
+            self.skip_byte_order_mark()?;
         }
         let mut start = 0;
         while let Some(end) = self.delimiter(start) {
             let line = self.rest[start..end].to_vec();
             records.extend(self.record(&line)?);
-            start = end + self.shape.delimiter.len();
+            start = end + self.options.delimiter.len();
         }
         self.rest.drain(..start);
-        self.searched = self.rest.len().saturating_sub(self.shape.delimiter.len() - 1);
+        self.searched = self.rest.len().saturating_sub(self.options.delimiter.len() - 1);
         if self.rest.len() > RECORD_BYTES_MAX {
             return Err(Failure::new(format!("record {} is larger than {RECORD_BYTES_MAX} bytes", self.number + 1)));
         }
@@ -61,7 +61,7 @@ impl Reader {
     }
 
     /// Skips the byte-order mark that some editors write before UTF-8, and refuses UTF-16.
-    fn look_at_the_mark(&mut self) -> Result<(), Failure> {
+    fn skip_byte_order_mark(&mut self) -> Result<(), Failure> {
         match &self.rest[..] {
             [0xef, 0xbb, 0xbf, ..] => drop(self.rest.drain(..MARK.len())),
             [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
@@ -83,7 +83,7 @@ impl Reader {
     }
 
     fn delimiter(&self, start: usize) -> Option<usize> {
-        let delimiter = self.shape.delimiter.as_slice();
+        let delimiter = self.options.delimiter.as_slice();
         let from = if start == 0 { self.searched } else { start };
         match delimiter {
             [single] => self.rest[from..].iter().position(|byte| byte == single).map(|at| from + at),
@@ -93,21 +93,21 @@ impl Reader {
 
     fn record(&mut self, line: &[u8]) -> Result<Option<ProducerRecord>, Failure> {
         self.number += 1;
-        let mut input = match self.shape.is_json {
+        let mut input = match self.options.is_json {
             true if line.iter().all(u8::is_ascii_whitespace) => return Ok(None),
             true => self.json(line)?,
             false => self.line(line)?,
         };
-        let common = self.shape.headers.iter().map(|(name, value)| (name.clone().into(), Some(value.clone().into())));
+        let common = self.options.headers.iter().map(|(name, value)| (name.clone().into(), Some(value.clone().into())));
         input.headers.extend(common);
         input.number = self.number;
         Ok(Some(input))
     }
 
     fn line(&self, line: &[u8]) -> Result<ProducerRecord, Failure> {
-        let mut key = self.shape.key.clone().map(String::into_bytes);
+        let mut key = self.options.key.clone().map(String::into_bytes);
         let mut value = line;
-        if let Some(separator) = &self.shape.key_separator {
+        if let Some(separator) = &self.options.key_separator {
             let at = line.windows(separator.len()).position(|window| window == separator.as_slice());
             let at = at.ok_or_else(|| {
                 let what =
@@ -117,7 +117,7 @@ impl Reader {
             key = Some(line[..at].to_vec());
             value = &line[at + separator.len()..];
         }
-        let value = if self.shape.empty_is_null && value.is_empty() { None } else { Some(value.to_vec()) };
+        let value = if self.options.empty_is_null && value.is_empty() { None } else { Some(value.to_vec()) };
         Ok(ProducerRecord { key, value, ..ProducerRecord::default() })
     }
 
@@ -150,9 +150,9 @@ impl Reader {
             headers.push((name.as_bytes().to_vec(), bytes_of(header, "value").map_err(wrong)?));
         }
         let key = bytes_of(&object, "key").map_err(wrong)?;
-        let key = key.or_else(|| self.shape.key.clone().map(String::into_bytes));
+        let key = key.or_else(|| self.options.key.clone().map(String::into_bytes));
         let value = bytes_of(&object, "value").map_err(wrong)?;
-        let value = value.filter(|value| !(self.shape.empty_is_null && value.is_empty()));
+        let value = value.filter(|value| !(self.options.empty_is_null && value.is_empty()));
         Ok(ProducerRecord { headers, key, number: 0, timestamp_ms: object["timestamp"].as_i64(), value })
     }
 }
@@ -173,15 +173,15 @@ fn bytes_of(object: &Value, name: &str) -> Result<Option<Vec<u8>>, String> {
 mod tests {
     use super::*;
 
-    fn lines() -> Shape {
-        Shape { delimiter: b"\n".to_vec(), ..Shape::default() }
+    fn lines() -> InputOptions {
+        InputOptions { delimiter: b"\n".to_vec(), ..InputOptions::default() }
     }
 
-    fn read(shape: Shape, pieces: &[&str]) -> Vec<(Option<String>, Option<String>)> {
-        let mut reader = Reader::new(shape);
+    fn read(options: InputOptions, chunks: &[&str]) -> Vec<(Option<String>, Option<String>)> {
+        let mut reader = RecordReader::new(options);
         let mut records: Vec<ProducerRecord> = Vec::new();
-        for piece in pieces {
-            reader.take(piece.as_bytes(), &mut records).unwrap();
+        for chunk in chunks {
+            reader.take(chunk.as_bytes(), &mut records).unwrap();
         }
         reader.finish(&mut records).unwrap();
         let text = |bytes: Option<Vec<u8>>| bytes.map(|bytes| String::from_utf8(bytes).unwrap());
@@ -193,31 +193,31 @@ mod tests {
     }
 
     #[test]
-    fn pieces_may_end_anywhere() {
+    fn chunks_may_end_anywhere() {
         let value = |text: &str| (None, Some(text.to_owned()));
         assert_eq!(read(lines(), &["a\nb", "c\n\n", "d"]), [value("a"), value("bc"), value(""), value("d")]);
-        let shape = Shape { delimiter: b"--".to_vec(), ..Shape::default() };
-        assert_eq!(read(shape, &["a-", "-b", "---", "c"]), [value("a"), value("b"), value("-c")]);
+        let options = InputOptions { delimiter: b"--".to_vec(), ..InputOptions::default() };
+        assert_eq!(read(options, &["a-", "-b", "---", "c"]), [value("a"), value("b"), value("-c")]);
     }
 
     #[test]
     fn keys_stand_before_the_first_separator() {
-        let shape = Shape { key_separator: Some(b":".to_vec()), empty_is_null: true, ..lines() };
+        let options = InputOptions { key_separator: Some(b":".to_vec()), empty_is_null: true, ..lines() };
         assert_eq!(
-            read(shape.clone(), &["k:v:w\n:x\nd:\n"]),
+            read(options.clone(), &["k:v:w\n:x\nd:\n"]),
             [some("k", "v:w"), some("", "x"), (Some("d".to_owned()), None)]
         );
         let mut before = Vec::new();
-        let failure = Reader::new(shape).take(b"a:b\nno key\nc:d\n", &mut before).unwrap_err();
+        let failure = RecordReader::new(options).take(b"a:b\nno key\nc:d\n", &mut before).unwrap_err();
         assert_eq!((failure.what.as_str(), before.len()), ("record 2 has no :", 1));
-        let shape = Shape { key: Some("all".to_owned()), ..lines() };
-        assert_eq!(read(shape, &["v"]), [some("all", "v")]);
+        let options = InputOptions { key: Some("all".to_owned()), ..lines() };
+        assert_eq!(read(options, &["v"]), [some("all", "v")]);
     }
 
     #[test]
     fn json_is_what_consume_writes() {
-        let shape = Shape { is_json: true, headers: vec![("h".into(), "1".into())], ..lines() };
-        let mut reader = Reader::new(shape);
+        let options = InputOptions { is_json: true, headers: vec![("h".into(), "1".into())], ..lines() };
+        let mut reader = RecordReader::new(options);
         let text = concat!(
             r#"{"topic":"t","partition":1,"offset":7,"timestamp":5,"key":"k","value_base64":"/yI=","headers":[{"name":"n","value":null}]}"#,
             "\n\n",
@@ -233,26 +233,29 @@ mod tests {
         assert_eq!(records[1].value.as_deref(), Some(br#"{"nested":[1]}"#.as_slice()));
         assert_eq!((records[1].key.as_deref(), records[1].number), (None, 3));
         for wrong in ["[]", "{", r#"{"value_base64":"?"}"#, r#"{"headers":[{}]}"#] {
-            let shape = Shape { is_json: true, ..lines() };
-            assert!(Reader::new(shape).take(format!("{wrong}\n").as_bytes(), &mut Vec::new()).is_err(), "{wrong}");
+            let options = InputOptions { is_json: true, ..lines() };
+            assert!(
+                RecordReader::new(options).take(format!("{wrong}\n").as_bytes(), &mut Vec::new()).is_err(),
+                "{wrong}"
+            );
         }
     }
 
     #[test]
     fn files_as_editors_save_them_are_read_or_refused_with_the_cause() {
-        let json = Shape { is_json: true, ..lines() };
+        let json = InputOptions { is_json: true, ..lines() };
         let value = (None, Some("a".to_owned()));
-        for pieces in [&["\u{feff}{\"value\":\"a\"}\r\n"][..], &["\u{feff}", "{\"value\":\"a\"}"]] {
-            assert_eq!(read(json.clone(), pieces), std::slice::from_ref(&value));
+        for chunks in [&["\u{feff}{\"value\":\"a\"}\r\n"][..], &["\u{feff}", "{\"value\":\"a\"}"]] {
+            assert_eq!(read(json.clone(), chunks), std::slice::from_ref(&value));
         }
         assert_eq!(read(lines(), &["\u{feff}a\n"]), [value]);
-        let refused = |bytes: &[u8]| Reader::new(json.clone()).take(bytes, &mut Vec::new()).unwrap_err().what;
+        let refused = |bytes: &[u8]| RecordReader::new(json.clone()).take(bytes, &mut Vec::new()).unwrap_err().what;
         assert!(refused(b"\xff\xfe{\0\n\0").contains("UTF-16"));
         assert!(refused(b"{\"value\":\"\xe9\"}\n").contains("no UTF-8"));
         assert!(refused(b"[{\"value\":\"a\"}]\n").contains("JSON array"));
         assert!(refused(b"{\"value\":\"a\"},\n").contains("comma"));
         // The byte-order mark may be split across two chunks.
-        let (mut reader, mut records) = (Reader::new(json.clone()), Vec::new());
+        let (mut reader, mut records) = (RecordReader::new(json.clone()), Vec::new());
         reader.take(b"\xef\xbb", &mut records).unwrap();
         reader.take(b"\xbf{}\n", &mut records).unwrap();
         assert_eq!(records.len(), 1);

@@ -5,16 +5,16 @@ mod input;
 mod tests;
 
 use clap::{Args, ValueEnum};
-use client::producer::{Acknowledged, Producer, ProducerConfig};
+use client::producer::{AcknowledgedBatch, Producer, ProducerConfig};
 use env::{Env, Instant};
 use record::Compression;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::record_format::separator;
 use crate::table::counted;
-use input::{Reader, Shape};
+use input::{InputOptions, RecordReader};
 
 #[derive(Args, Debug)]
 pub struct Produce {
@@ -67,7 +67,7 @@ pub struct Produce {
     verbose: bool,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
@@ -133,8 +133,8 @@ pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<()
         partition: produce.partition,
         ..ProducerConfig::default()
     };
-    let mut sender = Producer::open(session, produce.topic.clone(), config).await?;
-    let shape = Shape {
+    let mut producer = Producer::open(session, produce.topic.clone(), config).await?;
+    let options = InputOptions {
         delimiter: produce.delimiter.0.clone(),
         empty_is_null: produce.empty_is_null,
         headers: produce.header.clone(),
@@ -142,8 +142,8 @@ pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<()
         key: produce.key.clone(),
         key_separator: produce.key_separator.as_ref().map(|separator| separator.0.clone()),
     };
-    let ended = copy(&env, console, &mut Reader::new(shape), &mut sender, produce.verbose).await?;
-    let written = format!("{} written to {}", counted(sender.acknowledged(), "record"), produce.topic);
+    let ended = copy(&env, console, &mut RecordReader::new(options), &mut producer, produce.verbose).await?;
+    let written = format!("{} written to {}", counted(producer.acknowledged(), "record"), produce.topic);
     if ended.is_ok() && console.errors_are_terminal && !produce.verbose {
         console.say(&written);
     }
@@ -155,16 +155,16 @@ pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<()
 async fn copy(
     env: &Env,
     console: &mut Console,
-    reader: &mut Reader,
-    sender: &mut Producer,
+    reader: &mut RecordReader,
+    producer: &mut Producer,
     verbose: bool,
 ) -> Result<Result<(), Failure>, Failure> {
-    let mut pieces = console.input(env);
+    let mut chunks = console.input(env);
     let mut interrupted = console.interrupted();
     let mut was_interrupted = false;
     let mut ended = None;
-    while ended.is_none() || !sender.is_empty() {
-        let wake = sender.dispatch(env.clock.now(), ended.is_some());
+    while ended.is_none() || !producer.is_empty() {
+        let wake = producer.dispatch(env.clock.now(), ended.is_some());
         tokio::select! {
             biased;
             () = &mut interrupted, if !was_interrupted => {
@@ -172,25 +172,25 @@ async fn copy(
                 was_interrupted = true;
                 ended = Some(Err(Failure::interrupted()));
             }
-            done = sender.completion() => {
-                for Acknowledged { partition, base_offset, .. } in sender.complete(done).await? {
+            done = producer.completion() => {
+                for AcknowledgedBatch { partition, base_offset, .. } in producer.complete(done).await? {
                     if verbose && base_offset >= 0 {
-                        console.print(&format!("{}/{partition}@{base_offset}", sender.topic()))?;
+                        console.print(&format!("{}/{partition}@{base_offset}", producer.topic()))?;
                     }
                 }
                 if verbose && console.output_is_terminal {
                     console.flush()?;
                 }
             }
-            piece = pieces.recv(), if ended.is_none() && sender.has_capacity() => {
+            chunk = chunks.recv(), if ended.is_none() && producer.has_capacity() => {
                 let mut records = Vec::new();
-                ended = match piece {
-                    Some(Ok(piece)) => reader.take(&piece, &mut records).err().map(Err),
+                ended = match chunk {
+                    Some(Ok(chunk)) => reader.take(&chunk, &mut records).err().map(Err),
                     Some(Err(error)) => Some(Err(Failure::new(format!("cannot read stdin: {error}")))),
                     None => Some(reader.finish(&mut records)),
                 };
                 for record in records {
-                    sender.append(&record, env.clock.now());
+                    producer.append(&record, env.clock.now());
                 }
             }
             () = env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => {}

@@ -32,55 +32,55 @@ const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open
 
 /// The fault that the proxy injects, once per test.
 #[derive(Clone, Copy)]
-struct Mishap {
+struct Fault {
     /// The number of Produce requests that get a normal response before the fault.
     answered: usize,
     /// The number of Produce requests that are in flight when the fault happens.
-    under_way: usize,
-    ends: Ends,
+    in_flight: usize,
+    kind: FaultKind,
 }
 
 #[derive(Clone, Copy)]
-enum Ends {
+enum FaultKind {
     /// The proxy forwards this many of the requests in flight, and then closes the connection without any response.
-    Cut { through: usize },
+    Disconnect { forwarded: usize },
     /// The proxy itself rejects the first request in flight with NOT_LEADER_OR_FOLLOWER, and forwards the others.
     Refused,
 }
 
 #[test]
-fn a_connection_lost_with_five_requests_under_way_loses_doubles_and_reorders_nothing() {
-    for through in 0..=5 {
-        goes_wrong(true, Mishap { answered: 1, under_way: 5, ends: Ends::Cut { through } });
+fn a_disconnect_with_five_requests_in_flight_loses_duplicates_and_reorders_nothing() {
+    for forwarded in 0..=5 {
+        run_with_fault(true, Fault { answered: 1, in_flight: 5, kind: FaultKind::Disconnect { forwarded } });
     }
 }
 
 #[test]
-fn what_follows_a_batch_that_was_refused_goes_again_behind_it() {
-    goes_wrong(true, Mishap { answered: 1, under_way: 5, ends: Ends::Refused });
+fn batches_after_a_rejected_one_are_retried_in_order() {
+    run_with_fault(true, Fault { answered: 1, in_flight: 5, kind: FaultKind::Refused });
 }
 
 #[test]
 fn nothing_follows_the_first_batch_before_it_is_acknowledged() {
-    goes_wrong(true, Mishap { answered: 0, under_way: 1, ends: Ends::Refused });
+    run_with_fault(true, Fault { answered: 0, in_flight: 1, kind: FaultKind::Refused });
 }
 
 #[test]
 fn without_sequences_nothing_follows_a_batch_before_it_is_acknowledged() {
-    goes_wrong(false, Mishap { answered: 2, under_way: 1, ends: Ends::Refused });
+    run_with_fault(false, Fault { answered: 2, in_flight: 1, kind: FaultKind::Refused });
 }
 
-fn goes_wrong(is_idempotent: bool, mishap: Mishap) {
+fn run_with_fault(is_idempotent: bool, fault: Fault) {
     env::sim::simulate(Settings::seed(3), move |world: World| async move {
-        let (broker, door, client) = (world.machine("broker"), world.machine("door"), world.machine("client"));
-        let node = start(&broker, &door).await;
-        let mishap = Arc::new(Mutex::new(Some(mishap)));
-        open(&door, SocketAddr::new(broker.ip(), PORT), mishap.clone());
-        let (env, address) = (client.env(), Address::new(door.ip().to_string(), PORT));
+        let (broker, proxy, client) = (world.machine("broker"), world.machine("door"), world.machine("client"));
+        let node = start(&broker, &proxy).await;
+        let fault = Arc::new(Mutex::new(Some(fault)));
+        open(&proxy, SocketAddr::new(broker.ip(), PORT), fault.clone());
+        let (env, address) = (client.env(), Address::new(proxy.ip().to_string(), PORT));
         run(&env, &address, &format!("topic create {TOPIC} -p {PARTITIONS} --config max.message.bytes={BATCH_BYTES}"))
             .await;
         write(&env, &address, is_idempotent).await;
-        assert!(mishap.lock().is_none(), "nothing has gone wrong");
+        assert!(fault.lock().is_none(), "nothing has gone wrong");
         let read = run(&env, &address, &format!("consume {TOPIC} --exit --format %p:%v\\n")).await;
         let mut found: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for (partition, value) in read.lines().filter_map(|line| line.split_once(':')) {
@@ -93,10 +93,10 @@ fn goes_wrong(is_idempotent: bool, mishap: Mishap) {
 }
 
 /// Starts a broker that advertises the proxy's address.
-async fn start(machine: &Machine, door: &Machine) -> Node {
+async fn start(machine: &Machine, proxy: &Machine) -> Node {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", PORT);
     config.listeners.iter_mut().for_each(|listener| listener.host = None);
-    config.advertised.iter_mut().for_each(|advertised| advertised.host = Some(door.ip().to_string()));
+    config.advertised.iter_mut().for_each(|advertised| advertised.host = Some(proxy.ip().to_string()));
     Node::start(machine.env(), &config, RESOURCES).await.expect("it starts")
 }
 
@@ -105,31 +105,31 @@ async fn write(env: &Env, address: &Address, is_idempotent: bool) {
     let options = ConnectionOptions { request_timeout: Duration::from_secs(30), ..ConnectionOptions::default() };
     let session = Session::new(env.clone(), vec![address.clone()], options);
     let config = ProducerConfig { batch_bytes: BATCH_BYTES, is_idempotent, ..ProducerConfig::default() };
-    let mut sender = Producer::open(session, TOPIC.to_owned(), config).await.unwrap();
+    let mut producer = Producer::open(session, TOPIC.to_owned(), config).await.unwrap();
     for number in 0..RECORDS {
         let input = ProducerRecord { number, value: Some(format!("{number:50}").into()), ..ProducerRecord::default() };
-        sender.append_to((number % PARTITIONS as u64) as i32, &input, env.clock.now());
+        producer.append_to((number % PARTITIONS as u64) as i32, &input, env.clock.now());
     }
-    while !sender.is_empty() {
-        let wake = sender.dispatch(env.clock.now(), true);
+    while !producer.is_empty() {
+        let wake = producer.dispatch(env.clock.now(), true);
         tokio::select! {
             biased;
-            done = sender.completion() => drop(sender.complete(done).await.expect("it goes on")),
+            done = producer.completion() => drop(producer.complete(done).await.expect("it goes on")),
             () = env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => {}
         }
     }
-    assert_eq!((sender.acknowledged(), sender.buffered_bytes()), (RECORDS, 0));
+    assert_eq!((producer.acknowledged(), producer.buffered_bytes()), (RECORDS, 0));
 }
 
 /// Starts the proxy, which accepts connections and forwards them to the broker.
-fn open(machine: &Machine, broker: SocketAddr, mishap: Arc<Mutex<Option<Mishap>>>) {
+fn open(machine: &Machine, broker: SocketAddr, fault: Arc<Mutex<Option<Fault>>>) {
     let env = machine.env();
     let mut listener = env.net.listen(SocketAddr::new(machine.ip(), PORT), Listening::with_backlog(16)).unwrap();
     let accept = async move {
         while let Ok(client) = <dyn Listener>::accept(&mut *listener).await {
             let broker = env.net.connect(broker).await.unwrap();
-            let mishap = mishap.clone();
-            env.spawn.task("carry", Box::pin(async move { drop(carry(client, broker, &mishap).await) }));
+            let fault = fault.clone();
+            env.spawn.task("carry", Box::pin(async move { drop(forward(client, broker, &fault).await) }));
         }
     };
     machine.env().spawn.task("accept", Box::pin(accept));
@@ -137,7 +137,7 @@ fn open(machine: &Machine, broker: SocketAddr, mishap: Arc<Mutex<Option<Mishap>>
 
 /// Forwards requests one at a time, except that it holds back Produce requests until enough are in flight for the
 /// fault.
-async fn carry(mut client: Connection, mut broker: Connection, mishap: &Mutex<Option<Mishap>>) -> io::Result<()> {
+async fn forward(mut client: Connection, mut broker: Connection, fault: &Mutex<Option<Fault>>) -> io::Result<()> {
     let mut waiting = Vec::new();
     loop {
         let request = frame(&mut client.receiver).await?;
@@ -145,30 +145,30 @@ async fn carry(mut client: Connection, mut broker: Connection, mishap: &Mutex<Op
         waiting.push(request);
         let mut refused = None;
         if is_produce {
-            let ends = match &mut *mishap.lock() {
-                Some(Mishap { answered, .. }) if *answered > 0 => {
+            let kind = match &mut *fault.lock() {
+                Some(Fault { answered, .. }) if *answered > 0 => {
                     *answered -= 1;
                     None
                 }
-                Some(Mishap { under_way, .. }) if waiting.len() < *under_way => continue,
-                ends => ends.take().map(|mishap| mishap.ends),
+                Some(Fault { in_flight, .. }) if waiting.len() < *in_flight => continue,
+                kind => kind.take().map(|fault| fault.kind),
             };
-            match ends {
-                Some(Ends::Cut { through }) => {
-                    for request in &waiting[..through] {
-                        ask(&mut broker, request).await?;
+            match kind {
+                Some(FaultKind::Disconnect { forwarded }) => {
+                    for request in &waiting[..forwarded] {
+                        call(&mut broker, request).await?;
                     }
                     return Ok(());
                 }
-                Some(Ends::Refused) => refused = Some(waiting.remove(0)),
+                Some(FaultKind::Refused) => refused = Some(waiting.remove(0)),
                 None => {}
             }
         }
         if let Some(request) = refused {
-            client.sender.write_all(&refusal(&request)).await?;
+            client.producer.write_all(&refusal(&request)).await?;
         }
         for request in waiting.drain(..) {
-            client.sender.write_all(&ask(&mut broker, &request).await?).await?;
+            client.producer.write_all(&call(&mut broker, &request).await?).await?;
         }
     }
 }
@@ -183,8 +183,8 @@ async fn frame(receiver: &mut Box<dyn Receive>) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-async fn ask(broker: &mut Connection, request: &[u8]) -> io::Result<Vec<u8>> {
-    broker.sender.write_all(request).await?;
+async fn call(broker: &mut Connection, request: &[u8]) -> io::Result<Vec<u8>> {
+    broker.producer.write_all(request).await?;
     frame(&mut broker.receiver).await
 }
 
@@ -213,9 +213,9 @@ struct Arguments {
 }
 
 #[derive(Clone, Default)]
-struct Written(Arc<Mutex<Vec<u8>>>);
+struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Written {
+impl Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -231,7 +231,7 @@ async fn run(env: &Env, address: &Address, line: &str) -> String {
     let address = address.to_string();
     let words = std::iter::once("ottla").chain(line.split(' ')).chain(["-b", &address]);
     let command = Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).command;
-    let (out, err) = (Written::default(), Written::default());
+    let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
     let streams: (Box<dyn Write + Send>, Box<dyn Write + Send>) = (Box::new(out.clone()), Box::new(err.clone()));
     let console = Console::new(Box::new(Cursor::new("")), streams.0, streams.1, Box::pin(std::future::pending()));
     let code = crate::run(command, env.clone(), console).await;

@@ -3,7 +3,7 @@ use clap::{ArgGroup, Args};
 use client::admin::topics;
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
@@ -32,7 +32,7 @@ pub struct AddPartitions {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl AddPartitions {

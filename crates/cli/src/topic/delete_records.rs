@@ -2,10 +2,10 @@
 
 use clap::Args;
 use client::admin::{delete_records, topics};
-use client::offsets::Point;
+use client::offsets::OffsetSpec;
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, counted};
@@ -18,7 +18,7 @@ pub struct Trim {
 
     /// The new log start offset: start, end, 42, +10, -10, @-1h, @2026-11-26
     #[arg(short, long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_offset, allow_hyphen_values = true)]
-    to: Point,
+    to: OffsetSpec,
 
     /// Only these partitions, separated by commas
     #[arg(short, long, value_delimiter = ',')]
@@ -37,7 +37,7 @@ pub struct Trim {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Trim {

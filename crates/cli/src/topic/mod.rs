@@ -11,7 +11,7 @@ use env::Env;
 use protocol::ErrorCode;
 use serde_json::json;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
@@ -67,7 +67,7 @@ pub struct Create {
     dry_run: bool,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
@@ -85,7 +85,7 @@ pub struct Delete {
     if_exists: bool,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
@@ -103,7 +103,7 @@ pub struct Describe {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 #[derive(Args, Debug)]
@@ -117,7 +117,7 @@ pub struct List {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 pub async fn run(command: TopicCommand, env: Env, console: &mut Console) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use clap::Args;
 use client::admin::reassignments;
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
@@ -28,7 +28,7 @@ pub struct Replicate {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Replicate {

@@ -5,7 +5,7 @@ use client::partition_name;
 use env::Env;
 
 use super::print_open;
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::Output;
@@ -37,7 +37,7 @@ pub struct Abort {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Abort {

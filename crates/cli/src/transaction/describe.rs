@@ -4,7 +4,7 @@ use client::admin::open_transactions::{self, TransactionDescription};
 use client::admin::transactions::{self, Transaction};
 use env::Env;
 
-use crate::connection_args::Connect;
+use crate::connection_args::ConnectionArgs;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table, to_json};
@@ -20,7 +20,7 @@ pub struct Describe {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 impl Describe {

@@ -7,7 +7,7 @@ use coordinator::transaction::TransactionState;
 use env::Env;
 
 use super::print_open;
-use crate::connection_args::{Connect, duration, one_of};
+use crate::connection_args::{ConnectionArgs, duration, one_of};
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::table::{Output, Table};
@@ -38,11 +38,11 @@ pub struct List {
     output: Output,
 
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectionArgs,
 }
 
 /// The default idle time of a hanging transaction. It equals Kafka's default `transaction.max.timeout.ms`.
-const SILENT: Duration = Duration::from_secs(15 * 60);
+const HANGING_AFTER: Duration = Duration::from_secs(15 * 60);
 
 impl List {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
@@ -53,7 +53,7 @@ impl List {
             let columns = &["TRANSACTIONAL_ID", "STATE", "PRODUCER", "EPOCH", "AGE_S", "PARTITIONS"];
             return Table::of(columns, listings).print(self.output, console);
         }
-        let idle = self.longer_than.unwrap_or(SILENT);
+        let idle = self.longer_than.unwrap_or(HANGING_AFTER);
         let (found, failures) = open_transactions::find_hanging(&session, &self.topics, idle).await?;
         print_open(&found, self.output, console)?;
         if !found.is_empty() {

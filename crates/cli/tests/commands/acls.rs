@@ -19,7 +19,7 @@ fn until(list: &str, count: usize) -> Value {
 }
 
 #[test]
-fn entries_are_made_shown_and_taken_back() {
+fn acls_are_added_listed_and_removed() {
     let name = format!("rights-{}", std::process::id());
     let add = format!("acl add --allow alice --operation consume --topic {name}* --group {name} -o json");
     let added = parsed(&add);
@@ -45,7 +45,7 @@ fn entries_are_made_shown_and_taken_back() {
 }
 
 #[test]
-fn what_is_not_said_or_makes_no_sense_is_told() {
+fn incomplete_or_invalid_acls_are_rejected() {
     for (line, code, text) in [
         ("acl add --allow alice --operation read", 2, "--topic orders"),
         ("acl add --allow alice --operation create --group readers", 2, "describe-configs"),

@@ -2,10 +2,10 @@
 //! benchmarks.
 use std::time::{Duration, Instant};
 
-use cli::completions::Names;
+use cli::completions::NameKind;
 use serde_json::{Value, json};
 
-use crate::bed::{Running, fed, live, ok, parsed, ran, row, topic};
+use crate::bed::{RunningCommand, fed, live, ok, parsed, ran, row, topic};
 
 fn feed(topic: &str, from: i32, to: i32) {
     let input: String = (from..to).map(|number| format!("k{number}:{number}\n")).collect();
@@ -214,7 +214,7 @@ fn a_group_in_use_is_neither_moved_nor_deleted() {
     let topic = topic("in-use", "-p 1");
     let group = format!("{topic}-g");
     feed(&topic, 0, 10);
-    let member = Running::start(&format!("consume {topic} --group {group}"), "");
+    let member = RunningCommand::start(&format!("consume {topic} --group {group}"), "");
     member.wait_for("it reads", |out| out.lines().count() == 10);
     for command in [format!("group seek {group} --to start"), format!("group delete {group}")] {
         let refused = ran(&command);
@@ -253,9 +253,9 @@ fn a_shell_learns_the_names_that_are_there() {
     let topic = topic("tab", "-p 1");
     let group = format!("{topic}-g");
     ok(&format!("group seek {group} --to start --topic {topic}"));
-    assert!(live(Names::Topics).contains(&topic));
-    assert!(!live(Names::Topics).contains(&"__consumer_offsets".to_owned()), "internal ones are left out");
-    assert!(live(Names::Groups).contains(&group));
+    assert!(live(NameKind::Topics).contains(&topic));
+    assert!(!live(NameKind::Topics).contains(&"__consumer_offsets".to_owned()), "internal ones are left out");
+    assert!(live(NameKind::Groups).contains(&group));
     for shell in ["bash", "zsh", "fish"] {
         let script = run_alone(&format!("completions {shell}"));
         assert!(script.contains("COMPLETE") && script.contains("ottla"), "{script}");
@@ -264,7 +264,7 @@ fn a_shell_learns_the_names_that_are_there() {
 
 /// Runs a command without `-b`, since it contacts no cluster.
 fn run_alone(line: &str) -> String {
-    let ran = Running::start_alone(line).end();
+    let ran = RunningCommand::start_alone(line).end();
     assert_eq!(ran.code, 0, "{}", ran.err);
     ran.out
 }

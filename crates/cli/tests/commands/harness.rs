@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use cli::Console;
-use cli::completions::{self, Names};
+use cli::completions::{self, NameKind};
 use env::real::Runtime;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -53,7 +53,7 @@ fn unused_home() -> std::path::PathBuf {
     (0..1000).find_map(lock).expect("a directory that can be locked")
 }
 
-pub struct Ran {
+pub struct CommandOutput {
     pub code: u8,
     pub out: String,
     pub err: String,
@@ -61,15 +61,15 @@ pub struct Ran {
 
 /// A buffer that captures a command's stdout or stderr.
 #[derive(Clone, Default)]
-pub struct Written(Arc<Mutex<Vec<u8>>>);
+pub struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-impl Written {
+impl CapturedOutput {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.0.lock().unwrap()).into_owned()
     }
 }
 
-impl Write for Written {
+impl Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -81,26 +81,26 @@ impl Write for Written {
 }
 
 /// A command that runs in a thread of its own until it ends or is interrupted.
-pub struct Running {
-    pub out: Written,
-    pub err: Written,
+pub struct RunningCommand {
+    pub out: CapturedOutput,
+    pub err: CapturedOutput,
     interrupt: Option<oneshot::Sender<()>>,
     thread: std::thread::JoinHandle<u8>,
 }
 
-impl Running {
-    pub fn start(line: &str, stdin: impl Into<Vec<u8>>) -> Running {
-        Running::with_words(std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]), stdin)
+impl RunningCommand {
+    pub fn start(line: &str, stdin: impl Into<Vec<u8>>) -> RunningCommand {
+        RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]), stdin)
     }
 
     /// Starts a command that contacts no cluster.
-    pub fn start_alone(line: &str) -> Running {
-        Running::with_words(std::iter::once("ottla").chain(line.split(' ')), "")
+    pub fn start_alone(line: &str) -> RunningCommand {
+        RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')), "")
     }
 
-    fn with_words<'a>(words: impl Iterator<Item = &'a str>, stdin: impl Into<Vec<u8>>) -> Running {
+    fn with_words<'a>(words: impl Iterator<Item = &'a str>, stdin: impl Into<Vec<u8>>) -> RunningCommand {
         let command = Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).command;
-        let (out, err, stdin) = (Written::default(), Written::default(), stdin.into());
+        let (out, err, stdin) = (CapturedOutput::default(), CapturedOutput::default(), stdin.into());
         let (interrupt, interrupted) = oneshot::channel();
         let streams = (out.clone(), err.clone());
         let thread = std::thread::spawn(move || {
@@ -116,7 +116,7 @@ impl Running {
                 cli::run(command, env::real::env(), console).await
             })
         });
-        Running { out, err, interrupt: Some(interrupt), thread }
+        RunningCommand { out, err, interrupt: Some(interrupt), thread }
     }
 
     pub fn wait_for(&self, what: &str, holds: impl Fn(&str) -> bool) {
@@ -127,29 +127,29 @@ impl Running {
         }
     }
 
-    pub fn interrupt(mut self) -> Ran {
+    pub fn interrupt(mut self) -> CommandOutput {
         let _ = self.interrupt.take().unwrap().send(());
         self.end()
     }
 
-    pub fn end(self) -> Ran {
+    pub fn end(self) -> CommandOutput {
         let keep = self.interrupt;
         let code = self.thread.join().unwrap();
         drop(keep);
-        Ran { code, out: self.out.text(), err: self.err.text() }
+        CommandOutput { code, out: self.out.text(), err: self.err.text() }
     }
 }
 
-pub fn fed(line: &str, stdin: impl Into<Vec<u8>>) -> Ran {
-    Running::start(line, stdin).end()
+pub fn fed(line: &str, stdin: impl Into<Vec<u8>>) -> CommandOutput {
+    RunningCommand::start(line, stdin).end()
 }
 
-pub fn ran(line: &str) -> Ran {
+pub fn ran(line: &str) -> CommandOutput {
     fed(line, "")
 }
 
 pub fn ok(line: &str) -> String {
-    let Ran { code, out, err } = ran(line);
+    let CommandOutput { code, out, err } = ran(line);
     assert_eq!(code, 0, "{line}: {out}{err}");
     out
 }
@@ -167,7 +167,7 @@ pub fn row(rows: &Value, column: &str, value: impl Into<Value>) -> Value {
 }
 
 /// Returns the names that shell completion would offer.
-pub fn live(names: Names) -> Vec<String> {
+pub fn live(names: NameKind) -> Vec<String> {
     let runtime = Runtime::new(1).unwrap();
     runtime.block_on(async { completions::live(env::real::env(), bootstrap(), names).await })
 }

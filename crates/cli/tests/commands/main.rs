@@ -15,7 +15,7 @@ use cli::Console;
 use env::real::Runtime;
 use serde_json::Value;
 
-use harness::{Arguments, Running, Written, fed, ok, ran, topic};
+use harness::{Arguments, CapturedOutput, RunningCommand, fed, ok, ran, topic};
 
 #[test]
 fn topics_are_made_listed_described_and_deleted() {
@@ -185,10 +185,10 @@ fn two_members_share_and_one_takes_over() {
         assert_eq!(fed(&format!("produce {topic} -K :"), input).code, 0);
     };
     let count = |text: &str| text.lines().count();
-    let first = Running::start(&consume, "");
+    let first = RunningCommand::start(&consume, "");
     feed(0, 100);
     first.wait_for("the first reads alone", |out| count(out) == 100);
-    let second = Running::start(&consume, "");
+    let second = RunningCommand::start(&consume, "");
     // Wait for the rebalance after which both members have partitions.
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
@@ -221,7 +221,7 @@ fn two_members_share_and_one_takes_over() {
 #[test]
 fn a_consumer_follows_until_it_is_interrupted() {
     let topic = topic("follow", "-p 1");
-    let follower = Running::start(&format!("consume {topic}"), "");
+    let follower = RunningCommand::start(&format!("consume {topic}"), "");
     for number in 0..3 {
         assert_eq!(fed(&format!("produce {topic}"), format!("{number}\n")).code, 0);
         follower.wait_for("it is there at once", |out| out.lines().count() == number + 1);
@@ -249,7 +249,7 @@ fn failures_name_their_cause_and_their_remedy() {
     };
     let words = ["ottla", "topic", "list", "-b", &dead.to_string()].map(str::to_owned);
     let command = Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).command;
-    let err = Written::default();
+    let err = CapturedOutput::default();
     let console = Console::new(
         Box::new(io::empty()),
         Box::new(io::sink()),
@@ -268,7 +268,7 @@ fn acks_are_what_was_asked_for() {
     for options in ["--acks 0", "--acks 1", "--acks all", "--no-idempotence"] {
         assert_eq!(fed(&format!("produce {topic} {options}"), "x\n".repeat(1000)).code, 0, "{options}");
     }
-    let follower = Running::start(&format!("consume {topic} -n 4000"), "");
+    let follower = RunningCommand::start(&format!("consume {topic} -n 4000"), "");
     follower.wait_for("all of them", |out| out.lines().count() == 4000);
     assert_eq!(follower.end().code, 0);
 }

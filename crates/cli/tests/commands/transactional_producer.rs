@@ -17,7 +17,7 @@ use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::bed::bootstrap;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Producer {
     runtime: Runtime,
@@ -29,8 +29,8 @@ pub struct Producer {
 
 /// The broker that a request is sent to.
 #[derive(Clone, Copy)]
-enum To<'a> {
-    Anybody,
+enum Destination<'a> {
+    AnyBroker,
     Coordinator,
     LeaderOf(&'a str, i32),
 }
@@ -47,7 +47,7 @@ impl Producer {
             transaction_timeout_ms: 600_000,
             ..Default::default()
         };
-        let response = producer.ask(To::Coordinator, &request, 0..=4, |response| response.error_code);
+        let response = producer.call(Destination::Coordinator, &request, 0..=4, |response| response.error_code);
         (producer.id, producer.epoch) = (response.producer_id, response.producer_epoch);
         producer
     }
@@ -63,7 +63,7 @@ impl Producer {
             v3_and_below_topics: vec![topic],
             ..Default::default()
         };
-        self.ask(To::Coordinator, &request, 0..=3, |response| {
+        self.call(Destination::Coordinator, &request, 0..=3, |response| {
             response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         });
     }
@@ -78,11 +78,11 @@ impl Producer {
         let request = ProduceRequest {
             transactional_id: Some(self.transactional_id.clone()),
             acks: -1,
-            timeout_ms: PATIENCE.as_millis() as i32,
+            timeout_ms: TIMEOUT.as_millis() as i32,
             topic_data: vec![data],
             ..Default::default()
         };
-        self.ask(To::LeaderOf(topic, partition), &request, 3..=11, |response| {
+        self.call(Destination::LeaderOf(topic, partition), &request, 3..=11, |response| {
             response.responses[0].partition_responses[0].error_code
         });
     }
@@ -95,10 +95,10 @@ impl Producer {
             committed: true,
             ..Default::default()
         };
-        self.ask(To::Coordinator, &request, 0..=4, |response| response.error_code);
+        self.call(Destination::Coordinator, &request, 0..=4, |response| response.error_code);
         // The first EndTxn response may arrive before the markers are written, but the response to a repeated EndTxn
         // arrives after.
-        self.ask(To::Coordinator, &request, 0..=4, |response| response.error_code);
+        self.call(Destination::Coordinator, &request, 0..=4, |response| response.error_code);
     }
 
     /// Returns the partition's last stable offset, up to which read_committed consumers can read.
@@ -107,7 +107,7 @@ impl Producer {
         let asked = ListOffsetsTopic { name: topic.to_owned(), partitions: vec![asked], ..Default::default() };
         let request =
             ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics: vec![asked], ..Default::default() };
-        let response = self.ask(To::LeaderOf(topic, partition), &request, 2..=9, |response| {
+        let response = self.call(Destination::LeaderOf(topic, partition), &request, 2..=9, |response| {
             response.topics[0].partitions[0].error_code
         });
         response.topics[0].partitions[0].offset
@@ -117,22 +117,26 @@ impl Producer {
     /// was deleted.
     pub fn wait_until_forgotten(&self) {
         let request = ListTransactionsRequest { producer_id_filters: vec![self.id], ..Default::default() };
-        let deadline = Instant::now() + PATIENCE;
-        while !self.ask(To::Anybody, &request, 0..=0, |response| response.error_code).transaction_states.is_empty() {
+        let deadline = Instant::now() + TIMEOUT;
+        while !self
+            .call(Destination::AnyBroker, &request, 0..=0, |response| response.error_code)
+            .transaction_states
+            .is_empty()
+        {
             assert!(Instant::now() < deadline, "a coordinator still knows {}", self.transactional_id);
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
     /// Retries a request until it succeeds. Panics at a non-retriable error.
-    fn ask<R: Request>(
+    fn call<R: Request>(
         &self,
-        to: To<'_>,
+        to: Destination<'_>,
         request: &R,
         versions: RangeInclusive<i16>,
         error_of: fn(&R::Response) -> i16,
     ) -> R::Response {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let answer = self.runtime.block_on(self.attempt(to, request, versions.clone()));
             let code = match answer {
@@ -148,28 +152,28 @@ impl Producer {
 
     async fn attempt<R: Request>(
         &self,
-        to: To<'_>,
+        to: Destination<'_>,
         request: &R,
         versions: RangeInclusive<i16>,
     ) -> Result<R::Response, i16> {
         let connection = match to {
-            To::Anybody => self.client.any().await.unwrap(),
-            To::Coordinator => {
+            Destination::AnyBroker => self.client.any().await.unwrap(),
+            Destination::Coordinator => {
                 let key = self.transactional_id.clone();
                 let find = FindCoordinatorRequest { key, key_type: 1, ..Default::default() };
-                let found = self.client.any().await.unwrap().call_within(&find, 1..=3, PATIENCE).await.unwrap();
+                let found = self.client.any().await.unwrap().call_within(&find, 1..=3, TIMEOUT).await.unwrap();
                 if found.error_code != 0 {
                     return Err(found.error_code);
                 }
                 self.client.broker(found.node_id, Purpose::Coordinator).await.unwrap()
             }
-            To::LeaderOf(topic, partition) => {
+            Destination::LeaderOf(topic, partition) => {
                 let names = [topic.to_owned()];
                 let cluster = self.client.metadata(Topics::Named { names: &names, create: false }).await.unwrap();
                 let leader = cluster.topic(topic).unwrap().partitions[partition as usize].leader;
                 self.client.broker(leader, Purpose::General).await.unwrap()
             }
         };
-        Ok(connection.call_within(request, versions, PATIENCE).await.unwrap())
+        Ok(connection.call_within(request, versions, TIMEOUT).await.unwrap())
     }
 }

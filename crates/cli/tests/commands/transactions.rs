@@ -1,5 +1,5 @@
 //! Tests `ottla transaction` with ongoing, completed and hanging transactions.
-use cli::completions::Names;
+use cli::completions::NameKind;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
@@ -45,7 +45,7 @@ fn transactional_ids_are_listed_and_described_with_what_they_are_at() {
     assert_eq!(ids("--longer-than 0ms"), first, "what has ended lasts no longer");
     assert_eq!(ids("--longer-than 1h"), "");
     assert_eq!(ids(&format!("--topic {topic}")), first);
-    assert!(live(Names::TransactionalIds).contains(&second));
+    assert!(live(NameKind::TransactionalIds).contains(&second));
 
     let described = parsed(&format!("transaction describe {first} {second} -o json"));
     assert_eq!((&described[0]["timeout_ms"], &described[0]["epoch"]), (&json!(600_000), &json!(open.epoch)));

@@ -6,7 +6,7 @@ use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequ
 use record::TopicPartition;
 use serde::Serialize;
 
-use crate::offsets::{self, Bounds, Offsets, Point};
+use crate::offsets::{self, OffsetBounds, OffsetSpec, Offsets};
 use crate::session::by_topic;
 use crate::{Error, Session, partition_name};
 
@@ -22,10 +22,14 @@ pub struct RecordDeletion {
     pub deleted_offsets: i64,
 }
 
-pub async fn plan(session: &Session, partitions: &[TopicPartition], to: Point) -> Result<Vec<RecordDeletion>, Error> {
+pub async fn plan(
+    session: &Session,
+    partitions: &[TopicPartition],
+    to: OffsetSpec,
+) -> Result<Vec<RecordDeletion>, Error> {
     let bounds = offsets::bounds(session, partitions).await?;
     let deletion = |(partition, new_start): (TopicPartition, i64)| {
-        let Bounds { start, end } = bounds[&partition];
+        let OffsetBounds { start, end } = bounds[&partition];
         let (topic, partition) = (partition.topic.to_string(), partition.partition);
         RecordDeletion { topic, partition, start, new_start, end, deleted_offsets: new_start - start }
     };

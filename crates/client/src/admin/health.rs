@@ -15,7 +15,7 @@ use super::{cluster, quorum};
 use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, known_voters};
 
 /// How long to wait for the active controller, and then for the brokers. A controller election ends within this time.
-const RESPONSE_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default, Serialize)]
 pub struct HealthReport {
@@ -103,7 +103,7 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
 
 /// Checks the metadata quorum. If it has no leader, returns those `unfenced` brokers that accept no connection.
 async fn check_controllers(session: &Session, unfenced: &[i32], report: &mut HealthReport) -> Result<Vec<i32>, Error> {
-    let (clock, timeout) = (&session.env.clock, session.timeout.min(RESPONSE_MAX));
+    let (clock, timeout) = (&session.env.clock, session.timeout.min(RESPONSE_TIMEOUT));
     // A DescribeQuorum request without a response blocks its connection, so it must not share one with the other checks.
     let detached = Session { client: session.client.detached(), ..session.clone() };
     tokio::select! { biased;
@@ -144,7 +144,7 @@ async fn set_aside_notices(
     brokers: &[i32],
     decode: fn(&DescribeLogDirsResult) -> Option<String>,
 ) -> BTreeMap<i32, String> {
-    let timeout = session.timeout.min(RESPONSE_MAX);
+    let timeout = session.timeout.min(RESPONSE_TIMEOUT);
     let describe = move |connection: Connection| async move {
         let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
         // DescribeLogDirs has tagged fields from version 2 on.
@@ -179,14 +179,14 @@ async fn check_elections(session: &Session, cluster: &Cluster, report: &mut Heal
 }
 
 /// The eligible leader replicas (KIP-966) of partitions that have no leader.
-type Eligible = BTreeMap<(String, i32), Vec<i32>>;
+type EligibleLeaderReplicas = BTreeMap<(String, i32), Vec<i32>>;
 
-async fn eligible(session: &Session, cluster: &Cluster) -> Result<Eligible, Error> {
+async fn eligible(session: &Session, cluster: &Cluster) -> Result<EligibleLeaderReplicas, Error> {
     let leaderless = cluster.partitions().filter(|(_, partition)| partition.leader < 0);
     let names: BTreeSet<&String> = leaderless.map(|(topic, _)| &topic.name).collect();
     let topics = names.into_iter().map(|name| TopicRequest { name: name.clone(), ..Default::default() }).collect();
     let mut request = DescribeTopicPartitionsRequest { topics, ..Default::default() };
-    let (mut eligible, deadline) = (Eligible::new(), session.deadline());
+    let (mut eligible, deadline) = (EligibleLeaderReplicas::new(), session.deadline());
     while !request.topics.is_empty() && session.env.clock.now() < deadline {
         let response = session.call_any(&request, 0..=0).await?;
         for topic in response.topics {

@@ -12,7 +12,7 @@ use crate::{Connection, Session, Topic};
 /// With this replica id, followers also respond to ListOffsets, and return their log end offset.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
-const RESPONSE_MAX: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the log end offsets by partition and broker id.
 pub async fn fetch(session: &Session, topics: &[Topic]) -> BTreeMap<(TopicPartition, i32), i64> {
@@ -25,7 +25,7 @@ pub async fn fetch(session: &Session, topics: &[Topic]) -> BTreeMap<(TopicPartit
             }
         }
     }
-    let timeout = session.timeout.min(RESPONSE_MAX);
+    let timeout = session.timeout.min(RESPONSE_TIMEOUT);
     let calls = by_broker.into_iter().map(|(broker, partitions)| {
         let topics = request_topics(&partitions, LATEST);
         let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA_ID, topics, ..Default::default() };

@@ -6,18 +6,18 @@ use serde::Serialize;
 
 use super::groups::{self, stop_members_hint};
 use super::{committed_offsets, share_groups, topics};
-use crate::offsets::{self, Offsets, Point};
+use crate::offsets::{self, OffsetSpec, Offsets};
 use crate::{Error, ErrorKind, Hint, Session, partition_name};
 
 /// The offset to commit for each partition. `None` deletes the committed offset.
-pub type Goals = BTreeMap<TopicPartition, Option<i64>>;
+pub type TargetOffsets = BTreeMap<TopicPartition, Option<i64>>;
 
 pub enum ResetTarget<'a> {
-    Offsets(Goals),
+    Offsets(TargetOffsets),
     /// Resets all `partitions` of `topics` to the same position. If `topics` is empty, it resets all that have
     /// committed offsets.
     Position {
-        to: Point,
+        to: OffsetSpec,
         topics: &'a [String],
         partitions: &'a [i32],
     },
@@ -40,9 +40,9 @@ pub struct ResetPlan {
     is_share: bool,
     pub changes: Vec<OffsetChange>,
     /// The new offsets of only those partitions that the reset affects.
-    pub goals: Goals,
+    pub goals: TargetOffsets,
     /// The current offsets of the affected partitions, with which the reset can be undone.
-    pub undo: Goals,
+    pub undo: TargetOffsets,
 }
 
 /// Checks that a group has no members, unless this is a dry run. Returns its type, or `None` if the reset will create it.

@@ -65,7 +65,7 @@ pub async fn with_start_offsets(
     session: &Session,
     transaction: Transaction,
 ) -> Result<(TransactionDescription, Vec<Error>), Error> {
-    let (mut open, errors) = on(session, &transaction.partitions).await?;
+    let (mut open, errors) = open_on(session, &transaction.partitions).await?;
     open.retain(|open| open.producer_id == transaction.producer_id);
     let start = |partition: &TopicPartition| {
         let start_offset = open.iter().find(|open| open.topic_partition() == *partition).map(|open| open.start_offset);
@@ -85,7 +85,7 @@ pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -
     } else {
         topics::select_partitions(session, names, &[]).await?
     };
-    let (mut found, mut errors) = on(session, &partitions).await?;
+    let (mut found, mut errors) = open_on(session, &partitions).await?;
     let now_ms = session.env.clock.wall_ms();
     found.retain(|open| is_longer(now_ms - open.last_record_ms, idle));
     if found.is_empty() {
@@ -97,7 +97,7 @@ pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -
 
     // A transaction that ended between the two requests is unknown to its coordinator too, but is no longer open.
     let partitions: Vec<TopicPartition> = found.iter().map(OpenTransaction::topic_partition).collect();
-    let (still_open, more_errors) = on(session, &partitions).await?;
+    let (still_open, more_errors) = open_on(session, &partitions).await?;
     found.retain(|open| open.is_among(&still_open));
     errors.extend(more_errors);
     Ok((found, errors))
@@ -168,7 +168,7 @@ async fn write_marker(session: &Session, open: &OpenTransaction) -> Result<i16, 
 }
 
 async fn on_partition(session: &Session, partition: &TopicPartition) -> Result<Vec<OpenTransaction>, Error> {
-    let (open, errors) = on(session, std::slice::from_ref(partition)).await?;
+    let (open, errors) = open_on(session, std::slice::from_ref(partition)).await?;
     errors.into_iter().next().map_or(Ok(open), Err)
 }
 
@@ -176,7 +176,7 @@ async fn on_partition(session: &Session, partition: &TopicPartition) -> Result<V
 const PARTITIONS_PER_REQUEST: usize = 500;
 
 /// Finds the transactions that are open on `partitions`. A partition that has been deleted has none.
-async fn on(session: &Session, partitions: &[TopicPartition]) -> PartialResult<OpenTransaction> {
+async fn open_on(session: &Session, partitions: &[TopicPartition]) -> PartialResult<OpenTransaction> {
     let deadline = session.deadline();
     let (mut open, mut failed) = (Vec::new(), BTreeMap::new());
     let mut pending: BTreeSet<TopicPartition> = partitions.iter().cloned().collect();

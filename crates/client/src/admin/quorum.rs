@@ -93,7 +93,7 @@ pub async fn add_voter(
     address: Address,
     listener: Option<String>,
 ) -> Result<Option<Vec<i32>>, Error> {
-    let members = Members::describe(session).await?;
+    let members = QuorumMembers::describe(session).await?;
     // Reject the address of another node: the leader would accept it, and the new voter could then never vote.
     let cluster = session.client.metadata(Topics::None).await?;
     let brokers = cluster.brokers.iter().map(|(id, broker)| (*id, &broker.address, "listener for clients"));
@@ -140,7 +140,7 @@ pub async fn add_voter(
 
 /// Removes a voter, and returns the ids of the remaining ones.
 pub async fn remove_voter(session: &Session, id: i32) -> Result<Vec<i32>, Error> {
-    let members = Members::describe(session).await?;
+    let members = QuorumMembers::describe(session).await?;
     let mut voters = members.voter_ids();
     let Some(voter) = members.voter(id) else {
         let voters: Vec<String> = voters.iter().map(i32::to_string).collect();
@@ -186,7 +186,7 @@ fn is_transient(code: i16) -> bool {
 }
 
 /// The quorum's voters and observers, with the directory ids that AddRaftVoter and RemoveRaftVoter need.
-struct Members {
+struct QuorumMembers {
     quorum: describe_quorum_response::PartitionData,
     /// The names of the voters' listeners.
     listeners: Vec<String>,
@@ -194,8 +194,8 @@ struct Members {
     addresses: Vec<(i32, Address)>,
 }
 
-impl Members {
-    async fn describe(session: &Session) -> Result<Members, Error> {
+impl QuorumMembers {
+    async fn describe(session: &Session) -> Result<QuorumMembers, Error> {
         let deadline = session.deadline();
         loop {
             let response = session.call_any(&describe_request(), 2..=2).await?;
@@ -210,7 +210,7 @@ impl Members {
                 let mut listeners: Vec<String> = listeners.map(|listener| listener.name).collect();
                 listeners.sort_unstable();
                 listeners.dedup();
-                return Ok(Members { quorum, listeners, addresses });
+                return Ok(QuorumMembers { quorum, listeners, addresses });
             }
             if !is_transient(code) || !session.backoff(deadline).await {
                 return Err(Error::from_code("the controllers", code, response.error_message.as_deref()));

@@ -27,7 +27,7 @@ pub async fn plan(session: &Session, names: &[String], wanted: usize) -> Partial
     if wanted > brokers {
         return Err(Error::new(format!("{wanted} replicas need as many brokers, and the cluster has {brokers}")));
     }
-    let mut spread = Spread::of(&cluster.brokers, cluster.topics.iter().flat_map(|topic| &topic.partitions));
+    let mut spread = ReplicaPlacer::of(&cluster.brokers, cluster.topics.iter().flat_map(|topic| &topic.partitions));
     let (mut plan, mut errors) = (Vec::new(), Vec::new());
     for name in names {
         let Some(topic) = cluster.topic(name).filter(|topic| !topic.error.is_error()) else {
@@ -68,12 +68,12 @@ pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error
 }
 
 /// Counts the replicas on each broker, in order to place new replicas evenly.
-struct Spread<'a> {
+struct ReplicaPlacer<'a> {
     brokers: &'a BTreeMap<i32, Broker>,
     counts: BTreeMap<i32, usize>,
 }
 
-impl<'a> Spread<'a> {
+impl<'a> ReplicaPlacer<'a> {
     fn of<'p>(brokers: &'a BTreeMap<i32, Broker>, partitions: impl Iterator<Item = &'p Partition>) -> Self {
         let mut counts: BTreeMap<i32, usize> = brokers.keys().map(|id| (*id, 0)).collect();
         for replica in partitions.flat_map(|partition| &partition.replicas) {
@@ -88,8 +88,8 @@ impl<'a> Spread<'a> {
         let mut replicas = partition.replicas.clone();
         while replicas.len() > wanted {
             // Remove the replicas outside the ISR first, and the leader last.
-            let is_late = |id: &i32| !partition.isr.contains(id) && *id != partition.leader;
-            let late = replicas.iter().rposition(is_late);
+            let is_out_of_sync = |id: &i32| !partition.isr.contains(id) && *id != partition.leader;
+            let late = replicas.iter().rposition(is_out_of_sync);
             let place = late.or_else(|| replicas.iter().rposition(|id| *id != partition.leader)).unwrap_or(0);
             let gone = replicas.remove(place);
             self.counts.entry(gone).and_modify(|count| *count -= 1);
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn new_replicas_go_where_the_fewest_are() {
         let (brokers, before) = (brokers(&[None; 4]), [partition(1, &[1], &[1]), partition(2, &[2], &[2])]);
-        let mut spread = Spread::of(&brokers, before.iter());
+        let mut spread = ReplicaPlacer::of(&brokers, before.iter());
         assert_eq!(spread.replicas(&before[0], 2), [1, 3]);
         assert_eq!(spread.replicas(&before[1], 3), [2, 4, 1]);
     }
@@ -143,15 +143,15 @@ mod tests {
     #[test]
     fn new_replicas_go_to_other_racks_first() {
         let (brokers, before) = (brokers(&[Some("a"), Some("a"), Some("b")]), partition(1, &[1], &[1]));
-        let mut spread = Spread::of(&brokers, [&partition(3, &[3], &[3]), &before].into_iter());
+        let mut spread = ReplicaPlacer::of(&brokers, [&partition(3, &[3], &[3]), &before].into_iter());
         assert_eq!(spread.replicas(&before, 2), [1, 3]);
         assert_eq!(spread.replicas(&before, 3), [1, 3, 2]);
     }
 
     #[test]
-    fn who_is_late_goes_first_and_the_leader_last() {
+    fn replicas_outside_the_isr_are_removed_first_and_the_leader_last() {
         let (brokers, before) = (brokers(&[None; 3]), partition(3, &[1, 2, 3], &[1, 3]));
-        let replicas = |wanted| Spread::of(&brokers, [&before].into_iter()).replicas(&before, wanted);
+        let replicas = |wanted| ReplicaPlacer::of(&brokers, [&before].into_iter()).replicas(&before, wanted);
         assert_eq!((replicas(2), replicas(1)), (vec![1, 3], vec![3]));
     }
 }

@@ -13,15 +13,15 @@ use protocol::share_group_describe_request::ShareGroupDescribeRequest;
 use record::TopicPartition;
 
 use super::groups::{Group, GroupMember, describe_as, partitions_of};
-use super::offset_reset::Goals;
-use crate::offsets::{Bounds, Offsets};
+use super::offset_reset::TargetOffsets;
+use crate::offsets::{OffsetBounds, Offsets};
 use crate::session::{by_topic, first_error};
 use crate::{Error, Session};
 
 pub const KIND: &str = "share";
 
 /// The start offset of a share partition that the group has not consumed yet.
-const NOWHERE: i64 = -1;
+const UNINITIALIZED_OFFSET: i64 = -1;
 
 /// A share group's progress in one partition: all records below `start` are finished, and `lag` later records are not.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,7 +73,7 @@ pub async fn progress(session: &Session, name: &str) -> Result<BTreeMap<TopicPar
 pub async fn positions(
     session: &Session,
     name: &str,
-    bounds: &BTreeMap<TopicPartition, Bounds>,
+    bounds: &BTreeMap<TopicPartition, OffsetBounds>,
 ) -> Result<Offsets, Error> {
     let position = |(place, progress): (TopicPartition, ShareProgress)| {
         let finished = bounds.get(&place).filter(|_| progress.lag == Some(0)).map(|bounds| bounds.end);
@@ -84,9 +84,9 @@ pub async fn positions(
 
 /// Sets the start offsets of a share group, which must be empty. Where there is no offset, `share.auto.offset.reset`
 /// applies.
-pub async fn seek(session: &Session, name: &str, goals: &Goals) -> Result<(), Error> {
+pub async fn seek(session: &Session, name: &str, goals: &TargetOffsets) -> Result<(), Error> {
     let partition = |one: &TopicPartition| {
-        let (partition_index, start_offset) = (one.partition, goals[one].unwrap_or(NOWHERE));
+        let (partition_index, start_offset) = (one.partition, goals[one].unwrap_or(UNINITIALIZED_OFFSET));
         AlterShareGroupOffsetsRequestPartition { partition_index, start_offset, ..Default::default() }
     };
     let topic =

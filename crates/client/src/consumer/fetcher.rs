@@ -30,10 +30,10 @@ pub struct Fetcher {
     /// The end of the retry backoff. No Fetch request is sent before it.
     retry_at: Option<Instant>,
     /// Whether the user has been warned of an unreachable leader. The warning is not repeated until a Fetch succeeds.
-    is_cut_off: bool,
+    has_warned: bool,
     decompressor: Decompressor,
-    finished: mpsc::UnboundedSender<Done>, // The channel holds at most one completion per leader and assignment.
-    completions: mpsc::UnboundedReceiver<Done>,
+    finished: mpsc::UnboundedSender<CompletedFetch>, // The channel holds at most one completion per leader and assignment.
+    completions: mpsc::UnboundedReceiver<CompletedFetch>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -51,7 +51,7 @@ impl Position {
 }
 
 /// A Fetch request that has completed, with its response or error.
-pub struct Done {
+pub struct CompletedFetch {
     leader: i32,
     generation: u64,
     /// The time between sending the request and receiving the response.
@@ -61,8 +61,8 @@ pub struct Done {
 
 /// Whether consuming continues after a record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Go {
-    On,
+pub enum Flow {
+    Continue,
     /// The caller wants no more records.
     Stop,
 }
@@ -75,7 +75,7 @@ impl Fetcher {
             busy: BTreeSet::new(),
             generation: 0,
             retry_at: None,
-            is_cut_off: false,
+            has_warned: false,
             decompressor: Decompressor::new(),
             finished,
             completions,
@@ -134,50 +134,55 @@ impl Fetcher {
             };
             let outcome = work.await;
             let took = clock.now().since(began);
-            let _ = finished.send(Done { leader, generation, took, outcome }); // The consumer may have been dropped.
+            let _ = finished.send(CompletedFetch { leader, generation, took, outcome }); // The consumer may have been dropped.
         };
         session.env.spawn.task("fetch", Box::pin(task));
     }
 
     /// Waits for the next Fetch request to complete. Never returns if none is in flight.
-    pub async fn completion(&mut self) -> Done {
+    pub async fn completion(&mut self) -> CompletedFetch {
         self.completions.recv().await.expect("we hold a sender ourselves")
     }
 
     /// Passes the records of a Fetch response to `sink`, and handles its errors.
-    pub async fn complete(&mut self, session: &Session, done: Done, sink: &mut impl RecordSink) -> Result<Go, Error> {
+    pub async fn complete(
+        &mut self,
+        session: &Session,
+        done: CompletedFetch,
+        sink: &mut impl RecordSink,
+    ) -> Result<Flow, Error> {
         if done.generation != self.generation {
-            return Ok(Go::On);
+            return Ok(Flow::Continue);
         }
         self.busy.remove(&done.leader);
-        let troubles = match done.outcome {
+        let errors = match done.outcome {
             Ok(response) => {
-                self.is_cut_off = false;
+                self.has_warned = false;
                 match self.read(&response, sink)? {
-                    Read::Stopped => return Ok(Go::Stop),
-                    Read::All(troubles) => troubles,
+                    ReadOutcome::Stopped => return Ok(Flow::Stop),
+                    ReadOutcome::All(errors) => errors,
                 }
             }
             Err(error) if error.is_retriable() => {
-                if !self.is_cut_off {
+                if !self.has_warned {
                     sink.warn(&format!("{error}; trying again"));
-                    self.is_cut_off = true;
+                    self.has_warned = true;
                 }
                 self.retry_later(session).await;
-                return Ok(Go::On);
+                return Ok(Flow::Continue);
             }
             Err(error) => return Err(error.into()),
         };
-        for (partition, code) in troubles {
-            self.overcome(session, partition, code).await?;
+        for (partition, code) in errors {
+            self.handle_partition_error(session, partition, code).await?;
         }
-        Ok(Go::On)
+        Ok(Flow::Continue)
     }
 
-    fn read(&mut self, response: &Response<FetchRequest>, sink: &mut impl RecordSink) -> Result<Read, Error> {
+    fn read(&mut self, response: &Response<FetchRequest>, sink: &mut impl RecordSink) -> Result<ReadOutcome, Error> {
         let view = response.view()?;
         Error::check("fetch", view.error_code, None)?;
-        let mut troubles = Vec::new();
+        let mut errors = Vec::new();
         for topic in view.responses {
             for answer in topic.partitions {
                 let partition = TopicPartition::new(topic.topic, answer.partition_index);
@@ -185,20 +190,25 @@ impl Fetcher {
                 match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                     ErrorCode::None => {}
                     code => {
-                        troubles.push((partition, code));
+                        errors.push((partition, code));
                         continue;
                     }
                 }
                 let bytes = answer.records.unwrap_or_default();
-                if read_partition(&partition, position, bytes, &mut self.decompressor, sink)? == Go::Stop {
-                    return Ok(Read::Stopped);
+                if read_partition(&partition, position, bytes, &mut self.decompressor, sink)? == Flow::Stop {
+                    return Ok(ReadOutcome::Stopped);
                 }
             }
         }
-        Ok(Read::All(troubles))
+        Ok(ReadOutcome::All(errors))
     }
 
-    async fn overcome(&mut self, session: &Session, partition: TopicPartition, code: ErrorCode) -> Result<(), Error> {
+    async fn handle_partition_error(
+        &mut self,
+        session: &Session,
+        partition: TopicPartition,
+        code: ErrorCode,
+    ) -> Result<(), Error> {
         let place = partition_name(&partition);
         match code {
             ErrorCode::OffsetOutOfRange => {
@@ -231,7 +241,7 @@ impl Fetcher {
     }
 }
 
-enum Read {
+enum ReadOutcome {
     All(Vec<(TopicPartition, ErrorCode)>),
     Stopped,
 }
@@ -242,7 +252,7 @@ fn read_partition(
     bytes: &[u8],
     decompressor: &mut Decompressor,
     sink: &mut impl RecordSink,
-) -> Result<Go, Error> {
+) -> Result<Flow, Error> {
     let corrupt = |offset: i64, why: String| {
         Error::new(format!("{}/{} is damaged at offset {offset}: {why}", partition.topic, partition.partition))
     };
@@ -273,16 +283,16 @@ fn read_partition(
                 }
                 if position.end.is_some_and(|end| record.offset.0 >= end) {
                     position.next = record.offset.0;
-                    return Ok(Go::On);
+                    return Ok(Flow::Continue);
                 }
                 let go = sink.write(partition, &record)?;
                 position.next = record.offset.0 + 1;
-                if go == Go::Stop {
-                    return Ok(Go::Stop);
+                if go == Flow::Stop {
+                    return Ok(Flow::Stop);
                 }
             }
         }
         position.next = next;
     }
-    Ok(Go::On)
+    Ok(Flow::Continue)
 }

@@ -29,11 +29,11 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 /// The default `max.poll.interval.ms` of Kafka's consumers.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The default `heartbeat.interval.ms` of Kafka's consumers.
-const HEARTBEAT: Duration = Duration::from_secs(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// Consumers of all Kafka versions can read version 1 of the consumer protocol's subscription.
 const SUBSCRIPTION_VERSION: i16 = 1;
 
-pub struct Member {
+pub struct ClassicMember {
     group: String,
     topics: Vec<String>,
     /// The member id, which is empty until the coordinator has assigned one.
@@ -41,30 +41,30 @@ pub struct Member {
     generation: i32,
     /// Dropping this sender stops the heartbeat task of the current generation.
     heartbeats: Option<mpsc::Sender<()>>,
-    events: mpsc::Receiver<Event>,
-    sender: mpsc::Sender<Event>,
+    events: mpsc::Receiver<FailedHeartbeat>,
+    sender: mpsc::Sender<FailedHeartbeat>,
 }
 
 /// The failed heartbeat with which the heartbeat task of a generation has ended.
 #[derive(Clone, Debug)]
-pub struct Event {
+pub struct FailedHeartbeat {
     generation: i32,
     outcome: Result<ErrorCode, String>,
 }
 
 /// How the member rejoins the group after its generation has ended.
-enum Over {
+enum Rejoin {
     /// The member rejoins with the same member id.
-    Rejoin,
+    SameMemberId,
     /// The member rejoins without a member id, as a new member.
-    Reset,
+    NewMemberId,
 }
 
-impl Member {
-    pub fn new(group: String, topics: Vec<String>) -> Member {
+impl ClassicMember {
+    pub fn new(group: String, topics: Vec<String>) -> ClassicMember {
         let (sender, events) = mpsc::channel(4);
         let (id, generation, heartbeats) = (String::new(), -1, None);
-        Member { group, topics, id, generation, heartbeats, events, sender }
+        ClassicMember { group, topics, id, generation, heartbeats, events, sender }
     }
 
     /// Tries to join until it succeeds. Returns the partitions that are assigned to this member.
@@ -99,10 +99,10 @@ impl Member {
             ..Default::default()
         };
         // The JoinGroup response arrives only when all members have joined.
-        let patience = REBALANCE_TIMEOUT + session.timeout;
-        let joined = match coordinator.call_within(&request, 0..=9, patience).await {
+        let timeout = REBALANCE_TIMEOUT + session.timeout;
+        let joined = match coordinator.call_within(&request, 0..=9, timeout).await {
             Ok(joined) => joined,
-            Err(error) if error.is_retriable() => return self.pause(session).await,
+            Err(error) if error.is_retriable() => return self.back_off(session).await,
             Err(error) => return Err(error.into()),
         };
         match ErrorCode::from_code(joined.error_code) {
@@ -126,9 +126,9 @@ impl Member {
             assignments,
             ..Default::default()
         };
-        let synced = match coordinator.call_within(&request, 0..=5, patience).await {
+        let synced = match coordinator.call_within(&request, 0..=5, timeout).await {
             Ok(synced) => synced,
-            Err(error) if error.is_retriable() => return self.pause(session).await,
+            Err(error) if error.is_retriable() => return self.back_off(session).await,
             Err(error) => return Err(error.into()),
         };
         if synced.error_code != ErrorCode::None.code() {
@@ -170,11 +170,11 @@ impl Member {
 
     async fn failed(&mut self, session: &Session, what: &str, code: i16) -> Result<Option<Vec<TopicPartition>>, Error> {
         if is_coordinator_error(code) {
-            return self.pause(session).await;
+            return self.back_off(session).await;
         }
-        match over(code) {
-            Some(Over::Rejoin) => {}
-            Some(Over::Reset) => self.id = String::new(),
+        match rejoin_after(code) {
+            Some(Rejoin::SameMemberId) => {}
+            Some(Rejoin::NewMemberId) => self.id = String::new(),
             None => {
                 let mut failure = Error::from_code(&format!("group {}: {what}", self.group), code, None);
                 if ErrorCode::from_code(code) == Some(ErrorCode::InconsistentGroupProtocol) {
@@ -186,7 +186,7 @@ impl Member {
         Ok(None)
     }
 
-    async fn pause(&self, session: &Session) -> Result<Option<Vec<TopicPartition>>, Error> {
+    async fn back_off(&self, session: &Session) -> Result<Option<Vec<TopicPartition>>, Error> {
         session.backoff(session.deadline()).await;
         Ok(None)
     }
@@ -203,7 +203,7 @@ impl Member {
         };
         let task = async move {
             loop {
-                let next = env.clock.now() + HEARTBEAT;
+                let next = env.clock.now() + HEARTBEAT_INTERVAL;
                 tokio::select! {
                     biased;
                     _ = ended.recv() => return,
@@ -216,7 +216,7 @@ impl Member {
                     },
                     Err(error) => Err(error.to_string()),
                 };
-                let _ = events.send(Event { generation, outcome }).await;
+                let _ = events.send(FailedHeartbeat { generation, outcome }).await;
                 return;
             }
         };
@@ -224,7 +224,7 @@ impl Member {
     }
 
     /// Waits until a heartbeat shows that the generation has ended. Fails if the member may not rejoin.
-    pub async fn over(&mut self) -> Result<(), Error> {
+    pub async fn generation_ended(&mut self) -> Result<(), Error> {
         loop {
             let event = self.events.recv().await.expect("we hold a sender ourselves");
             if event.generation != self.generation {
@@ -235,9 +235,9 @@ impl Member {
                 Ok(code) if is_coordinator_error(code.code()) => return Ok(()),
                 Ok(code) => code.code(),
             };
-            match over(code) {
-                Some(Over::Rejoin) => {}
-                Some(Over::Reset) => self.id = String::new(),
+            match rejoin_after(code) {
+                Some(Rejoin::SameMemberId) => {}
+                Some(Rejoin::NewMemberId) => self.id = String::new(),
                 None => return Err(Error::from_code(&format!("group {}: heartbeat", self.group), code, None)),
             }
             return Ok(());
@@ -289,10 +289,10 @@ pub fn assigned(bytes: &[u8]) -> Result<Vec<TopicPartition>, Error> {
 }
 
 /// Returns how to rejoin if this error code means that the generation has ended.
-fn over(code: i16) -> Option<Over> {
+fn rejoin_after(code: i16) -> Option<Rejoin> {
     match ErrorCode::from_code(code)? {
-        ErrorCode::RebalanceInProgress => Some(Over::Rejoin),
-        ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => Some(Over::Reset),
+        ErrorCode::RebalanceInProgress => Some(Rejoin::SameMemberId),
+        ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => Some(Rejoin::NewMemberId),
         _ => None,
     }
 }

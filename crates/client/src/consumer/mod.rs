@@ -11,17 +11,17 @@ use std::time::Duration;
 use env::{BoxFuture, Instant};
 use record::{Record, TopicPartition};
 
-use crate::offsets::{self, Offsets, Point, Range};
+use crate::offsets::{self, OffsetRange, OffsetSpec, Offsets};
 use crate::{Error, ErrorKind, Session};
-use fetcher::{Fetcher, Go, Position};
-use group_member::Member;
+use fetcher::{Fetcher, Flow, Position};
+use group_member::ClassicMember;
 
 /// The interval at which a group member commits its offsets, as by the default `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The destination of consumed records.
 pub trait RecordSink {
-    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Go>;
+    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow>;
 
     /// The consumer calls this after each Fetch response, so that it never commits offsets of records that are still
     /// buffered.
@@ -33,30 +33,30 @@ pub trait RecordSink {
 
 pub struct Consumer<S> {
     session: Session,
-    range: Range,
+    range: OffsetRange,
     sink: S,
     fetcher: Fetcher,
     interrupted: BoxFuture<()>,
 }
 
 /// An event that the consumer's loop waits for.
-enum Turn {
+enum ConsumerEvent {
     Interrupted,
     /// The group's generation has ended, usually because of a rebalance.
-    Over(Result<(), Error>),
-    Fetched(fetcher::Done),
-    Time,
+    GenerationEnded(Result<(), Error>),
+    Fetched(fetcher::CompletedFetch),
+    Timer,
 }
 
 impl<S: RecordSink> Consumer<S> {
     /// Creates a consumer that stops at the end of `range`, when `sink` has enough, or when `interrupted` completes.
-    pub fn new(session: Session, range: Range, sink: S, interrupted: BoxFuture<()>) -> Consumer<S> {
+    pub fn new(session: Session, range: OffsetRange, sink: S, interrupted: BoxFuture<()>) -> Consumer<S> {
         Consumer { session, range, sink, fetcher: Fetcher::new(BTreeMap::new()), interrupted }
     }
 
     /// Consumes `topics` as a member of `group`, and leaves the group at the end.
     pub async fn consume_in_group(mut self, group: String, topics: Vec<String>) -> Result<(), Error> {
-        let mut member = Member::new(group, topics);
+        let mut member = ClassicMember::new(group, topics);
         let result = self.as_member(&mut member).await;
         member.leave(&self.session).await;
         result
@@ -68,19 +68,19 @@ impl<S: RecordSink> Consumer<S> {
         self.fetcher.assign(positions);
         while !self.fetcher.is_at_end() {
             match self.next_event(None, None).await {
-                Turn::Interrupted => break,
-                Turn::Fetched(done) => {
-                    if self.deliver(done).await? == Go::Stop {
+                ConsumerEvent::Interrupted => break,
+                ConsumerEvent::Fetched(done) => {
+                    if self.deliver(done).await? == Flow::Stop {
                         break;
                     }
                 }
-                Turn::Over(_) | Turn::Time => {}
+                ConsumerEvent::GenerationEnded(_) | ConsumerEvent::Timer => {}
             }
         }
         Ok(())
     }
 
-    async fn as_member(&mut self, member: &mut Member) -> Result<(), Error> {
+    async fn as_member(&mut self, member: &mut ClassicMember) -> Result<(), Error> {
         let mut deadline = self.session.deadline();
         loop {
             let committed = tokio::select! {
@@ -93,8 +93,8 @@ impl<S: RecordSink> Consumer<S> {
                     let end = self.consume_assignment(member, &assigned, committed).await;
                     deadline = self.session.deadline();
                     match end {
-                        Ok(Go::On) => continue, // The group is rebalancing, so join it again.
-                        Ok(Go::Stop) => return Ok(()),
+                        Ok(Flow::Continue) => continue, // The group is rebalancing, so join it again.
+                        Ok(Flow::Stop) => return Ok(()),
                         Err(failure) => failure,
                     }
                 }
@@ -111,10 +111,10 @@ impl<S: RecordSink> Consumer<S> {
     /// `Stop`).
     async fn consume_assignment(
         &mut self,
-        member: &mut Member,
+        member: &mut ClassicMember,
         assigned: &[TopicPartition],
         mut committed: Offsets,
-    ) -> Result<Go, Error> {
+    ) -> Result<Flow, Error> {
         let positions = positions(&self.session, self.range, assigned, &committed).await?;
         self.fetcher.assign(positions);
         let end = self.consume_generation(member, &mut committed).await;
@@ -124,21 +124,21 @@ impl<S: RecordSink> Consumer<S> {
         commit.map(|()| go)
     }
 
-    async fn consume_generation(&mut self, member: &mut Member, committed: &mut Offsets) -> Result<Go, Error> {
+    async fn consume_generation(&mut self, member: &mut ClassicMember, committed: &mut Offsets) -> Result<Flow, Error> {
         let mut commit_at = self.session.env.clock.now() + COMMIT_INTERVAL;
         loop {
             if self.range.end.is_some() && self.fetcher.is_at_end() {
-                return Ok(Go::Stop);
+                return Ok(Flow::Stop);
             }
             match self.next_event(Some(member), Some(commit_at)).await {
-                Turn::Interrupted => return Ok(Go::Stop),
-                Turn::Over(over) => return over.map(|()| Go::On),
-                Turn::Fetched(done) => {
-                    if self.deliver(done).await? == Go::Stop {
-                        return Ok(Go::Stop);
+                ConsumerEvent::Interrupted => return Ok(Flow::Stop),
+                ConsumerEvent::GenerationEnded(over) => return over.map(|()| Flow::Continue),
+                ConsumerEvent::Fetched(done) => {
+                    if self.deliver(done).await? == Flow::Stop {
+                        return Ok(Flow::Stop);
                     }
                 }
-                Turn::Time => {}
+                ConsumerEvent::Timer => {}
             }
             if self.session.env.clock.now() >= commit_at {
                 self.commit(member, committed).await?;
@@ -148,32 +148,32 @@ impl<S: RecordSink> Consumer<S> {
     }
 
     /// Sends the Fetch requests that are due, and waits for the next event.
-    async fn next_event(&mut self, member: Option<&mut Member>, at: Option<Instant>) -> Turn {
+    async fn next_event(&mut self, member: Option<&mut ClassicMember>, at: Option<Instant>) -> ConsumerEvent {
         let retry = self.fetcher.dispatch(&self.session, self.session.env.clock.now());
         let wake = retry.into_iter().chain(at).min();
         let over = async {
             match member {
-                Some(member) => member.over().await,
+                Some(member) => member.generation_ended().await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            () = &mut self.interrupted => Turn::Interrupted,
-            over = over => Turn::Over(over),
-            done = self.fetcher.completion() => Turn::Fetched(done),
-            () = self.session.env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => Turn::Time,
+            () = &mut self.interrupted => ConsumerEvent::Interrupted,
+            over = over => ConsumerEvent::GenerationEnded(over),
+            done = self.fetcher.completion() => ConsumerEvent::Fetched(done),
+            () = self.session.env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => ConsumerEvent::Timer,
         }
     }
 
     /// Passes the records of a Fetch response to the sink, and flushes it.
-    async fn deliver(&mut self, done: fetcher::Done) -> Result<Go, Error> {
+    async fn deliver(&mut self, done: fetcher::CompletedFetch) -> Result<Flow, Error> {
         let go = self.fetcher.complete(&self.session, done, &mut self.sink).await?;
         self.sink.flush()?;
         Ok(go)
     }
 
-    async fn commit(&mut self, member: &Member, committed: &mut Offsets) -> Result<(), Error> {
+    async fn commit(&mut self, member: &ClassicMember, committed: &mut Offsets) -> Result<(), Error> {
         let mut offsets: Offsets = BTreeMap::new();
         for (partition, position) in self.fetcher.positions() {
             if committed.get(partition) != Some(&position.next) {
@@ -190,7 +190,7 @@ impl<S: RecordSink> Consumer<S> {
 /// Resolves the start and the end offset of each partition. A committed offset overrides the start of `range`.
 pub async fn positions(
     session: &Session,
-    range: Range,
+    range: OffsetRange,
     partitions: &[TopicPartition],
     committed: &Offsets,
 ) -> Result<BTreeMap<TopicPartition, Position>, Error> {
@@ -200,12 +200,12 @@ pub async fn positions(
     let starts = offsets::resolve(session, &fresh, range.start, &bounds).await?;
     let ends = match range.end {
         // An absolute end offset is not validated, since the log may not have reached it yet.
-        Some(Point::Offset(_)) | None => BTreeMap::new(),
+        Some(OffsetSpec::Offset(_)) | None => BTreeMap::new(),
         Some(end) => offsets::resolve(session, partitions, end, &bounds).await?,
     };
     let position = |partition: &TopicPartition| {
         let end = match range.end {
-            Some(Point::Offset(end)) => Some(end),
+            Some(OffsetSpec::Offset(end)) => Some(end),
             _ => ends.get(partition).copied(),
         };
         let next = committed.get(partition).or_else(|| starts.get(partition)).copied();
@@ -215,7 +215,7 @@ pub async fn positions(
 }
 
 /// Joins the group. Returns the assigned partitions, and the offsets that the group has committed for them.
-async fn join(session: &Session, member: &mut Member) -> Result<(Vec<TopicPartition>, Offsets), Error> {
+async fn join(session: &Session, member: &mut ClassicMember) -> Result<(Vec<TopicPartition>, Offsets), Error> {
     let assigned = member.join(session).await?;
     session.topics_of(&assigned).await?;
     let committed = member.committed(session, &assigned).await?;

@@ -75,7 +75,7 @@ pub struct ProducerRecord {
 }
 
 /// A batch that the broker has acknowledged.
-pub struct Acknowledged {
+pub struct AcknowledgedBatch {
     pub partition: i32,
     /// The batch's base offset, or -1 with acks=0, which gets no response.
     pub base_offset: i64,
@@ -88,38 +88,38 @@ pub struct Producer {
     config: ProducerConfig,
     identity: Option<(ProducerId, ProducerEpoch)>,
     partitioner: Partitioner,
-    partitions: Vec<Partition>,
+    partitions: Vec<PartitionQueue>,
     /// The Produce requests in flight, by leader id.
     pipelines: BTreeMap<i32, Pipeline>,
     acknowledged: u64,
     buffered_bytes: usize,
     /// The end of the retry backoff. No request is sent before it.
     retry_at: Option<Instant>,
-    finished: mpsc::UnboundedSender<Done>, // The channel holds at most `IN_FLIGHT_MAX` completions per leader.
-    completions: mpsc::UnboundedReceiver<Done>,
+    finished: mpsc::UnboundedSender<CompletedRequest>, // The channel holds at most `IN_FLIGHT_MAX` completions per leader.
+    completions: mpsc::UnboundedReceiver<CompletedRequest>,
 }
 
 #[derive(Default)]
-struct Partition {
-    building: Option<Building>,
+struct PartitionQueue {
+    building: Option<OpenBatch>,
     /// The number of batches in flight. After a leader change, sequence numbers keep later batches from overtaking
     /// them.
     in_flight: usize,
     next_sequence: i32,
-    pace: Pace,
-    ready: VecDeque<Batch>,
+    limit: InFlightLimit,
+    ready: VecDeque<SealedBatch>,
 }
 
 /// How many batches of a partition may be in flight.
 #[derive(Clone, Copy, Default, Eq, PartialEq)]
-enum Pace {
+enum InFlightLimit {
     /// Only one batch, until it is acknowledged, because a broker that does not know the producer accepts any sequence
     /// number.
     #[default]
-    Alone,
+    Single,
     /// No further batch is sent, because one has failed and others are still in flight.
     Halted,
-    Several,
+    Pipelined,
 }
 
 /// The Produce requests in flight to one leader.
@@ -131,14 +131,14 @@ struct Pipeline {
     written: Option<oneshot::Receiver<()>>,
 }
 
-struct Building {
+struct OpenBatch {
     batch: BatchBuilder,
     first_number: u64,
     since: Instant,
 }
 
 /// A finished record batch. A retry sends exactly the same bytes.
-struct Batch {
+struct SealedBatch {
     bytes: Bytes,
     deadline: Instant,
     first_number: u64,
@@ -146,9 +146,9 @@ struct Batch {
 }
 
 /// A Produce request that has completed, with its batches and its response or error.
-pub struct Done {
+pub struct CompletedRequest {
     leader: i32,
-    batches: Vec<(i32, Batch)>,
+    batches: Vec<(i32, SealedBatch)>,
     /// The response or error. The response is `None` with acks=0.
     outcome: Result<Option<ProduceResponse>, CallError>,
 }
@@ -169,7 +169,7 @@ impl Producer {
             config,
             identity,
             partitioner: Partitioner::new(partitions, config.partition),
-            partitions: (0..partitions).map(|_| Partition::default()).collect(),
+            partitions: (0..partitions).map(|_| PartitionQueue::default()).collect(),
             pipelines: BTreeMap::new(),
             acknowledged: 0,
             buffered_bytes: 0,
@@ -198,7 +198,7 @@ impl Producer {
 
     /// Whether every record that was appended is acknowledged.
     pub fn is_empty(&self) -> bool {
-        self.partitions.iter().all(Partition::is_empty)
+        self.partitions.iter().all(PartitionQueue::is_empty)
     }
 
     /// Buffers a record for the partition that the partitioner chooses, and returns that partition.
@@ -224,12 +224,12 @@ impl Producer {
                 .iter()
                 .map(|(name, value)| HEADER_OVERHEAD_BYTES + name.len() + value.map_or(0, <[u8]>::len))
                 .sum::<usize>();
-        let lacks_room = |building: &Building| building.batch.size_bytes() + bytes > self.config.batch_bytes;
-        if self.partitions[partition as usize].building.as_ref().is_some_and(lacks_room) {
+        let lacks_space = |building: &OpenBatch| building.batch.size_bytes() + bytes > self.config.batch_bytes;
+        if self.partitions[partition as usize].building.as_ref().is_some_and(lacks_space) {
             self.seal(partition, now);
         }
         let place = &mut self.partitions[partition as usize];
-        let new = || Building { batch: BatchBuilder::new(compression), first_number: input.number, since: now };
+        let new = || OpenBatch { batch: BatchBuilder::new(compression), first_number: input.number, since: now };
         let building = place.building.get_or_insert_with(new);
         let before = building.batch.size_bytes();
         building.batch.append_with_headers(timestamp, input.key.as_deref(), input.value.as_deref(), &headers);
@@ -244,7 +244,7 @@ impl Producer {
 
     fn seal(&mut self, partition: i32, now: Instant) {
         let place = &mut self.partitions[partition as usize];
-        let Some(Building { mut batch, first_number, .. }) = place.building.take() else { return };
+        let Some(OpenBatch { mut batch, first_number, .. }) = place.building.take() else { return };
         let records = batch.record_count();
         if let Some((producer_id, producer_epoch)) = self.identity {
             let sequence = Sequence(place.next_sequence);
@@ -254,7 +254,7 @@ impl Producer {
         let bytes: Bytes = batch.build().into();
         self.buffered_bytes = self.buffered_bytes + bytes.len() + record::HEADER_BYTES - batch.size_bytes();
         let deadline = now + self.session.timeout;
-        place.ready.push_back(Batch { bytes, deadline, first_number, records });
+        place.ready.push_back(SealedBatch { bytes, deadline, first_number, records });
     }
 
     /// Sends the batches that are ready. Returns when the next linger time or the retry backoff ends.
@@ -291,11 +291,11 @@ impl Producer {
         wake
     }
 
-    /// Takes the batches for one Produce request, at most one from each partition for which `is_there` is true.
-    fn next_batches(&mut self, is_there: impl Fn(usize) -> bool) -> Vec<(i32, Batch)> {
+    /// Takes the batches for one Produce request, at most one from each partition for which `has_this_leader` is true.
+    fn next_batches(&mut self, has_this_leader: impl Fn(usize) -> bool) -> Vec<(i32, SealedBatch)> {
         let mut batches = Vec::new();
         let mut size = 0;
-        for index in (0..self.partitions.len()).filter(|index| is_there(*index)) {
+        for index in (0..self.partitions.len()).filter(|index| has_this_leader(*index)) {
             let Some(batch) = self.partitions[index].next(self.identity.is_some()) else { continue };
             size += batch.bytes.len();
             batches.push((index as i32, batch));
@@ -306,8 +306,8 @@ impl Producer {
         batches
     }
 
-    fn send(&mut self, leader: i32, batches: Vec<(i32, Batch)>) {
-        let data = |(index, batch): &(i32, Batch)| PartitionProduceData {
+    fn send(&mut self, leader: i32, batches: Vec<(i32, SealedBatch)>) {
+        let data = |(index, batch): &(i32, SealedBatch)| PartitionProduceData {
             index: *index,
             records: Some(batch.bytes.clone().into()),
             ..Default::default()
@@ -335,26 +335,26 @@ impl Producer {
                 let connection = client.broker(leader, Purpose::General).await?;
                 let version = connection.version_of(ApiKey::Produce, PRODUCE_VERSIONS)?;
                 if request.acks == 0 {
-                    return connection.tell(&request, version, timeout).await.map(|()| None);
+                    return connection.send_one_way(&request, version, timeout).await.map(|()| None);
                 }
                 let pending = connection.send(&request, version, timeout).await?;
                 drop(written);
                 pending.response().await?.into_owned().map(Some)
             };
             let outcome = work.await;
-            let _ = finished.send(Done { leader, batches, outcome }); // The producer may have been dropped.
+            let _ = finished.send(CompletedRequest { leader, batches, outcome }); // The producer may have been dropped.
         };
         self.session.env.spawn.task("produce", Box::pin(task));
     }
 
     /// Waits for the next Produce request to complete. Never returns if none is in flight.
-    pub async fn completion(&mut self) -> Done {
+    pub async fn completion(&mut self) -> CompletedRequest {
         self.completions.recv().await.expect("we hold a sender ourselves")
     }
 
     /// Handles a completed Produce request: queues failed batches for a retry, and returns the acknowledged ones.
-    pub async fn complete(&mut self, done: Done) -> Result<Vec<Acknowledged>, Error> {
-        let Done { leader, batches, outcome } = done;
+    pub async fn complete(&mut self, done: CompletedRequest) -> Result<Vec<AcknowledgedBatch>, Error> {
+        let CompletedRequest { leader, batches, outcome } = done;
         self.pipelines.get_mut(&leader).expect("it was sent there").in_flight -= 1;
         let mut acknowledged = Vec::new();
         let mut begin_again = false;
@@ -372,24 +372,24 @@ impl Producer {
                 (Ok(Some(_)), None) => Some(Error::new("the broker's answer lacks a partition")),
                 (Ok(Some(_)), Some(answer)) => {
                     base_offset = answer.base_offset;
-                    self.refused(index, &batch, answer)?
+                    self.classify(index, &batch, answer)?
                 }
                 (Err(error), _) if error.is_retriable() => Some(Error::from(error.clone())),
-                (Err(error), _) => return Err(self.lost(&batch, Error::from(error.clone()))),
+                (Err(error), _) => return Err(self.fatal_error(&batch, Error::from(error.clone()))),
             };
             let again = match error {
                 None => {
                     self.acknowledged += batch.records as u64;
-                    acknowledged.push(Acknowledged { partition: index, base_offset, records: batch.records });
+                    acknowledged.push(AcknowledgedBatch { partition: index, base_offset, records: batch.records });
                     self.buffered_bytes = self.buffered_bytes.saturating_sub(batch.bytes.len());
                     None
                 }
                 Some(failure) if self.session.env.clock.now() + RETRY_BACKOFF > batch.deadline => {
-                    return Err(self.lost(&batch, Error { kind: ErrorKind::Unreachable, ..failure }));
+                    return Err(self.fatal_error(&batch, Error { kind: ErrorKind::Unreachable, ..failure }));
                 }
                 Some(_) => Some(batch),
             };
-            begin_again |= self.partitions[index as usize].came_back(again);
+            begin_again |= self.partitions[index as usize].complete_batch(again);
         }
         if begin_again {
             self.retry_at = Some(self.session.env.clock.now() + RETRY_BACKOFF);
@@ -402,7 +402,12 @@ impl Producer {
 
     /// Classifies a partition's response: `Ok(None)` is success, `Ok(Some(_))` a retriable error, and `Err` a fatal
     /// one.
-    fn refused(&self, index: i32, batch: &Batch, answer: &PartitionProduceResponse) -> Result<Option<Error>, Error> {
+    fn classify(
+        &self,
+        index: i32,
+        batch: &SealedBatch,
+        answer: &PartitionProduceResponse,
+    ) -> Result<Option<Error>, Error> {
         let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let place = format!("{}/{index}", self.topic);
         let failure = || Error::from_code(&place, answer.error_code, answer.error_message.as_deref());
@@ -413,7 +418,7 @@ impl Producer {
             code if code.is_retriable() => Ok(Some(failure())),
             // An earlier batch in flight failed, so this batch is retried after it. If this batch was the only one in
             // flight, the error is fatal: the broker has lost records.
-            ErrorCode::OutOfOrderSequenceNumber if self.partitions[index as usize].pace != Pace::Alone => {
+            ErrorCode::OutOfOrderSequenceNumber if self.partitions[index as usize].limit != InFlightLimit::Single => {
                 Ok(Some(failure()))
             }
             _ => {
@@ -423,12 +428,12 @@ impl Producer {
                     let why = record.batch_index_error_message.as_deref().unwrap_or("refused");
                     failure.message = format!("{}; record {number}: {why}", failure.message);
                 }
-                Err(self.lost(batch, failure))
+                Err(self.fatal_error(batch, failure))
             }
         }
     }
 
-    fn lost(&self, batch: &Batch, mut failure: Error) -> Error {
+    fn fatal_error(&self, batch: &SealedBatch, mut failure: Error) -> Error {
         let (count, number) = (self.acknowledged, batch.first_number);
         let plural = if count == 1 { "" } else { "s" };
         failure.message += &format!("; {count} record{plural} written, record {number} and perhaps others not");
@@ -436,18 +441,18 @@ impl Producer {
     }
 }
 
-impl Partition {
+impl PartitionQueue {
     fn is_empty(&self) -> bool {
         self.building.is_none() && self.ready.is_empty() && self.in_flight == 0
     }
 
     /// Takes the next batch if it may be sent now. Without idempotence only one is in flight, since a retry could
     /// reorder them.
-    fn next(&mut self, has_sequence: bool) -> Option<Batch> {
-        let in_flight_max = match self.pace {
-            Pace::Halted => 0,
-            Pace::Several if has_sequence => IN_FLIGHT_MAX,
-            Pace::Alone | Pace::Several => 1,
+    fn next(&mut self, has_sequence: bool) -> Option<SealedBatch> {
+        let in_flight_max = match self.limit {
+            InFlightLimit::Halted => 0,
+            InFlightLimit::Pipelined if has_sequence => IN_FLIGHT_MAX,
+            InFlightLimit::Single | InFlightLimit::Pipelined => 1,
         };
         if self.in_flight >= in_flight_max {
             return None;
@@ -459,20 +464,20 @@ impl Partition {
 
     /// Records that a batch in flight was acknowledged, or must be sent `again`. Returns true when the last batch in
     /// flight after a failure has completed, so that the retries can begin.
-    fn came_back(&mut self, again: Option<Batch>) -> bool {
+    fn complete_batch(&mut self, again: Option<SealedBatch>) -> bool {
         self.in_flight -= 1;
         match again {
             Some(batch) => {
                 let at = self.ready.partition_point(|other| other.first_number < batch.first_number);
                 self.ready.insert(at, batch);
-                self.pace = Pace::Halted;
+                self.limit = InFlightLimit::Halted;
             }
-            None if self.pace == Pace::Alone => self.pace = Pace::Several,
+            None if self.limit == InFlightLimit::Single => self.limit = InFlightLimit::Pipelined,
             None => {}
         }
-        let begins_again = self.pace == Pace::Halted && self.in_flight == 0;
+        let begins_again = self.limit == InFlightLimit::Halted && self.in_flight == 0;
         if begins_again {
-            self.pace = Pace::Alone;
+            self.limit = InFlightLimit::Single;
         }
         begins_again
     }
