@@ -201,7 +201,7 @@ def a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready(c
 
     relay.swallowed = float("inf")
     wait_for_readiness(cluster[2], 503, "the broker is fenced; no controller has accepted this broker")
-    wait_until(lambda: "did not answer BrokerHeartbeat" in cluster[2].log(), "the broker warns of its heartbeats")
+    wait_until(lambda: "did not respond to BrokerHeartbeat" in cluster[2].log(), "the broker warns of its heartbeats")
     relay.swallowed = 0
     cluster.wait_until_healthy()
 

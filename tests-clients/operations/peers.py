@@ -135,8 +135,8 @@ def the_setup_of_a_connection_times_out_as_configured(cluster):
                              "sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN",
                              "listener.name.controller.plain.sasl.jaas.config": f'{PLAIN} username="a" password="b" user_a="b";'},
                             {"OTTLA_LOG": "info,client=debug"})
-    wait_for_report(node, 503, silent, "no answer within 700 ms")
-    expect_equal(re.findall(rf"{silent}: no answer within (\d+) ms", node.log())[:3], ["300", "600", "700"], "the first timeouts")
+    wait_for_report(node, 503, silent, "no response within 700 ms")
+    expect_equal(re.findall(rf"{silent}: no response within (\d+) ms", node.log())[:3], ["300", "600", "700"], "the first timeouts")
 
 
 SLOW_NAME_SERVER = r"""
@@ -275,7 +275,7 @@ def every_request_between_nodes_is_sent_in_the_versions_of_kafka_3_9(cluster):
     too_new = {(key, version) for key, version in set(relays.requests) if version > oldest.get(key, -1) and key != FETCH}
     expect(not too_new, f"these requests are newer than Kafka 3.9, or missing in the tables: {too_new}")
     for node in cluster.nodes.values():
-        expect("cannot be asked at version" not in node.log(), f"node {node.id} could not encode a request")
+        expect("cannot be encoded in version" not in node.log(), f"node {node.id} could not encode a request")
 
 
 if __name__ == "__main__":

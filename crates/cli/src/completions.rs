@@ -41,7 +41,7 @@ pub fn run(completions: &Completions, console: &mut Console) -> Result<(), Failu
         Shell::Zsh => "zsh",
     };
     let shells = Shells::builtins();
-    let shell = shells.completer(name).expect("clap_complete knows these");
+    let shell = shells.completer(name).expect("clap_complete supports these shells");
     let mut script = Vec::new();
     shell.write_registration(VARIABLE, "ottla", "ottla", "ottla", &mut script)?;
     console.write(&script)

@@ -71,7 +71,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         "m" => 60_000,
         "h" => 3_600_000,
         "d" => 86_400_000,
-        _ => return Err(format!("`{text}` is no time such as 500ms, 10s, 5m, 2h or 7d")),
+        _ => return Err(format!("`{text}` is not a duration such as 500ms, 10s, 5m, 2h or 7d")),
     };
     let number: u64 = number.parse().map_err(|_| format!("`{text}` has no number before its unit"))?;
     number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(|| format!("`{text}` is too long"))

@@ -87,7 +87,7 @@ fn remedy(hint: Hint) -> String {
         Hint::NameTopic => "--topic creates it, with offsets of that topic",
         Hint::RemoveVoter(id) => &format!("run `ottla cluster voter remove {id}` first"),
         Hint::SkipToOffset(offset) => {
-            &format!("--offset {offset} continues behind it; choose a larger offset if that one is damaged too")
+            &format!("--offset {offset} continues after it; choose a larger offset if that one is damaged too")
         }
         Hint::StartController => {
             "start it as a controller of this cluster first; `ottla cluster info` lists it as an observer then"
@@ -101,7 +101,7 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         // A closed pipe, as in `ottla consume | head`, is not an error.
         if error.kind() == io::ErrorKind::BrokenPipe {
-            return Failure { exit: Exit::Done, silent: true, ..Failure::new("nobody reads on") };
+            return Failure { exit: Exit::Done, silent: true, ..Failure::new("stdout is closed") };
         }
         Failure::new(format!("cannot write: {error}"))
     }

@@ -21,7 +21,7 @@ pub fn parse_range(text: &str) -> Result<OffsetRange, String> {
         }
     }
     Err(format!(
-        "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
+        "`{text}` is not an offset: write start, end, 42, +10 (after the start), -10 (before the end), @-1h, \
              @2026-11-26T10:00:00Z, @1790000000000, or two of them with : between, such as -10:end"
     ))
 }
@@ -29,7 +29,7 @@ pub fn parse_range(text: &str) -> Result<OffsetRange, String> {
 pub fn parse_offset(text: &str) -> Result<OffsetSpec, String> {
     point(text).ok_or_else(|| {
         format!(
-            "`{text}` is no offset: write start, end, 42, +10 (behind the start), -10 (before the end), @-1h, \
+            "`{text}` is not an offset: write start, end, 42, +10 (after the start), -10 (before the end), @-1h, \
                  @2026-11-26T10:00:00Z or @1790000000000"
         )
     })

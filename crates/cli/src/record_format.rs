@@ -51,7 +51,7 @@ impl Format {
                     other => {
                         let verb = other.map_or("%".to_owned(), |letter| format!("%{letter}"));
                         return Err(format!(
-                            "{verb} means nothing; there are %t %p %o %k %v %h %T (time), %K %V (sizes), %%, or `json`"
+                            "{verb} is not valid; use %t %p %o %k %v %h %T (time), %K %V (sizes), %%, or `json`"
                         ));
                     }
                 },
@@ -158,10 +158,10 @@ fn escape(letters: &mut std::str::Chars<'_>, out: &mut Vec<u8>) -> Result<(), St
         Some('x') => {
             let digits: String = letters.by_ref().take(2).collect();
             let byte = (digits.len() == 2).then(|| u8::from_str_radix(&digits, 16).ok()).flatten();
-            byte.ok_or_else(|| format!("\\x{digits} is no byte such as \\x1f"))?
+            byte.ok_or_else(|| format!("\\x{digits} is not a byte such as \\x1f"))?
         }
-        Some(other) => return Err(format!("\\{other} means nothing; there are \\n \\t \\r \\0 \\\\ and \\xNN")),
-        None => return Err("a backslash at the end means nothing".to_owned()),
+        Some(other) => return Err(format!("\\{other} is not valid; use \\n \\t \\r \\0 \\\\ and \\xNN")),
+        None => return Err("a backslash at the end is not valid".to_owned()),
     });
     Ok(())
 }
@@ -250,7 +250,7 @@ mod tests {
     fn what_means_nothing_is_said() {
         for format in ["%x", "%", "\\q", "\\", "\\x1", "\\xzz"] {
             assert!(
-                Format::parse(format).unwrap_err().contains("means nothing") || format.starts_with("\\x"),
+                Format::parse(format).unwrap_err().contains("is not valid") || format.starts_with("\\x"),
                 "{format}"
             );
         }

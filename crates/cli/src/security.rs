@@ -87,13 +87,9 @@ impl Init {
         let password = Secret::new(random.map(|byte| format!("{byte:02x}")).concat());
 
         let mut files: Vec<NewFile> = vec![
+            ("the CA certificate: copy it to every broker and client", "authority.pem".into(), issued.authority),
             (
-                "the authority that all trust: copy it to every broker and client",
-                "authority.pem".into(),
-                issued.authority,
-            ),
-            (
-                "the authority's key, which signs more certificates: keep it away from brokers",
+                "the CA's key, which signs more certificates: keep it away from brokers",
                 "authority-key.pem".into(),
                 issued.authority_key.reveal().to_owned(),
             ),

@@ -15,7 +15,7 @@ pub fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
         [0xfe, 0xff, text @ ..] => utf_16(text, u16::from_be_bytes),
         _ => {
             let text = str::from_utf8(bytes.strip_prefix(MARK).unwrap_or(bytes));
-            text.map(str::to_owned).map_err(|_| not_utf_8(format!("{what} is no UTF-8")))
+            text.map(str::to_owned).map_err(|_| not_utf_8(format!("{what} is not UTF-8")))
         }
     }
 }
@@ -36,7 +36,7 @@ mod tests {
             assert_eq!(decode(bytes, "offsets.csv").unwrap(), "\u{e9}a", "{bytes:x?}");
         }
         let failure = decode(b"\xe9a", "offsets.csv").unwrap_err();
-        assert_eq!(failure.what, "offsets.csv is no UTF-8");
+        assert_eq!(failure.what, "offsets.csv is not UTF-8");
         assert!(decode(b"\xff\xfe\0\xd8", "offsets.csv").is_err());
     }
 }

@@ -59,14 +59,14 @@ impl fmt::Display for CallError {
             CallError::Closed { peer, reason } => write!(f, "the connection to {peer} ended: {reason}"),
             CallError::Connect { address, reason, .. } => write!(f, "cannot connect to {address}: {reason}"),
             CallError::Decode { api_key, version, error } => {
-                write!(f, "the answer to {api_key} v{version} cannot be read: {error}")
+                write!(f, "the response to {api_key} v{version} cannot be decoded: {error}")
             }
             CallError::Encode { api_key, version, error } => {
-                write!(f, "{api_key} cannot be asked at version {version}: {error}")
+                write!(f, "{api_key} cannot be encoded in version {version}: {error}")
             }
             CallError::NoSuchBroker { id } => write!(f, "the cluster has no broker {id}"),
             CallError::Timeout { api_key, peer, after } => {
-                write!(f, "{peer} did not answer {api_key} within {} ms", after.as_millis())
+                write!(f, "{peer} did not respond to {api_key} within {} ms", after.as_millis())
             }
             CallError::Unsupported { api_key, ours, theirs: Some(theirs) } => {
                 let (from, to) = (ours.start(), ours.end());

@@ -145,15 +145,15 @@ impl Connection {
             Ok(next) if next.versions == socket.versions => {
                 let next = Arc::new(next);
                 *self.state.socket.lock() = next.clone();
-                socket.close("another socket has taken its place");
+                socket.close("replaced by a new connection before its SASL session expired");
                 next
             }
             Ok(_) => {
-                socket.close("the broker serves other versions now");
+                socket.close("the broker's API versions have changed");
                 socket
             }
             Err(error) => {
-                tracing::warn!(%error, "the login on a connection ends soon, and there is no new one yet");
+                tracing::warn!(%error, "a connection's SASL session expires soon, and no new connection could be opened");
                 socket.postpone_renewal();
                 socket
             }

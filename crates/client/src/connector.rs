@@ -38,7 +38,7 @@ pub(crate) async fn reach_within(
     let sockets = tokio::select! { biased;
         sockets = look_up(env, address) => sockets?,
         () = after(lookup_timeout) => {
-            return timed_out(ConnectFailure::Lookup, "no response of the name server", lookup_timeout);
+            return timed_out(ConnectFailure::Lookup, "no response from DNS", lookup_timeout);
         }
     };
     let restarts = async {
@@ -52,7 +52,7 @@ pub(crate) async fn reach_within(
     };
     tokio::select! { biased;
         outcome = Box::pin(connect(env, address, sockets)) => outcome,
-        () = after(setup_timeout) => timed_out(ConnectFailure::Timeout, "no answer", setup_timeout),
+        () = after(setup_timeout) => timed_out(ConnectFailure::Timeout, "no response", setup_timeout),
         outcome = Box::pin(restarts) => outcome,
     }
 }

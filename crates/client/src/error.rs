@@ -115,7 +115,7 @@ fn meaning(error: ErrorCode) -> Option<&'static str> {
         ErrorCode::GroupIdNotFound => "there is no such group",
         ErrorCode::InvalidTopicException => "no topic can have this name",
         ErrorCode::KafkaStorageError => "the broker cannot use its disk",
-        ErrorCode::LeaderNotAvailable => "it has no leader at present",
+        ErrorCode::LeaderNotAvailable => "it currently has no leader",
         ErrorCode::MessageTooLarge => "the records are larger than the topic allows",
         ErrorCode::NonEmptyGroup => "the group has members",
         ErrorCode::OffsetOutOfRange => "there is no such offset",

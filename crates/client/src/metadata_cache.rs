@@ -109,7 +109,7 @@ const NEXT_BROKER_AFTER: Duration = Duration::from_secs(1);
 impl Client {
     /// Creates a client. It opens its connections only when they are needed.
     pub fn new(env: Env, bootstrap: Vec<Address>, options: ConnectionOptions) -> Client {
-        assert!(!bootstrap.is_empty(), "a client needs somebody to ask");
+        assert!(!bootstrap.is_empty(), "a client needs a bootstrap server");
         let shared = ClientState { env, bootstrap, options, cluster: Mutex::default(), connections: Mutex::default() };
         Client { shared: Arc::new(shared) }
     }

@@ -158,5 +158,5 @@ async fn list(
         }
     }
     let is_incomplete = wanted.iter().any(|partition| !offsets.contains_key(*partition));
-    Ok(retriable.or_else(|| is_incomplete.then(|| Error::new("the broker's answer lacks a partition"))))
+    Ok(retriable.or_else(|| is_incomplete.then(|| Error::new("the broker's response lacks a partition"))))
 }

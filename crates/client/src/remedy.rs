@@ -16,10 +16,10 @@ pub fn of_failure(error: &CallError) -> String {
             "check the certificates of both nodes, and that the listener has the same security protocol on both"
         }
         CallError::Connect { kind: ConnectFailure::Lookup, .. } => {
-            &format!("make this machine resolve that name, or correct the name in {ADDRESS_KEYS}")
+            &format!("make this host resolve that name, or correct the name in {ADDRESS_KEYS}")
         }
         CallError::Connect { kind: ConnectFailure::Network | ConnectFailure::Timeout, .. } => {
-            &format!("check that its machine runs, that no firewall blocks the port, and the address in {ADDRESS_KEYS}")
+            &format!("check that its host is up, that no firewall blocks the port, and the address in {ADDRESS_KEYS}")
         }
         CallError::Connect { kind: ConnectFailure::Refused, .. } => {
             &format!("start that node, or if it runs, correct its address in {ADDRESS_KEYS}")

@@ -94,15 +94,15 @@ impl RequestQueue {
 
     async fn stopped(&self) {
         let never = self.stop.acquire().await;
-        assert!(never.is_err(), "nobody adds permits to this semaphore");
+        assert!(never.is_err(), "this semaphore never has permits");
     }
 
     fn complete_request(&self, frame: Bytes) -> Result<(), String> {
         let mut queue = self.queue.lock();
-        let id = frame.first_chunk().map(|id| i32::from_be_bytes(*id)).ok_or("an answer of less than four bytes")?;
-        let Some(waiting) = queue.waiting.pop_front() else { return Err("an answer that nobody asked for".to_owned()) };
+        let id = frame.first_chunk().map(|id| i32::from_be_bytes(*id)).ok_or("a response of less than four bytes")?;
+        let Some(waiting) = queue.waiting.pop_front() else { return Err("a response without a request".to_owned()) };
         if waiting.correlation_id != id {
-            return Err(format!("an answer to request {id}, and {} is next", waiting.correlation_id));
+            return Err(format!("a response with correlation id {id} instead of {}", waiting.correlation_id));
         }
         let _ = waiting.response.send(frame); // The caller may have dropped its receiver.
         Ok(())
@@ -123,7 +123,7 @@ impl QueueState {
     fn push(&mut self, outgoing: OutgoingFrame) -> Result<(), String> {
         let closed = || self.closed.clone().unwrap_or_else(|| "closed".to_owned());
         let frames = self.frames.as_ref().ok_or_else(closed)?;
-        frames.send(outgoing).map_err(|_| "the task that writes is gone".to_owned())
+        frames.send(outgoing).map_err(|_| "the writer task has ended".to_owned())
     }
 }
 
@@ -148,7 +148,7 @@ pub(crate) async fn write(
         biased;
         () = shared.stopped() => {}
         result = work => match result {
-            Ok(()) => shared.close("closed by us"),
+            Ok(()) => shared.close("closed by the client"),
             Err(error) => shared.close(error.to_string()),
         }
     }
@@ -186,9 +186,9 @@ async fn frame(receiver: &mut Box<dyn Receive>, bytes_max: usize) -> io::Result<
         return Err(invalid(format!("the server speaks {other}, not Kafka's protocol")));
     }
     let length = i32::from_be_bytes(length);
-    let length = usize::try_from(length).map_err(|_| invalid(format!("an answer of {length} bytes")))?;
+    let length = usize::try_from(length).map_err(|_| invalid(format!("a response of {length} bytes")))?;
     if length > bytes_max {
-        return Err(invalid(format!("an answer of {length} bytes, and at most {bytes_max} are taken")));
+        return Err(invalid(format!("a response of {length} bytes, above the limit of {bytes_max}")));
     }
     let mut frame = Vec::new();
     while frame.len() < length {

@@ -61,7 +61,7 @@ pub(crate) struct Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.shared.close("closed by us");
+        self.shared.close("closed by the client");
     }
 }
 
@@ -209,7 +209,7 @@ impl Socket {
 
     /// Closes the connection after a request timeout. Responses arrive in order, so all later ones would be late too.
     fn timed_out(&self, api_key: ApiKey, after: Duration) -> CallError {
-        self.shared.close(format!("{api_key} was not answered within {} ms", after.as_millis()));
+        self.shared.close(format!("{api_key} got no response within {} ms", after.as_millis()));
         CallError::Timeout { api_key, peer: self.peer.clone(), after }
     }
 

@@ -190,17 +190,17 @@ async fn bad_responses_close_the_connection_with_a_reason() {
         };
     }
     let large = reason(script!(Reaction::Raw(0x7fff_ffff_u32.to_be_bytes().to_vec()))).await;
-    assert!(large.ends_with("an answer of 2147483647 bytes, and at most 1000 are taken"), "{large}");
+    assert!(large.ends_with("a response of 2147483647 bytes, above the limit of 1000"), "{large}");
     let negative = reason(script!(Reaction::Raw((-1i32).to_be_bytes().to_vec()))).await;
-    assert!(negative.ends_with("an answer of -1 bytes"), "{negative}");
+    assert!(negative.ends_with("a response of -1 bytes"), "{negative}");
     let http = reason(script!(Reaction::Raw(b"HTTP/1.1 400 Bad Request".to_vec()))).await;
     assert!(http.ends_with("the server speaks HTTP, not Kafka's protocol"), "{http}");
     let short = reason(script!(Reaction::Raw(vec![0, 0, 0, 2, 1, 1]))).await;
-    assert!(short.ends_with("an answer of less than four bytes"), "{short}");
+    assert!(short.ends_with("a response of less than four bytes"), "{short}");
     let other = reason(script!(Reaction::Raw(vec![0, 0, 0, 4, 0, 0, 0, 9]))).await;
-    assert!(other.ends_with("an answer to request 9, and 1 is next"), "{other}");
+    assert!(other.ends_with("a response with correlation id 9 instead of 1"), "{other}");
     let empty = reason(script!(Reaction::Raw(vec![0, 0, 0, 4, 0, 0, 0, 1]))).await;
-    assert!(empty.starts_with("the answer to ListGroups v3 cannot be read"), "{empty}");
+    assert!(empty.starts_with("the response to ListGroups v3 cannot be decoded"), "{empty}");
     let gone = reason(script!(Reaction::Hang)).await;
     assert!(gone.ends_with("closed by the broker"), "{gone}");
 }
@@ -329,6 +329,10 @@ fn a_socket_whose_sasl_session_expires_is_replaced_between_two_requests() {
             connection.call(&ListGroupsRequest::default()).await.unwrap();
             world.sleep(Duration::from_secs(4)).await;
         }
-        assert_eq!(asked.load(std::sync::atomic::Ordering::Relaxed), 5, "a new one is asked for each ten seconds");
+        assert_eq!(
+            asked.load(std::sync::atomic::Ordering::Relaxed),
+            5,
+            "a new connection is attempted every ten seconds"
+        );
     });
 }

@@ -152,7 +152,7 @@ async fn authenticate(
     let response = call(connection, &handshake, HANDSHAKE_VERSION).await?;
     if response.error_code != 0 {
         let served = response.mechanisms.join(", ");
-        return Err(refused(format!("the server does not take logins by {mechanism}, but by {served}")));
+        return Err(refused(format!("the server has not enabled the mechanism {mechanism}, only {served}")));
     }
     let mut message = Some(exchange.begin(random));
     let mut lasts_ms = 0;
@@ -170,7 +170,7 @@ async fn authenticate(
 }
 
 fn refused(why: String) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, format!("the login failed: {why}"))
+    io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL authentication failed: {why}"))
 }
 
 /// Sends a request and waits for its response. No other request may be in flight on the connection.

@@ -83,7 +83,7 @@ impl List {
         entries.retain(|entry| self.selection.applies_to(entry));
         table(&entries).print(self.output, console)?;
         if entries.is_empty() {
-            console.say("no entry matches");
+            console.say("no ACL matches");
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ impl Add {
         let session = self.connect.session(&env, console)?;
         let (added, failures) = acls::create(&session, entries).await?;
         table(&added).print(self.output, console)?;
-        console.say(&format!("{} in force", entries_counted(added.len())));
+        console.say(&format!("{} in effect", entries_counted(added.len())));
         console.end(failures)
     }
 }
@@ -103,7 +103,7 @@ impl Add {
 impl Remove {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         if self.selection.is_empty() {
-            let failure = Failure::usage("this would remove all entries");
+            let failure = Failure::usage("this would remove all ACLs");
             return Err(failure.remedy("say which: --allow, --deny, --operation, --topic, --group, ..."));
         }
         let session = self.connect.session(&env, console)?;
@@ -113,7 +113,7 @@ impl Remove {
         console.flush()?;
         let count = entries_counted(entries.len());
         if self.dry_run || entries.is_empty() {
-            console.say(if entries.is_empty() { "no entry matches" } else { "nothing was removed" });
+            console.say(if entries.is_empty() { "no ACL matches" } else { "nothing was removed" });
             return Ok(());
         }
         console.confirm(&env, self.yes, &format!("remove {count}?"), "nothing was removed").await?;
@@ -126,7 +126,7 @@ impl Remove {
 }
 
 fn entries_counted(count: usize) -> String {
-    if count == 1 { "1 entry".to_owned() } else { format!("{count} entries") }
+    if count == 1 { "1 ACL".to_owned() } else { format!("{count} ACLs") }
 }
 
 fn table(entries: &[AclBinding]) -> Table {

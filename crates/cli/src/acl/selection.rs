@@ -151,7 +151,7 @@ impl AclSelection {
             (resources.is_empty(), "resource", "--topic orders"),
         ];
         if let Some((_, what, remedy)) = lacking.into_iter().find(|(is_lacking, ..)| *is_lacking) {
-            return Err(Failure::usage(format!("the entry has no {what}")).remedy(format!("add for example {remedy}")));
+            return Err(Failure::usage(format!("the ACL has no {what}")).remedy(format!("add for example {remedy}")));
         }
         let hosts = if self.host.is_empty() { vec![ANY_NAME] } else { self.host.iter().map(String::as_str).collect() };
         let mut entries = Vec::new();
@@ -162,7 +162,7 @@ impl AclSelection {
                 let suits =
                     |operation: &Operation| *operation == Operation::All || resource.operations().contains(operation);
                 if of_act.is_empty() || !of_act.iter().all(suits) {
-                    let act = act.to_possible_value().expect("none is hidden").get_name().to_owned();
+                    let act = act.to_possible_value().expect("no operation is hidden").get_name().to_owned();
                     let possible: Vec<String> =
                         resource.operations().iter().map(|it| operation_name(it.code())).collect();
                     return Err(Failure::usage(format!("the operation {act} does not apply to {name}"))

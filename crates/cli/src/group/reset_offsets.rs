@@ -91,7 +91,7 @@ impl Seek {
         if path == Path::new("-") {
             if !self.yes && console.input_is_terminal {
                 return Err(Failure::usage(
-                    "stdin has the offsets, so nobody can answer a question there; add -y or -d",
+                    "the offsets come from stdin, so there can be no confirmation prompt; add -y or -d",
                 ));
             }
             return console.all_input(env, FILE_BYTES_MAX as usize).await;

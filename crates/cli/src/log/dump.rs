@@ -116,7 +116,7 @@ fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sen
             return match dump_file(&**disk, path, depth, sender)? {
                 true => Ok(()),
                 false => {
-                    let what = format!("{} is no log, index, journal, checkpoint or metadata log", path.display());
+                    let what = format!("{} is not a log, index, journal, checkpoint or metadata log", path.display());
                     Err(Failure::usage(what))
                 }
             };

@@ -82,7 +82,7 @@ pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), 
 
 fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDirectory, Failure> {
     if !is_data_directory(&**disk, directory) {
-        let failure = Failure::not_found(format!("{} is no data directory", directory.display()));
+        let failure = Failure::not_found(format!("{} is not a data directory", directory.display()));
         return Err(
             failure.remedy("give a directory of the broker's log.dirs, which has meta.properties and checkpoints")
         );
@@ -177,7 +177,7 @@ fn verify_format_1(disk: &dyn Disk, path: &Path, findings: &mut Vec<Finding>) ->
         }
     };
     if found.is_torn {
-        let why = "an unfinished write that was never called durable; the log ends before it";
+        let why = "an unfinished write that was never acknowledged as durable; the log ends before it";
         findings.push(wrong(path, why, Remedy::Nothing));
     }
     let pieces = found.snapshot.iter().flat_map(|snapshot| &snapshot.pieces);
@@ -280,7 +280,7 @@ fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Fail
     let entries = metadata.as_ref().map(|metadata| format!("; metadata log: {} entries", metadata.entries));
     let entries = entries.unwrap_or_default();
     console.print(&format!(
-        "journal: {} files, {} groups, {} records, {} bytes{entries}",
+        "journal: {} files, {} commit batches, {} records, {} bytes{entries}",
         lane.files, lane.groups, lane.records, lane.size_bytes
     ))?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "START", "END", "SEGMENTS", "BATCHES", "BYTES", "LANE_BYTES"]);

@@ -53,7 +53,11 @@ impl Elect {
         Table::of(&["TOPIC", "PARTITION", "LEADER", "RUNNING", "AWAY"], &due).print(self.output, console)?;
         console.flush()?;
         if due.is_empty() {
-            console.say(if self.unclean { "every partition has a leader" } else { "the preferred leaders lead" });
+            console.say(if self.unclean {
+                "every partition has a leader"
+            } else {
+                "every partition has its preferred leader"
+            });
         }
         if due.is_empty() || self.dry_run {
             return Ok(());
@@ -61,7 +65,7 @@ impl Elect {
         if self.unclean {
             let partitions = counted(due.len() as u64, "partition");
             let question = format!("give up the records of {partitions} that no running replica has?");
-            console.confirm(&env, self.yes, &question, "nobody was elected").await?;
+            console.confirm(&env, self.yes, &question, "no leader was elected").await?;
         }
         let failures = elections::execute(&session, &due, self.unclean).await?;
         if failures.len() < due.len() {

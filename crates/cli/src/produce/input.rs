@@ -128,7 +128,7 @@ impl RecordReader {
         };
         let text = line.trim_ascii();
         if str::from_utf8(text).is_err() {
-            return Err(not_utf_8(format!("record {}: is no UTF-8, as JSON has to be", self.number)));
+            return Err(not_utf_8(format!("record {}: is not UTF-8, as JSON has to be", self.number)));
         }
         if text.starts_with(b"[") {
             let failure =
@@ -138,11 +138,11 @@ impl RecordReader {
         if let (Some(object), true) = (text.strip_suffix(b","), text.starts_with(b"{"))
             && serde_json::from_slice::<Value>(object).is_ok()
         {
-            return Err(wrong("a comma stands behind the object".to_owned()));
+            return Err(wrong("a comma follows the object".to_owned()));
         }
         let object: Value = serde_json::from_slice(line).map_err(|error| wrong(error.to_string()))?;
         if !object.is_object() {
-            return Err(wrong("is no JSON object".to_owned()));
+            return Err(wrong("is not a JSON object".to_owned()));
         }
         let mut headers = Vec::new();
         for header in object["headers"].as_array().into_iter().flatten() {
@@ -160,7 +160,7 @@ impl RecordReader {
 /// Returns the bytes of a JSON field: a string's text, the decoded `_base64` variant, or any other value as JSON text.
 fn bytes_of(object: &Value, name: &str) -> Result<Option<Vec<u8>>, String> {
     if let Some(text) = object[format!("{name}_base64")].as_str() {
-        return from_base64(text).map(Some).ok_or_else(|| format!("{name}_base64 is no base64"));
+        return from_base64(text).map(Some).ok_or_else(|| format!("{name}_base64 is not base64"));
     }
     Ok(match &object[name] {
         Value::Null => None,
@@ -251,7 +251,7 @@ mod tests {
         assert_eq!(read(lines(), &["\u{feff}a\n"]), [value]);
         let refused = |bytes: &[u8]| RecordReader::new(json.clone()).take(bytes, &mut Vec::new()).unwrap_err().what;
         assert!(refused(b"\xff\xfe{\0\n\0").contains("UTF-16"));
-        assert!(refused(b"{\"value\":\"\xe9\"}\n").contains("no UTF-8"));
+        assert!(refused(b"{\"value\":\"\xe9\"}\n").contains("not UTF-8"));
         assert!(refused(b"[{\"value\":\"a\"}]\n").contains("JSON array"));
         assert!(refused(b"{\"value\":\"a\"},\n").contains("comma"));
         // The byte-order mark may be split across two chunks.

@@ -196,7 +196,7 @@ async fn copy(
             () = env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => {}
         }
     }
-    Ok(ended.expect("it ends only then"))
+    Ok(ended.expect("the loop ends only after the input has"))
 }
 
 fn parse_separator(text: &str) -> Result<Separator, String> {

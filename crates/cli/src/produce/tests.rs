@@ -80,7 +80,7 @@ fn run_with_fault(is_idempotent: bool, fault: Fault) {
         run(&env, &address, &format!("topic create {TOPIC} -p {PARTITIONS} --config max.message.bytes={BATCH_BYTES}"))
             .await;
         write(&env, &address, is_idempotent).await;
-        assert!(fault.lock().is_none(), "nothing has gone wrong");
+        assert!(fault.lock().is_none(), "the fault was never injected");
         let read = run(&env, &address, &format!("consume {TOPIC} --exit --format %p:%v\\n")).await;
         let mut found: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for (partition, value) in read.lines().filter_map(|line| line.split_once(':')) {
@@ -165,10 +165,10 @@ async fn forward(mut client: Connection, mut broker: Connection, fault: &Mutex<O
             }
         }
         if let Some(request) = refused {
-            client.producer.write_all(&refusal(&request)).await?;
+            client.sender.write_all(&refusal(&request)).await?;
         }
         for request in waiting.drain(..) {
-            client.producer.write_all(&call(&mut broker, &request).await?).await?;
+            client.sender.write_all(&call(&mut broker, &request).await?).await?;
         }
     }
 }
@@ -184,7 +184,7 @@ async fn frame(receiver: &mut Box<dyn Receive>) -> io::Result<Vec<u8>> {
 }
 
 async fn call(broker: &mut Connection, request: &[u8]) -> io::Result<Vec<u8>> {
-    broker.producer.write_all(request).await?;
+    broker.sender.write_all(request).await?;
     frame(&mut broker.receiver).await
 }
 

@@ -53,7 +53,7 @@ impl Trim {
             return Ok(());
         }
         let offsets = counted(total.unsigned_abs(), "offset");
-        let question = format!("delete {offsets} for ever?");
+        let question = format!("delete {offsets} permanently?");
         console.confirm(&env, self.yes, &question, "nothing was deleted").await?;
         let failures = delete_records::execute(&session, &plan).await?;
         if failures.is_empty() {

@@ -40,7 +40,8 @@ impl Replicate {
         if !plan.is_empty() && !self.dry_run {
             failures.extend(reassignments::start(&session, &plan).await?);
             if failures.is_empty() {
-                console.say("the replicas fetch what they lack; `ottla cluster health` tells when all are in sync");
+                console
+                    .say("the reassignment has started; `ottla cluster health` shows when all replicas are in the ISR");
             }
         }
         console.end(failures)

@@ -49,17 +49,18 @@ impl Abort {
         match open_transactions::transactional_id(&session, &open).await {
             Ok(None) => {}
             Ok(Some(id)) => {
-                console
-                    .say(&format!("it does not hang: {id} has it under way, and may commit what it wrote elsewhere"));
+                console.say(&format!(
+                    "it is not hanging: {id} has it in progress, and may still commit its other partitions"
+                ));
             }
             // Continue despite the error, since a broken coordinator may be the reason why the user runs this command.
-            Err(error) => console.say(&format!("whether it hangs is not known: {error}")),
+            Err(error) => console.say(&format!("cannot tell whether it is hanging: {error}")),
         }
         if self.dry_run {
             console.say("nothing was aborted");
             return Ok(());
         }
-        let question = format!("abort it on {} for ever?", partition_name(&partition));
+        let question = format!("abort it on {} permanently?", partition_name(&partition));
         console.confirm(&env, self.yes, &question, "nothing was aborted").await?;
         open_transactions::abort(&session, &open).await?;
         console.say(&format!("aborted on {}", partition_name(&partition)));

@@ -38,7 +38,7 @@ fn acls_are_added_listed_and_removed() {
     let tried = ran(&format!("acl remove --topic {name}-secret --dry-run"));
     assert!(tried.code == 0 && tried.err.contains("nothing was removed"), "{}", tried.err);
     let removed = ran(&format!("acl remove --topic {name}-secret -y"));
-    assert!(removed.code == 0 && removed.err.contains("removed 2 entries"), "{}", removed.err);
+    assert!(removed.code == 0 && removed.err.contains("removed 2 ACLs"), "{}", removed.err);
     until(&format!("acl list --topic {name}-secret -o json"), 2);
     ok(&format!("acl remove --allow alice --topic {name}* --group {name} -y"));
     until(&format!("acl list --group {name} -o json"), 0);
@@ -49,7 +49,7 @@ fn incomplete_or_invalid_acls_are_rejected() {
     for (line, code, text) in [
         ("acl add --allow alice --operation read", 2, "--topic orders"),
         ("acl add --allow alice --operation create --group readers", 2, "describe-configs"),
-        ("acl remove -y", 2, "this would remove all entries"),
+        ("acl remove -y", 2, "this would remove all ACLs"),
         ("acl add --allow alice --operation read --topic t --host 10.0.0.0/33", 1, "(INVALID_REQUEST, 42)"),
     ] {
         let refused = ran(line);

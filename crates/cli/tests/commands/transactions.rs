@@ -79,7 +79,7 @@ fn a_transaction_is_aborted_on_one_partition() {
     let abort = format!("transaction abort --topic {topic} --partition 0 --start-offset 3 -o json");
     let tried = ran(&format!("{abort} --dry-run"));
     assert_eq!(tried.code, 0, "{}", tried.err);
-    assert!(tried.err.contains(&format!("it does not hang: {id} has it under way")), "{}", tried.err);
+    assert!(tried.err.contains(&format!("it is not hanging: {id} has it in progress")), "{}", tried.err);
     assert_eq!(producer.last_stable_offset(&topic, 0), 3, "a dry run aborts nothing");
 
     let shown = parsed(&abort);

@@ -118,7 +118,7 @@ pub async fn describe(session: &Session) -> Result<Vec<AclBinding>, Error> {
         ..Default::default()
     };
     let response = session.call_any(&request, VERSIONS).await?;
-    Error::check("the access control entries", response.error_code, response.error_message.as_deref())?;
+    Error::check("the ACLs", response.error_code, response.error_message.as_deref())?;
     let mut entries: Vec<AclBinding> = Vec::new();
     for resource in response.resources {
         entries.extend(resource.acls.into_iter().map(|acl| AclBinding {

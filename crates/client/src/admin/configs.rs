@@ -55,7 +55,7 @@ impl Resource {
         match self.kind {
             ResourceKind::Broker | ResourceKind::BrokerLogger if !self.name.is_empty() => {
                 let usage =
-                    || Error::invalid_argument(format!("`{}` is no broker id: broker ids are numbers", self.name));
+                    || Error::invalid_argument(format!("`{}` is not a broker id: broker ids are numbers", self.name));
                 let id = self.name.parse().map_err(|_| usage())?;
                 session.client.broker(id, Purpose::General).await.map_err(|error| match error {
                     CallError::NoSuchBroker { id } => {
@@ -203,7 +203,7 @@ pub async fn describe(
     };
     let response = connection.call_within(&request, version..=version, session.timeout).await?;
     let Some(result) = response.results.into_iter().next() else {
-        return Err(Error::new(format!("the broker's answer lacks {resource}")));
+        return Err(Error::new(format!("the broker's response lacks {resource}")));
     };
     Error::check(&resource.to_string(), result.error_code, result.error_message.as_deref())?;
     let mut entries: Vec<ConfigEntry> = result.configs.into_iter().map(ConfigEntry::from).collect();
@@ -269,7 +269,7 @@ pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], d
         let connection = resource.connect(session).await?;
         let response = connection.call_within(&request, 0..=1, session.timeout).await?;
         let Some(result) = response.responses.into_iter().next() else {
-            return Err(Error::new(format!("the broker's answer lacks {resource}")));
+            return Err(Error::new(format!("the broker's response lacks {resource}")));
         };
         match ErrorCode::from_code(result.error_code) {
             Some(ErrorCode::None) => return Ok(()),

@@ -141,7 +141,7 @@ impl Fetcher {
 
     /// Waits for the next Fetch request to complete. Never returns if none is in flight.
     pub async fn completion(&mut self) -> CompletedFetch {
-        self.completions.recv().await.expect("we hold a sender ourselves")
+        self.completions.recv().await.expect("this struct holds a sender, so the channel stays open")
     }
 
     /// Passes the records of a Fetch response to `sink`, and handles its errors.
@@ -216,7 +216,7 @@ impl Fetcher {
                 // start or end.
                 let only = [partition.clone()];
                 let bounds = offsets::bounds(session, &only).await?[&partition];
-                let position = self.positions.get_mut(&partition).expect("it was just read");
+                let position = self.positions.get_mut(&partition).expect("only assigned partitions report errors");
                 position.next = if position.next > bounds.end { bounds.end } else { bounds.start };
                 Ok(())
             }

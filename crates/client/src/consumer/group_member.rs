@@ -162,7 +162,8 @@ impl ClassicMember {
                 .map(|(topic, partitions)| AssignedTopic { topic, partitions, ..Default::default() })
                 .collect();
             let assignment = ConsumerProtocolAssignment { assigned_partitions, ..Default::default() };
-            let assignment = encode_with_version(&assignment, SUBSCRIPTION_VERSION).expect("it fits");
+            let assignment =
+                encode_with_version(&assignment, SUBSCRIPTION_VERSION).expect("topic names are short enough to encode");
             SyncGroupRequestAssignment { member_id, assignment: assignment.into(), ..Default::default() }
         };
         Ok(range(&subscriptions, &partitions).into_iter().map(encode).collect())
@@ -226,7 +227,7 @@ impl ClassicMember {
     /// Waits until a heartbeat shows that the generation has ended. Fails if the member may not rejoin.
     pub async fn generation_ended(&mut self) -> Result<(), Error> {
         loop {
-            let event = self.events.recv().await.expect("we hold a sender ourselves");
+            let event = self.events.recv().await.expect("this struct holds a sender, so the channel stays open");
             if event.generation != self.generation {
                 continue;
             }
@@ -266,7 +267,7 @@ impl ClassicMember {
         match version {
             0..=2 => request.member_id = self.id.clone(),
             _ => {
-                let reason = Some("the command has ended".to_owned());
+                let reason = Some("the consumer is closing".to_owned());
                 request.members = vec![MemberIdentity { member_id: self.id.clone(), reason, ..Default::default() }];
             }
         }

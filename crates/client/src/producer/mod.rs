@@ -349,13 +349,13 @@ impl Producer {
 
     /// Waits for the next Produce request to complete. Never returns if none is in flight.
     pub async fn completion(&mut self) -> CompletedRequest {
-        self.completions.recv().await.expect("we hold a sender ourselves")
+        self.completions.recv().await.expect("this struct holds a sender, so the channel stays open")
     }
 
     /// Handles a completed Produce request: queues failed batches for a retry, and returns the acknowledged ones.
     pub async fn complete(&mut self, done: CompletedRequest) -> Result<Vec<AcknowledgedBatch>, Error> {
         let CompletedRequest { leader, batches, outcome } = done;
-        self.pipelines.get_mut(&leader).expect("it was sent there").in_flight -= 1;
+        self.pipelines.get_mut(&leader).expect("a request in flight has a pipeline").in_flight -= 1;
         let mut acknowledged = Vec::new();
         let mut begin_again = false;
         let mut answers = match &outcome {
@@ -369,7 +369,7 @@ impl Producer {
             let mut base_offset = -1;
             let error = match (&outcome, answer) {
                 (Ok(None), _) => None, // With acks=0 there is no response, so the batch counts as acknowledged.
-                (Ok(Some(_)), None) => Some(Error::new("the broker's answer lacks a partition")),
+                (Ok(Some(_)), None) => Some(Error::new("the broker's response lacks a partition")),
                 (Ok(Some(_)), Some(answer)) => {
                     base_offset = answer.base_offset;
                     self.classify(index, &batch, answer)?
