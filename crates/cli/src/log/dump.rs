@@ -227,7 +227,7 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Dum
     if let Some((id, all)) = &found.snapshot {
         say(Line::new().text("snapshot", "").number("index", id.offset.0 - 1).number("term", id.epoch.0));
         for said in all {
-            if let quorum::kraft::DumpEvent::Records(values) = said {
+            if let quorum::kraft::Said::Records(values) = said {
                 records(values);
             }
         }
@@ -235,9 +235,9 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Dum
     for batch in &found.batches {
         let line = Line::new().number("index", batch.base.0).number("term", batch.epoch.0);
         match &batch.said {
-            quorum::kraft::DumpEvent::EpochBegan => say(line.text("kind", "term-start")),
-            quorum::kraft::DumpEvent::Quorum => say(line.text("kind", "quorum")),
-            quorum::kraft::DumpEvent::Records(values) => {
+            quorum::kraft::Said::EpochBegan => say(line.text("kind", "term-start")),
+            quorum::kraft::Said::Quorum => say(line.text("kind", "quorum")),
+            quorum::kraft::Said::Records(values) => {
                 say(line.text("kind", "records").number("size", batch.size_bytes as u64));
                 records(values);
             }

@@ -8,7 +8,7 @@ use env::disk::read_file;
 use env::{Disk, Env};
 use metadata::format1::Format1;
 use metadata::{Image, Loader, RemovedTopics};
-use quorum::kraft::DumpEvent;
+use quorum::kraft::Said;
 use record::BrokerId;
 use serde_json::{Value, json};
 use storage::inspect::{self, Finding, LogReport, Remedy, Report};
@@ -151,7 +151,7 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
     let mut loader = Loader::default();
     let of_snapshot = found.snapshot.iter().flat_map(|(_, said)| said);
     for said in of_snapshot.chain(found.batches.iter().map(|batch| &batch.said)) {
-        let DumpEvent::Records(records) = said else { continue };
+        let Said::Records(records) = said else { continue };
         if let Err(error) = records.iter().try_for_each(|record| loader.load(record)) {
             findings.push(refused(&error));
             return None;

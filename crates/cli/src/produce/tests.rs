@@ -72,7 +72,7 @@ fn without_sequences_nothing_follows_a_batch_before_it_is_acknowledged() {
 
 fn run_with_fault(is_idempotent: bool, fault: Fault) {
     env::sim::simulate(Settings::seed(3), move |world: World| async move {
-        let (broker, proxy, client) = (world.machine("broker"), world.machine("door"), world.machine("client"));
+        let (broker, proxy, client) = (world.machine("broker"), world.machine("proxy"), world.machine("client"));
         let node = start(&broker, &proxy).await;
         let fault = Arc::new(Mutex::new(Some(fault)));
         open(&proxy, SocketAddr::new(broker.ip(), PORT), fault.clone());
@@ -97,7 +97,7 @@ async fn start(machine: &Machine, proxy: &Machine) -> Node {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", PORT);
     config.listeners.iter_mut().for_each(|listener| listener.host = None);
     config.advertised.iter_mut().for_each(|advertised| advertised.host = Some(proxy.ip().to_string()));
-    Node::start(machine.env(), &config, RESOURCES).await.expect("it starts")
+    Node::start(machine.env(), &config, RESOURCES).await.expect("the broker starts")
 }
 
 /// Produces many small batches, with as many in flight as the producer allows.
@@ -114,7 +114,7 @@ async fn write(env: &Env, address: &Address, is_idempotent: bool) {
         let wake = producer.dispatch(env.clock.now(), true);
         tokio::select! {
             biased;
-            done = producer.completion() => drop(producer.complete(done).await.expect("it goes on")),
+            done = producer.completion() => drop(producer.complete(done).await.expect("the error is retriable")),
             () = env.clock.sleep_until(wake.unwrap_or(Instant::NEVER)), if wake.is_some() => {}
         }
     }
@@ -129,7 +129,7 @@ fn open(machine: &Machine, broker: SocketAddr, fault: Arc<Mutex<Option<Fault>>>)
         while let Ok(client) = <dyn Listener>::accept(&mut *listener).await {
             let broker = env.net.connect(broker).await.unwrap();
             let fault = fault.clone();
-            env.spawn.task("carry", Box::pin(async move { drop(forward(client, broker, &fault).await) }));
+            env.spawn.task("forward", Box::pin(async move { drop(forward(client, broker, &fault).await) }));
         }
     };
     machine.env().spawn.task("accept", Box::pin(accept));

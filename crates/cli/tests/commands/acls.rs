@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::bed::{ok, parsed, ran};
+use crate::harness::{ok, parsed, ran};
 
 /// Polls `acl list` until it has `count` ACLs, since Kafka's brokers apply a change after it is acknowledged.
 fn until(list: &str, count: usize) -> Value {

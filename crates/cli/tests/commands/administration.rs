@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cli::completions::NameKind;
 use serde_json::{Value, json};
 
-use crate::bed::{RunningCommand, fed, live, ok, parsed, ran, row, topic};
+use crate::harness::{RunningCommand, fed, live, ok, parsed, ran, row, topic};
 
 fn feed(topic: &str, from: i32, to: i32) {
     let input: String = (from..to).map(|number| format!("k{number}:{number}\n")).collect();

@@ -15,7 +15,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Request};
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::bed::bootstrap;
+use crate::harness::bootstrap;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -3,8 +3,8 @@ use cli::completions::NameKind;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
-use crate::bed::{fed, live, ok, parsed, ran, row, topic};
-use crate::transactional::Producer;
+use crate::harness::{fed, live, ok, parsed, ran, row, topic};
+use crate::transactional_producer::Producer;
 
 /// Takes a lock that serializes these tests, since one of them deletes `__transaction_state` with all transactions.
 fn alone() -> MutexGuard<'static, ()> {
