@@ -3,10 +3,15 @@ use std::time::Duration;
 
 use env::{Env, Listener, Listening};
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
 use protocol::list_groups_request::ListGroupsRequest;
 use protocol::list_groups_response::{ListGroupsResponse, ListedGroup};
-use protocol::metadata_response::{MetadataResponse, MetadataResponseBroker};
+use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse};
+use protocol::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use protocol::{ApiKey, ErrorCode, RequestFrame, encode_response};
+use record::{BatchBuilder, Compression, Record, Timestamp, TopicPartition};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::*;
@@ -335,4 +340,65 @@ fn a_socket_whose_sasl_session_expires_is_replaced_between_two_requests() {
             "a new connection is attempted every ten seconds"
         );
     });
+}
+
+/// A fake broker's script: it leads partition t-0, whose Fetch response has a valid batch and then a corrupt one.
+fn corrupt_second_batch(request: RequestFrame<'_>, port: u16) -> Reaction {
+    let (version, name) = (request.api_version, "t".to_owned());
+    match request.api_key {
+        ApiKey::ApiVersions => {
+            let api = |key: ApiKey| ApiVersion { api_key: key.code(), max_version: 4, ..Default::default() };
+            let api_keys = [ApiKey::Metadata, ApiKey::ListOffsets, ApiKey::Fetch].map(api).to_vec();
+            answer(&request, version, &ApiVersionsResponse { api_keys, ..Default::default() })
+        }
+        ApiKey::Metadata => {
+            let brokers =
+                vec![MetadataResponseBroker { host: "127.0.0.1".into(), port: port.into(), ..Default::default() }];
+            let partitions = vec![MetadataResponsePartition::default()];
+            let topics = vec![MetadataResponseTopic { name: Some(name), partitions, ..Default::default() }];
+            answer(&request, version, &MetadataResponse { brokers, topics, ..Default::default() })
+        }
+        ApiKey::ListOffsets => {
+            let partitions = vec![ListOffsetsPartitionResponse { offset: 0, ..Default::default() }];
+            let topics = vec![ListOffsetsTopicResponse { name, partitions, ..Default::default() }];
+            answer(&request, version, &ListOffsetsResponse { topics, ..Default::default() })
+        }
+        _ => {
+            let mut batch = BatchBuilder::new(Compression::None);
+            batch.append_with_headers(Timestamp(0), None, Some(b"v"), &[]);
+            let (valid, mut corrupt) = (batch.build(), batch.build());
+            corrupt[7] = 1; // Byte 7 is the last byte of the base offset.
+            *corrupt.last_mut().unwrap() ^= 1;
+            let records = Some(bytes::Bytes::from([valid, corrupt].concat()).into());
+            let partitions = vec![PartitionData { records, ..Default::default() }];
+            let responses = vec![FetchableTopicResponse { topic: name, partitions, ..Default::default() }];
+            answer(&request, version, &FetchResponse { responses, ..Default::default() })
+        }
+    }
+}
+
+#[tokio::test]
+async fn records_before_a_corrupt_batch_are_flushed() {
+    struct CallLog<'a>(&'a mut Vec<&'static str>);
+    impl consumer::RecordSink for CallLog<'_> {
+        fn write(&mut self, _: &TopicPartition, _: &Record<'_>) -> std::io::Result<consumer::fetcher::Flow> {
+            self.0.push("write");
+            Ok(consumer::fetcher::Flow::Continue)
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            self.0.push("flush");
+            Ok(())
+        }
+
+        fn warn(&mut self, _: &str) {}
+    }
+    let (env, mut calls) = (env::real::env(), Vec::new());
+    let session = Session::new(env.clone(), vec![FakeBroker::start(&env, corrupt_second_batch).address], options());
+    let partitions = admin::topics::select_partitions(&session, &["t".to_owned()], &[]).await.unwrap();
+    let range = offsets::OffsetRange { start: offsets::OffsetSpec::Start, end: None };
+    let consumer = consumer::Consumer::new(session, range, CallLog(&mut calls), Box::pin(std::future::pending()));
+    let error = consumer.consume_partitions(partitions).await.unwrap_err();
+    assert_eq!(error.message, "t/0 is damaged at offset 1: the checksum is wrong");
+    assert_eq!(calls, ["write", "flush"]);
 }

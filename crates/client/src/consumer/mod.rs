@@ -168,9 +168,10 @@ impl<S: RecordSink> Consumer<S> {
 
     /// Passes the records of a Fetch response to the sink, and flushes it.
     async fn deliver(&mut self, done: fetcher::CompletedFetch) -> Result<Flow, Error> {
-        let go = self.fetcher.complete(&self.session, done, &mut self.sink).await?;
-        self.sink.flush()?;
-        Ok(go)
+        let flow = self.fetcher.complete(&self.session, done, &mut self.sink).await;
+        // Flush even after an error, because the offsets of the records before it will be committed.
+        let flushed = self.sink.flush();
+        flow.and_then(|flow| Ok(flushed.map(|()| flow)?))
     }
 
     async fn commit(&mut self, member: &ClassicMember, committed: &mut Offsets) -> Result<(), Error> {
