@@ -1,5 +1,5 @@
-//! `ottla completions` prints the script with which a shell completes commands, options, and the names of existing topics,
-//! groups and transactional ids. At each Tab the shell runs `ottla` (`answer`), which has one second to ask the cluster.
+//! `ottla completions` prints a shell completion script for commands, options, topics, groups and transactional ids. At
+//! each Tab the script runs `ottla`, which has one second to fetch the names from the cluster.
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::Duration;
@@ -7,18 +7,17 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
-use client::{Address, Client, ConnectionOptions, Purpose, Topics};
+use client::admin::{groups, topics, transactions};
+use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
-use protocol::list_groups_request::ListGroupsRequest;
-use protocol::list_transactions_request::ListTransactionsRequest;
 
+use crate::command_config::secured;
 use crate::console::Console;
 use crate::failure::Failure;
-use crate::login::secured;
 
 #[derive(Args, Debug)]
 pub struct Completions {
-    /// Shell that reads the script, for example: source <(ottla completions bash)
+    /// Shell to print the script for, as in: source <(ottla completions bash)
     #[arg(value_enum)]
     shell: Shell,
 }
@@ -30,9 +29,9 @@ enum Shell {
     Zsh,
 }
 
-/// A shell sets this variable when it wants candidates, not a command.
+/// The completion script sets this environment variable when it runs `ottla` to get candidates.
 const VARIABLE: &str = "COMPLETE";
-/// Longest wait for the cluster after somebody has pressed Tab.
+/// The longest wait for the cluster when the user presses Tab.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
 pub fn run(completions: &Completions, console: &mut Console) -> Result<(), Failure> {
@@ -42,45 +41,46 @@ pub fn run(completions: &Completions, console: &mut Console) -> Result<(), Failu
         Shell::Zsh => "zsh",
     };
     let shells = Shells::builtins();
-    let shell = shells.completer(name).expect("clap_complete knows these");
+    let shell = shells.completer(name).expect("clap_complete supports these shells");
     let mut script = Vec::new();
     shell.write_registration(VARIABLE, "ottla", "ottla", "ottla", &mut script)?;
     console.write(&script)
 }
 
-/// Answers a shell that asks for candidates. False if the process was started to run a command.
-pub fn answer(command: fn() -> clap::Command, arguments: Vec<OsString>) -> Result<bool, clap::Error> {
+/// Prints completion candidates if the shell started the process for that. Returns false for a normal command.
+pub fn print_candidates(command: fn() -> clap::Command, arguments: Vec<OsString>) -> Result<bool, clap::Error> {
     CompleteEnv::with_factory(command).var(VARIABLE).try_complete(arguments, Some(Path::new(".")))
 }
 
-/// The names that a cluster can complete.
+/// The kinds of names that shell completion fetches from the cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Names {
+pub enum NameKind {
     Groups,
     Topics,
     TransactionalIds,
 }
 
 pub(crate) fn topics() -> ArgValueCompleter {
-    ArgValueCompleter::new(|start: &OsStr| candidates(Names::Topics, start))
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Topics, start))
 }
 
 pub(crate) fn groups() -> ArgValueCompleter {
-    ArgValueCompleter::new(|start: &OsStr| candidates(Names::Groups, start))
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Groups, start))
 }
 
 pub(crate) fn transactional_ids() -> ArgValueCompleter {
-    ArgValueCompleter::new(|start: &OsStr| candidates(Names::TransactionalIds, start))
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::TransactionalIds, start))
 }
 
-/// Any failure yields no names, since a shell that waits for Tab has no place for an error.
-fn candidates(names: Names, start: &OsStr) -> Vec<CompletionCandidate> {
+/// Returns the names that begin with `start`. Any error yields none, since a shell cannot show errors during
+/// completion.
+fn candidates(names: NameKind, start: &OsStr) -> Vec<CompletionCandidate> {
     let Some(start) = start.to_str() else { return Vec::new() };
     let (bootstrap, Ok(runtime)) = (bootstrap(), env::real::Runtime::new(1)) else { return Vec::new() };
     let found = runtime.block_on(async {
         let env = env::real::env();
         match written(&["--command-config"], "KAFKA_COMMAND_CONFIG") {
-            // This environment has no TLS, so names from a cluster that needs it are not completed.
+            // Completion runs without TLS support, so it gets no names from a cluster that requires TLS.
             Some(file) => match secured(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
                 Ok(env) => live(env, &bootstrap, names).await,
                 Err(_) => Vec::new(),
@@ -96,7 +96,7 @@ fn bootstrap() -> String {
     written(&names, "KAFKA_BOOTSTRAP_SERVERS").unwrap_or_else(|| "localhost:9092".to_owned())
 }
 
-/// The value that the command would use: that of the option if the line has it already, else that of the variable.
+/// Returns an option's value from the command line being completed, or else from its environment variable.
 fn written(names: &[&str], variable: &str) -> Option<String> {
     let words: Vec<String> =
         env::process::arguments().into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -106,57 +106,23 @@ fn written(names: &[&str], variable: &str) -> Option<String> {
     option.or_else(joined).or_else(|| of_variable().map(|(_, value)| value))
 }
 
-/// The names that exist now; none if the cluster does not answer in time.
-pub async fn live(env: Env, bootstrap: &str, names: Names) -> Vec<String> {
+/// Fetches the current names from the cluster. Returns none if the cluster does not respond in time.
+pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
     let Ok(addresses) = Address::parse_list(bootstrap) else { return Vec::new() };
     let options =
         ConnectionOptions { connect_timeout: TIME_MAX, request_timeout: TIME_MAX, ..ConnectionOptions::default() };
-    let client = Client::new(env.clone(), addresses, options);
+    let session = Session::new(env.clone(), addresses, options);
     let deadline = env.clock.now() + TIME_MAX;
-    let asked: BoxFuture<Option<Vec<String>>> = Box::pin(async move {
-        match names {
-            Names::Groups => group_names(&client).await,
-            Names::Topics => topic_names(&client).await,
-            Names::TransactionalIds => transactional_id_names(&client).await,
-        }
+    let asked: BoxFuture<Result<Vec<String>, Error>> = Box::pin(async move {
+        Ok(match names {
+            NameKind::Groups => groups::list(&session).await?.into_iter().map(|listing| listing.group).collect(),
+            NameKind::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
+            NameKind::TransactionalIds => transactions::ids(&session).await?,
+        })
     });
     tokio::select! {
         biased;
         found = asked => found.unwrap_or_default(),
         () = env.clock.sleep_until(deadline) => Vec::new(),
     }
-}
-
-async fn topic_names(client: &Client) -> Option<Vec<String>> {
-    let cluster = client.metadata(Topics::All).await.ok()?;
-    let mut names: Vec<String> =
-        cluster.topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.name.clone()).collect();
-    names.sort();
-    Some(names)
-}
-
-async fn group_names(client: &Client) -> Option<Vec<String>> {
-    let cluster = client.metadata(Topics::None).await.ok()?;
-    let mut names = Vec::new();
-    for id in cluster.brokers.keys() {
-        let connection = client.broker(*id, Purpose::General).await.ok()?;
-        let response = connection.call_within(&ListGroupsRequest::default(), 0..=5, TIME_MAX).await.ok()?;
-        names.extend(response.groups.into_iter().map(|group| group.group_id));
-    }
-    names.sort();
-    names.dedup();
-    Some(names)
-}
-
-async fn transactional_id_names(client: &Client) -> Option<Vec<String>> {
-    let cluster = client.metadata(Topics::None).await.ok()?;
-    let mut names = Vec::new();
-    for id in cluster.brokers.keys() {
-        let connection = client.broker(*id, Purpose::General).await.ok()?;
-        let response = connection.call_within(&ListTransactionsRequest::default(), 0..=2, TIME_MAX).await.ok()?;
-        names.extend(response.transaction_states.into_iter().map(|listed| listed.transactional_id));
-    }
-    names.sort();
-    names.dedup();
-    Some(names)
 }

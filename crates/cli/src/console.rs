@@ -1,4 +1,4 @@
-//! Stdin, stdout, stderr and Ctrl-C, as a command has them. Tests bring their own.
+//! A command's stdin, stdout, stderr and Ctrl-C signal, which tests can replace with their own.
 use std::io::{self, BufWriter, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use env::{BoxFuture, Env, Next, Worker};
 use tokio::sync::mpsc;
 
-use crate::failure::{Failure, Failures};
+use crate::failure::Failure;
 
 pub struct Console {
     input: Option<Box<dyn Read + Send>>,
@@ -17,7 +17,7 @@ pub struct Console {
     pub output_is_terminal: bool,
     pub errors_are_terminal: bool,
     interrupted: Option<BoxFuture<()>>,
-    /// Whether the command waits for `interrupted`.
+    /// Whether the command handles Ctrl-C itself. If it does not, Ctrl-C ends the process.
     handles_interrupts: Arc<AtomicBool>,
     output_is_unread: fn() -> bool,
     warnings: Vec<String>,
@@ -25,15 +25,15 @@ pub struct Console {
     pub variables: Vec<(String, String)>,
 }
 
-/// Stdin is read in pieces of this size.
+/// Stdin is read in chunks of this size.
 const INPUT_BYTES: usize = 64 * 1024;
-/// Stdin is read at most this many pieces ahead.
-const INPUT_PIECES: usize = 16;
+/// The most chunks of stdin that are read ahead.
+const INPUT_CHUNKS: usize = 16;
 const OUTPUT_BYTES: usize = 64 * 1024;
 
 impl Console {
-    /// The console of the process. Must be called in a task. Ctrl-C ends the process at once, unless the command waits for
-    /// Ctrl-C: then the second one does.
+    /// Creates the console of the process, and must be called inside the async runtime. Ctrl-C ends the process at
+    /// once, unless the command handles Ctrl-C; then the second Ctrl-C does.
     pub fn standard(env: &Env) -> io::Result<Console> {
         let mut termination = env::process::termination()?;
         let (signalled, mut signals) = mpsc::channel(1);
@@ -62,7 +62,7 @@ impl Console {
         Ok(console)
     }
 
-    /// A console for tests, without terminals and without variables.
+    /// Creates a console for tests, which is no terminal and has no environment variables.
     pub fn new(
         input: Box<dyn Read + Send>,
         output: Box<dyn Write + Send>,
@@ -86,26 +86,26 @@ impl Console {
         }
     }
 
-    /// Stdin in pieces. A thread of its own reads it, since that waits for people. The channel ends where stdin does.
+    /// Returns a channel of stdin's chunks, which closes at EOF. A separate thread reads stdin, since reading blocks.
     pub fn input(&mut self, env: &Env) -> mpsc::Receiver<io::Result<Bytes>> {
-        let (sender, receiver) = mpsc::channel(INPUT_PIECES);
+        let (sender, receiver) = mpsc::channel(INPUT_CHUNKS);
         let input = self.input.take().expect("a command reads stdin once");
         env.spawn.worker("stdin", Box::new(InputReader { input, sender }));
         receiver
     }
 
-    /// Completes at Ctrl-C.
+    /// Returns a future that completes when the user presses Ctrl-C.
     pub fn interrupted(&mut self) -> BoxFuture<()> {
         self.handles_interrupts.store(true, Ordering::SeqCst);
         self.interrupted.take().expect("a command waits for Ctrl-C in one place")
     }
 
-    /// One line of stdin, for a yes or no.
+    /// Reads one line of stdin, as the reply to a confirmation prompt.
     async fn line(&mut self, env: &Env) -> Result<String, Failure> {
         let mut input = self.input(env);
         let mut line = Vec::new();
-        while let Some(piece) = input.recv().await {
-            line.extend_from_slice(&piece.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
+        while let Some(chunk) = input.recv().await {
+            line.extend_from_slice(&chunk.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
             if line.contains(&b'\n') {
                 break;
             }
@@ -113,21 +113,21 @@ impl Console {
         Ok(String::from_utf8_lossy(&line).lines().next().unwrap_or_default().to_owned())
     }
 
-    /// All of stdin as text.
+    /// Reads all of stdin as text.
     pub async fn all_input(&mut self, env: &Env, bytes_max: usize) -> Result<String, Failure> {
         let mut input = self.input(env);
         let mut text = Vec::new();
-        while let Some(piece) = input.recv().await {
-            text.extend_from_slice(&piece.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
+        while let Some(chunk) = input.recv().await {
+            text.extend_from_slice(&chunk.map_err(|error| Failure::new(format!("cannot read stdin: {error}")))?);
             if text.len() > bytes_max {
                 return Err(Failure::new(format!("stdin has more than {bytes_max} bytes")));
             }
         }
-        crate::text::decode(&text, "stdin")
+        crate::text_encoding::decode(&text, "stdin")
     }
 
-    /// Asks a person for confirmation. If stdin is no terminal, the author of the script has decided already. `yes` skips the
-    /// question. `refused` is the error after any other answer than yes.
+    /// Prompts the user for confirmation, unless `yes` is set or stdin is not a terminal. Any reply but yes fails with
+    /// the message `refused`.
     pub async fn confirm(&mut self, env: &Env, yes: bool, question: &str, refused: &str) -> Result<(), Failure> {
         if yes || !self.input_is_terminal {
             return Ok(());
@@ -149,23 +149,23 @@ impl Console {
         self.write(b"\n")
     }
 
-    /// Fails if nobody reads stdout any more, even if there was nothing to write.
+    /// Flushes stdout. Fails if the reader has closed the pipe, even if there was nothing to write.
     pub fn flush(&mut self) -> Result<(), Failure> {
+        Ok(self.flush_output()?)
+    }
+
+    pub(crate) fn flush_output(&mut self) -> io::Result<()> {
         self.output.flush()?;
-        if (self.output_is_unread)() {
-            return Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
-        }
-        Ok(())
+        if (self.output_is_unread)() { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
     }
 
-    /// Stdout for data and stderr for messages, both at a time.
-    pub fn split(&mut self) -> (&mut impl Write, &mut (dyn Write + Send)) {
-        (&mut self.output, &mut *self.errors)
+    pub(crate) fn output(&mut self) -> &mut impl Write {
+        &mut self.output
     }
 
-    /// Reports all failures except the first, which it returns: `run` reports that one.
-    pub fn end(&mut self, failures: Failures) -> Result<(), Failure> {
-        let mut failures = failures.into_iter();
+    /// Prints all failures except the first, which is returned so that the caller prints it and uses its exit code.
+    pub fn end(&mut self, failures: Vec<impl Into<Failure>>) -> Result<(), Failure> {
+        let mut failures = failures.into_iter().map(Into::into);
         let Some(first) = failures.next() else { return Ok(()) };
         failures.for_each(|failure| self.report(&failure));
         Err(first)
@@ -184,7 +184,7 @@ impl Console {
         }
     }
 
-    /// Shows or renews the progress line. Only a terminal gets it.
+    /// Shows or updates the progress line, if stderr is a terminal.
     pub fn progress(&mut self, line: &str) {
         if self.errors_are_terminal {
             let _ = write!(self.errors, "\r\x1b[K{line}");
@@ -211,19 +211,19 @@ struct InputReader {
 
 impl Worker for InputReader {
     fn step(&mut self) -> Next {
-        let mut piece = vec![0; INPUT_BYTES];
-        let (piece, next) = match self.input.read(&mut piece) {
+        let mut chunk = vec![0; INPUT_BYTES];
+        let (chunk, next) = match self.input.read(&mut chunk) {
             Ok(0) => return Next::Stop,
             Ok(length) => {
-                piece.truncate(length);
-                (Ok(piece.into()), Next::Again)
+                chunk.truncate(length);
+                (Ok(chunk.into()), Next::Again)
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Next::Again,
             Err(error) => (Err(error), Next::Stop),
         };
-        match self.sender.blocking_send(piece) {
+        match self.sender.blocking_send(chunk) {
             Ok(()) => next,
-            Err(_) => Next::Stop, // The command has ended.
+            Err(_) => Next::Stop, // The command has ended and dropped the receiver.
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Prints lists: columns for people, JSON for programs. Both come from the same rows, so neither lacks anything.
+//! Prints rows of results as an aligned table or as JSON.
 use clap::ValueEnum;
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::console::Console;
@@ -13,7 +14,7 @@ pub enum Output {
     Json,
 }
 
-/// Rows under named columns. Names have no blanks, so that `awk` can split them.
+/// A table with named columns. Column names have no spaces, so that `awk` can split the heading line.
 #[derive(Debug)]
 pub struct Table {
     columns: &'static [&'static str],
@@ -23,6 +24,15 @@ pub struct Table {
 impl Table {
     pub fn new(columns: &'static [&'static str]) -> Table {
         Table { columns, rows: Vec::new() }
+    }
+
+    /// Builds a table from the fields of `rows`. A column shows the field of its name in lower case, unless it is written
+    /// as `HEADING=field`.
+    pub fn of(columns: &'static [&'static str], rows: impl IntoIterator<Item = impl Serialize>) -> Table {
+        let keys: Vec<String> = columns.iter().map(|column| heading_and_key(column).1).collect();
+        let cells =
+            |row: Value| keys.iter().map(|key| row.get(key).expect("each column names a field").clone()).collect();
+        Table { columns, rows: rows.into_iter().map(to_json).map(cells).collect() }
     }
 
     pub fn row(&mut self, row: Vec<Value>) {
@@ -40,7 +50,7 @@ impl Table {
             }
             Output::Json => {
                 let object = |row: &Vec<Value>| {
-                    let names = self.columns.iter().map(|name| name.to_lowercase());
+                    let names = self.columns.iter().map(|column| heading_and_key(column).1);
                     Value::Object(names.zip(row.iter().cloned()).collect::<Map<_, _>>())
                 };
                 console.print(&Value::Array(self.rows.iter().map(object).collect()).to_string())
@@ -48,12 +58,13 @@ impl Table {
         }
     }
 
-    /// Makes each column as wide as its widest cell, with numbers on the right.
+    /// Formats the table's lines. Each column is as wide as its widest cell, and numbers are right-aligned.
     fn lines(&self) -> Vec<String> {
+        let head: Vec<String> = self.columns.iter().map(|column| heading_and_key(column).0.to_owned()).collect();
         let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
         let width = |column: usize| {
             let widths = cells.iter().map(|row| row[column].chars().count());
-            widths.max().unwrap_or(0).max(self.columns[column].chars().count())
+            widths.max().unwrap_or(0).max(head[column].chars().count())
         };
         let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
         let is_number = |column: usize| {
@@ -68,9 +79,19 @@ impl Table {
             });
             cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
         };
-        let head: Vec<String> = self.columns.iter().map(|name| (*name).to_owned()).collect();
+
         std::iter::once(line(&head)).chain(cells.iter().map(|row| line(row))).collect()
     }
+}
+
+fn heading_and_key(column: &str) -> (&str, String) {
+    let (heading, key) = column.split_once('=').unwrap_or((column, column));
+    (heading, key.to_lowercase())
+}
+
+/// Converts a result to JSON, in which the keys of objects are sorted.
+pub fn to_json(result: impl Serialize) -> Value {
+    serde_json::to_value(result).expect("results have only strings as keys")
 }
 
 fn cell(value: &Value) -> String {
@@ -82,7 +103,7 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// "1 record", "2 records".
+/// Formats a count with its noun, as in "1 record" or "2 records".
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

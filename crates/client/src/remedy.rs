@@ -1,7 +1,7 @@
-//! The cause and the remedy of a failed request between nodes, in words for the operator.
+//! Error messages for failed requests between nodes, each with the cause and a remedy for the operator.
 use protocol::ErrorCode;
 
-use crate::error::{CallError, ConnectFailure};
+use crate::call_error::{CallError, ConnectFailure};
 
 const ADDRESS_KEYS: &str = "advertised.listeners or the list of controllers";
 
@@ -16,10 +16,10 @@ pub fn of_failure(error: &CallError) -> String {
             "check the certificates of both nodes, and that the listener has the same security protocol on both"
         }
         CallError::Connect { kind: ConnectFailure::Lookup, .. } => {
-            &format!("make this machine resolve that name, or correct the name in {ADDRESS_KEYS}")
+            &format!("make this host resolve that name, or correct the name in {ADDRESS_KEYS}")
         }
         CallError::Connect { kind: ConnectFailure::Network | ConnectFailure::Timeout, .. } => {
-            &format!("check that its machine runs, that no firewall blocks the port, and the address in {ADDRESS_KEYS}")
+            &format!("check that its host is up, that no firewall blocks the port, and the address in {ADDRESS_KEYS}")
         }
         CallError::Connect { kind: ConnectFailure::Refused, .. } => {
             &format!("start that node, or if it runs, correct its address in {ADDRESS_KEYS}")
@@ -38,7 +38,7 @@ pub fn of_failure(error: &CallError) -> String {
     format!("{error}; {remedy}")
 }
 
-/// Explains an error in a response.
+/// Explains the error code in another node's response, and suggests a remedy.
 pub fn of_refusal(error: ErrorCode) -> String {
     let remedy = match error {
         _ if is_denial(error) => {
@@ -57,7 +57,7 @@ pub fn of_refusal(error: ErrorCode) -> String {
     format!("it responds with {error}; {remedy}")
 }
 
-/// Whether the error says that the sender lacks a permission.
+/// Whether the error code is an authorization failure.
 pub(crate) fn is_denial(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
 }

@@ -33,7 +33,7 @@ pub struct Dump {
     /// Print each record with its key and value; records of internal topics are decoded
     #[arg(long, visible_alias = "print-data-log")]
     contents: bool,
-    /// Print text for people or JSON for programs
+    /// Output format: text or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: DumpOutput,
 }
@@ -47,7 +47,7 @@ enum DumpOutput {
     Json,
 }
 
-enum Said {
+enum DumpEvent {
     File(PathBuf),
     Line(Line),
     Failed(Failure),
@@ -56,26 +56,26 @@ enum Said {
 pub async fn run(dump: Dump, env: Env, console: &mut Console) -> Result<(), Failure> {
     let depth = Depth { records: dump.records || dump.contents, contents: dump.contents };
     let (disk, paths, output) = (env.disk.clone(), dump.paths, dump.output);
-    let job = move |sender: &mpsc::Sender<Said>| {
+    let job = move |sender: &mpsc::Sender<DumpEvent>| {
         for path in paths {
             if let Err(failure) = dump_path(&disk, &path, depth, sender) {
-                let _ = sender.blocking_send(Said::Failed(failure));
+                let _ = sender.blocking_send(DumpEvent::Failed(failure));
             }
         }
     };
-    let mut failures = crate::failure::Failures::default();
+    let mut failures = Vec::new();
     let mut file = PathBuf::new();
     on_a_thread(&env, console, job, |console, said| {
         match said {
-            Said::Failed(failure) => failures.add(failure),
-            Said::File(path) => {
+            DumpEvent::Failed(failure) => failures.push(failure),
+            DumpEvent::File(path) => {
                 if output == DumpOutput::Text {
                     console.print(&format!("Dumping {}", path.display()))?;
                 }
                 file = path;
             }
-            Said::Line(line) if output == DumpOutput::Text => console.print(&line.to_string())?,
-            Said::Line(line) => console.print(&to_json(&file, &line).to_string())?,
+            DumpEvent::Line(line) if output == DumpOutput::Text => console.print(&line.to_string())?,
+            DumpEvent::Line(line) => console.print(&to_json(&file, &line).to_string())?,
         }
         Ok(())
     })
@@ -99,7 +99,7 @@ fn to_json(file: &Path, line: &Line) -> serde_json::Value {
 }
 
 /// Dumps a file, or all files in a directory and below it, in the order of their names.
-fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
+fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
     if is_metadata(path) || path.parent().is_some_and(is_metadata) {
         let directory = if is_metadata(path) { path } else { path.parent().expect("just seen") };
         return match quorum::kraft::is_quorum(&**disk, directory) {
@@ -116,7 +116,7 @@ fn dump_path(disk: &Arc<dyn Disk>, path: &Path, depth: Depth, sender: &mpsc::Sen
             return match dump_file(&**disk, path, depth, sender)? {
                 true => Ok(()),
                 false => {
-                    let what = format!("{} is no log, index, journal, checkpoint or metadata log", path.display());
+                    let what = format!("{} is not a log, index, journal, checkpoint or metadata log", path.display());
                     Err(Failure::usage(what))
                 }
             };
@@ -136,9 +136,9 @@ fn is_metadata(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == quorum::DIRECTORY)
 }
 
-/// False if `path` is no file that can be dumped.
-fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<Said>) -> Result<bool, Failure> {
-    let mut file = Some(Said::File(path.to_owned()));
+/// Dumps one file. Returns false if the file is not of a known kind.
+fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<DumpEvent>) -> Result<bool, Failure> {
+    let mut file = Some(DumpEvent::File(path.to_owned()));
     let decode: inspect::Decode<'_> = match directory_name(path) {
         Some(name) if name.starts_with("__consumer_offsets-") => &decode_group_record,
         Some(name) if name.starts_with("__cluster_metadata-") => &decode_metadata_record,
@@ -147,13 +147,13 @@ fn dump_file(disk: &dyn Disk, path: &Path, depth: Depth, sender: &mpsc::Sender<S
         _ => &|_| None,
     };
     let mut out = |line| {
-        let mut said = file.take().into_iter().chain([Said::Line(line)]);
+        let mut said = file.take().into_iter().chain([DumpEvent::Line(line)]);
         said.all(|said| sender.blocking_send(said).is_ok())
     };
     inspect::dump(disk, path, depth, decode, &mut out).map_err(|error| failure(path, &error))
 }
 
-/// The name of the directory that contains `path`.
+/// Returns the name of the directory that contains `path`.
 fn directory_name(path: &Path) -> Option<Cow<'_, str>> {
     path.parent().and_then(Path::file_name).map(OsStr::to_string_lossy)
 }
@@ -175,7 +175,7 @@ fn decode_group_record(record: &Record<'_>) -> Option<String> {
             ),
             None => format!("group {group_id}: {topic}-{partition} gone"),
         },
-        // The record does not say whether its offset belongs to a transaction: its batch does.
+        // Only the batch shows whether an offset commit is transactional; the record itself does not.
         Replayed::Record(
             record @ (GroupRecord::Consumer { .. }
             | GroupRecord::Share { .. }
@@ -207,14 +207,15 @@ fn decode_transaction_record(record: &Record<'_>) -> Option<String> {
     })
 }
 
-/// Dumps the whole metadata log, since its files belong together. The words are those of format 1, where a batch was an entry.
-fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
-    let _ = sender.blocking_send(Said::File(directory.to_owned()));
+/// Dumps all files of the KRaft metadata log together. The output calls a batch an "entry", as for the older on-disk
+/// format 1.
+fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
+    let _ = sender.blocking_send(DumpEvent::File(directory.to_owned()));
     let found = quorum::kraft::inspect(disk, directory).map_err(|error| match &error {
         quorum::kraft::OpenError::Storage(error) => failure(directory, error),
         error => Failure { exit: Exit::Unhealthy, ..Failure::new(error.to_string()) },
     })?;
-    let say = |line| drop(sender.blocking_send(Said::Line(line)));
+    let say = |line| drop(sender.blocking_send(DumpEvent::Line(line)));
     let records = |records: &[Bytes]| {
         for record in records {
             match MetadataRecord::decode(record) {
@@ -246,12 +247,12 @@ fn dump_quorum(disk: &Arc<dyn Disk>, directory: &Path, sender: &mpsc::Sender<Sai
     Ok(())
 }
 
-/// Dumps the whole metadata log, since its files belong together.
-fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<Said>) -> Result<(), Failure> {
-    let _ = sender.blocking_send(Said::File(directory.to_owned()));
+/// Dumps all files of a metadata log that has the older on-disk format 1.
+fn dump_format_1(disk: &dyn Disk, directory: &Path, sender: &mpsc::Sender<DumpEvent>) -> Result<(), Failure> {
+    let _ = sender.blocking_send(DumpEvent::File(directory.to_owned()));
     let found = quorum::inspect(disk, directory)
         .map_err(|error| Failure { exit: Exit::Unhealthy, ..Failure::new(error.to_string()) })?;
-    let say = |line| drop(sender.blocking_send(Said::Line(line)));
+    let say = |line| drop(sender.blocking_send(DumpEvent::Line(line)));
     let records = |bytes: &[u8]| {
         for record in metadata::format1::decode(bytes) {
             match record {

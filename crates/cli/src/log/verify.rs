@@ -14,29 +14,29 @@ use serde_json::{Value, json};
 use storage::inspect::{self, Finding, LogReport, Remedy, Report};
 use storage::{Durability, MetaProperties, OpenError};
 
-use super::{on_a_thread, strays};
+use super::{on_a_thread, stray_logs};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::table::{Output, Table, counted};
 
 #[derive(Args, Debug)]
 pub struct Verify {
-    /// Data directories (log.dirs) of a broker that does not run
+    /// Log directories (log.dirs) of a stopped broker
     #[arg(required = true, value_name = "DIRECTORY")]
     directories: Vec<PathBuf>,
-    /// Print a table for people or JSON for programs
+    /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
 
-/// The results for one directory.
-struct Verified {
+/// The verification results of one log directory.
+struct VerifiedDirectory {
     report: Report,
-    /// `None` if the directory has no metadata log, or a damaged one.
+    /// The replayed metadata log, or `None` if the directory has none or it is corrupt.
     metadata: Option<Metadata>,
 }
 
-/// The state that the entries of the metadata log add up to, and their number.
+/// The metadata image that replaying the metadata log gives, and the number of its entries.
 struct Metadata {
     entries: u64,
     image: Image,
@@ -45,7 +45,7 @@ struct Metadata {
 pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), Failure> {
     let disk = env.disk.clone();
     let directories = verify.directories.clone();
-    let job = move |sender: &tokio::sync::mpsc::Sender<Result<Verified, Failure>>| {
+    let job = move |sender: &tokio::sync::mpsc::Sender<Result<VerifiedDirectory, Failure>>| {
         for directory in directories {
             let verified = verify_directory(&disk, &directory);
             if sender.blocking_send(verified).is_err() {
@@ -54,11 +54,11 @@ pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), 
         }
     };
     let mut all = Vec::new();
-    let mut failures = crate::failure::Failures::default();
+    let mut failures = Vec::new();
     on_a_thread(&env, console, job, |_, verified| {
         match verified {
             Ok(verified) => all.push(verified),
-            Err(failure) => failures.add(failure),
+            Err(failure) => failures.push(failure),
         }
         Ok(())
     })
@@ -75,14 +75,14 @@ pub async fn run(verify: Verify, env: Env, console: &mut Console) -> Result<(), 
     console.end(failures)?;
     match all.iter().flat_map(|verified| &verified.report.findings).filter(|finding| finding.is_damage()).count() {
         0 => Ok(()),
-        // The output has named the damage.
+        // The failure is silent because the output has already listed the damage.
         _ => Err(Failure { exit: Exit::Unhealthy, silent: true, ..Failure::new("damage was found") }),
     }
 }
 
-fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Verified, Failure> {
+fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDirectory, Failure> {
     if !is_data_directory(&**disk, directory) {
-        let failure = Failure::not_found(format!("{} is no data directory", directory.display()));
+        let failure = Failure::not_found(format!("{} is not a data directory", directory.display()));
         return Err(
             failure.remedy("give a directory of the broker's log.dirs, which has meta.properties and checkpoints")
         );
@@ -95,18 +95,19 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<Verified, 
         Err(_) => None, // Only the first of several log directories has a metadata log.
     };
     report.logs.sort_by(|one, other| (&one.name, one.log_id).cmp(&(&other.name, other.log_id)));
-    Ok(Verified { report, metadata })
+    Ok(VerifiedDirectory { report, metadata })
 }
 
-/// True also for the remains of a data directory, which are reported as damaged, and if `directory` cannot be read: the next
-/// step then names the reason.
+/// Whether `directory` looks like a log directory. Also true if it is incomplete or unreadable, so that verification
+/// reports the reason.
 fn is_data_directory(disk: &dyn Disk, directory: &Path) -> bool {
     let Ok(entries) = disk.read_dir(directory) else { return true };
     entries.iter().any(|entry| inspect::is_own(&entry.name))
 }
 
-/// Adds findings for stray logs, for each broker whose metadata log was verified.
-fn find_strays(all: &mut [Verified]) {
+/// Adds findings for stray logs (logs that are no replicas in the metadata), for each broker whose metadata log was
+/// verified.
+fn find_strays(all: &mut [VerifiedDirectory]) {
     let images: Vec<(MetaProperties, Image)> =
         all.iter().filter_map(|one| Some((one.report.facts.clone()?, one.metadata.as_ref()?.image.clone()))).collect();
     for (facts, image) in images {
@@ -114,7 +115,7 @@ fn find_strays(all: &mut [Verified]) {
             |found: &MetaProperties| (&found.cluster_id, found.node_id) == (&facts.cluster_id, facts.node_id);
         let reports = all.iter_mut().map(|one| &mut one.report);
         let mut reports: Vec<_> = reports.filter(|report| report.facts.as_ref().is_some_and(is_of_it)).collect();
-        strays::find(&image, BrokerId(facts.node_id), &mut reports);
+        stray_logs::find(&image, BrokerId(facts.node_id), &mut reports);
     }
 }
 
@@ -157,7 +158,7 @@ fn verify_quorum(disk: &Arc<dyn Disk>, path: &Path, findings: &mut Vec<Finding>)
         }
     }
     let mut image = loader.stable_image().clone();
-    // Without the file, logs of deleted topics are kept as strays.
+    // If the file of removed topics is missing, the logs of deleted topics are kept as stray logs.
     let file = read_file(&**disk, &path.join(RemovedTopics::FILE), RemovedTopics::FILE_BYTES_MAX).unwrap_or_default();
     image.removed = RemovedTopics::of_lines(&String::from_utf8_lossy(&file)).joined(&image.removed);
     Some(Metadata { entries: found.batches.len() as u64, image })
@@ -176,7 +177,7 @@ fn verify_format_1(disk: &dyn Disk, path: &Path, findings: &mut Vec<Finding>) ->
         }
     };
     if found.is_torn {
-        let why = "an unfinished write that was never called durable; the log ends before it";
+        let why = "an unfinished write that was never acknowledged as durable; the log ends before it";
         findings.push(wrong(path, why, Remedy::Nothing));
     }
     let pieces = found.snapshot.iter().flat_map(|snapshot| &snapshot.pieces);
@@ -215,8 +216,8 @@ fn is_missing(error: &OpenError) -> bool {
     matches!(error, OpenError::Io { error, .. } if error.contains("No such file") || error.contains("not found"))
 }
 
-fn to_json(verified: &Verified) -> Value {
-    let Verified { report, metadata } = verified;
+fn to_json(verified: &VerifiedDirectory) -> Value {
+    let VerifiedDirectory { report, metadata } = verified;
     let logs = report.logs.iter().map(|log| {
         json!({
             "topic": &*log.name.topic, "partition": log.name.partition, "log": format!("{:x}", log.log_id),
@@ -267,8 +268,8 @@ fn durability(durability: Durability) -> &'static str {
     }
 }
 
-fn print(verified: &Verified, console: &mut Console) -> Result<(), Failure> {
-    let Verified { report, metadata } = verified;
+fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Failure> {
+    let VerifiedDirectory { report, metadata } = verified;
     let whose = match &report.facts {
         Some(facts) => format!("node {} of cluster {}", facts.node_id, facts.cluster_id),
         None => "unknown node".to_owned(),
@@ -279,7 +280,7 @@ fn print(verified: &Verified, console: &mut Console) -> Result<(), Failure> {
     let entries = metadata.as_ref().map(|metadata| format!("; metadata log: {} entries", metadata.entries));
     let entries = entries.unwrap_or_default();
     console.print(&format!(
-        "journal: {} files, {} groups, {} records, {} bytes{entries}",
+        "journal: {} files, {} commit batches, {} records, {} bytes{entries}",
         lane.files, lane.groups, lane.records, lane.size_bytes
     ))?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "START", "END", "SEGMENTS", "BATCHES", "BYTES", "LANE_BYTES"]);

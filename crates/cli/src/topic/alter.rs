@@ -1,15 +1,16 @@
 //! `ottla topic alter` changes configurations of topics, and shows the change first.
 use clap::{ArgGroup, Args};
+use client::admin::configs::{Change, Resource, ResourceKind};
 use env::Env;
 
-use crate::config::{Change, ChangeOptions, Resource, ResourceKind};
+use crate::config::ChangeOptions;
 use crate::console::Console;
 use crate::failure::Failure;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("changes").args(["set", "delete"]).required(true).multiple(true))]
 pub struct Alter {
-    /// Which topics to change
+    /// Topics to change
     #[arg(required = true, add = crate::completions::topics())]
     topics: Vec<String>,
 

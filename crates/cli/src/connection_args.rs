@@ -1,0 +1,78 @@
+//! The options with which a command connects to its cluster, and parsers of argument values that several commands
+//! share.
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use client::{Address, ConnectionOptions, Session};
+use env::Env;
+
+use crate::command_config::secured;
+use crate::console::Console;
+use crate::failure::Failure;
+
+/// Options of every command that contacts a cluster.
+#[derive(Args, Clone, Debug)]
+pub struct ConnectionArgs {
+    /// Bootstrap servers, as comma-separated host:port [default: KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]
+    #[arg(short, long, value_name = "HOST:PORT", visible_alias = "bootstrap", aliases = ["bootstrap-servers", "brokers"])]
+    bootstrap_server: Option<String>,
+
+    /// File of client properties, such as security.protocol and sasl.jaas.config [default: KAFKA_COMMAND_CONFIG]
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+
+    /// Timeout of requests and their retries, such as 10s
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    timeout: Duration,
+}
+
+impl ConnectionArgs {
+    pub fn session(&self, env: &Env, console: &mut Console) -> Result<Session, Failure> {
+        let variable = console.variables.iter().find(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
+        let (text, whence) = match (&self.bootstrap_server, variable) {
+            (Some(text), _) => (text.as_str(), "--bootstrap-server"),
+            (None, Some((_, text))) => (text.as_str(), "KAFKA_BOOTSTRAP_SERVERS"),
+            (None, None) => ("localhost:9092", ""),
+        };
+        let bootstrap = Address::parse_list(text).map_err(|bad| Failure::usage(format!("{whence}: {bad}")))?;
+        let options = ConnectionOptions {
+            client_id: concat!("ottla-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
+            connect_timeout: self.timeout.min(Duration::from_secs(10)),
+            request_timeout: self.timeout,
+            ..ConnectionOptions::default()
+        };
+        let of_variable = || console.variables.iter().find(|(name, _)| name == "KAFKA_COMMAND_CONFIG");
+        let file = self.command_config.clone().or_else(|| of_variable().map(|(_, file)| file.into()));
+        let mut warnings = Vec::new();
+        let env = file.map_or_else(|| Ok(env.clone()), |file| secured(env, &file, &console.variables, &mut warnings));
+        warnings.into_iter().for_each(|warning| console.warn_once(warning));
+        Ok(Session::new(env?, bootstrap, options))
+    }
+}
+
+/// Returns a clap parser for an enum of another crate, which cannot derive `ValueEnum`.
+pub fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
+    all: [T; N],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let by_name = move |text: String| all.into_iter().find(|value| name(*value).eq_ignore_ascii_case(&text));
+    PossibleValuesParser::new(all.map(name)).map(move |text| by_name(text).expect("clap has validated the value"))
+}
+
+/// Parses a duration such as `500ms`, `10s`, `2m`, `1h` or `3d`.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(end);
+    let unit_ms = match unit {
+        "ms" => 1,
+        "s" => 1000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        _ => return Err(format!("`{text}` is not a duration such as 500ms, 10s, 5m, 2h or 7d")),
+    };
+    let number: u64 = number.parse().map_err(|_| format!("`{text}` has no number before its unit"))?;
+    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(|| format!("`{text}` is too long"))
+}

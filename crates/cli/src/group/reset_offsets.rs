@@ -1,0 +1,141 @@
+//! `ottla group seek` resets a group's offsets. It shows the change first, and prints how to undo it.
+
+use std::path::{Path, PathBuf};
+
+use clap::{ArgGroup, Args};
+use client::admin::offset_reset::{self, ResetTarget, TargetOffsets};
+use client::offsets::OffsetSpec;
+use env::Env;
+
+use super::offsets_csv;
+use crate::connection_args::ConnectionArgs;
+use crate::console::Console;
+use crate::failure::Failure;
+use crate::table::{Output, Table, counted};
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("goal").args(["to", "from_file"]).required(true))]
+pub struct Seek {
+    /// Group whose offsets to reset
+    #[arg(add = crate::completions::groups())]
+    group: String,
+
+    /// Offset at which the group resumes: start, end, 42, +10, -10, @-1h, @2026-11-26
+    #[arg(long, value_name = "OFFSET", value_parser = crate::offset_syntax::parse_offset, allow_hyphen_values = true)]
+    to: Option<OffsetSpec>,
+
+    /// Only these topics, also ones that the group has not read yet [default: all with committed offsets]
+    #[arg(
+        short, long = "topic", value_name = "TOPIC", value_delimiter = ',', conflicts_with = "from_file",
+        add = crate::completions::topics()
+    )]
+    topics: Vec<String>,
+
+    /// Only these partitions, separated by commas
+    #[arg(short, long, value_delimiter = ',', requires = "topics")]
+    partition: Vec<i32>,
+
+    /// CSV file of topic,partition,offset lines, or - for stdin; the offset - deletes the committed offset
+    #[arg(short, long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+
+    /// Write the old offsets to this file, for --from-file [default: print a command that restores them]
+    #[arg(long, value_name = "FILE")]
+    undo: Option<PathBuf>,
+
+    /// Only show what would change
+    #[arg(short = 'd', long)]
+    dry_run: bool,
+
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
+    /// Output format: a table or JSON
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Output,
+
+    #[command(flatten)]
+    connect: ConnectionArgs,
+}
+
+/// The size limit of an offsets file, enough for 10,000 partitions with long topic names.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+impl Seek {
+    pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
+        let session = self.connect.session(&env, console)?;
+        let may_create = !self.topics.is_empty() || self.from_file.is_some();
+        let kind = offset_reset::check_group(&session, &self.group, may_create, self.dry_run).await?;
+        let target = match self.to {
+            Some(to) => ResetTarget::Position { to, topics: &self.topics, partitions: &self.partition },
+            None => ResetTarget::Offsets(offsets_csv::parse(&self.read_file(&env, console).await?)?),
+        };
+        let plan = offset_reset::plan(&session, &self.group, kind, target).await?;
+        Table::of(&["TOPIC", "PARTITION", "OLD", "NEW", "MOVE", "LAG"], &plan.changes).print(self.output, console)?;
+        console.flush()?;
+        if plan.goals.is_empty() || self.dry_run {
+            console.say(if plan.goals.is_empty() { "there is nothing to move" } else { "nothing was moved" });
+            return Ok(());
+        }
+        let question = format!("move {}?", counted(plan.goals.len() as u64, "partition"));
+        console.confirm(&env, self.yes, &question, "nothing was moved").await?;
+        let undo = self.write_undo(&plan.undo, &env)?;
+        offset_reset::execute(&session, &plan).await?;
+        console.say(&format!("moved {}; to undo it:\n  {undo}", self.group));
+        Ok(())
+    }
+
+    async fn read_file(&self, env: &Env, console: &mut Console) -> Result<String, Failure> {
+        let path = self.from_file.as_deref().unwrap_or(Path::new("-"));
+        if path == Path::new("-") {
+            if !self.yes && console.input_is_terminal {
+                return Err(Failure::usage(
+                    "the offsets come from stdin, so there can be no confirmation prompt; add -y or -d",
+                ));
+            }
+            return console.all_input(env, FILE_BYTES_MAX as usize).await;
+        }
+        let bytes = env::disk::read_file(&*env.disk, path, FILE_BYTES_MAX)
+            .map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
+        crate::text_encoding::decode(&bytes, &path.display().to_string())
+    }
+
+    /// Saves the old offsets before the reset, and returns the shell command that restores them.
+    fn write_undo(&self, undo: &TargetOffsets, env: &Env) -> Result<String, Failure> {
+        let text = offsets_csv::write(undo);
+        let group = quoted(&self.group);
+        match &self.undo {
+            Some(path) => {
+                env::disk::replace_file(&*env.disk, path, text.as_bytes())
+                    .map_err(|error| Failure::new(format!("{}: {error}; nothing was moved", path.display())))?;
+                Ok(format!("ottla group seek {group} --from-file {}", quoted(&path.display().to_string())))
+            }
+            None => {
+                let lines = text.trim_end().replace('\n', "\\n");
+                Ok(format!("printf '{lines}\\n' | ottla group seek {group} --yes --from-file -"))
+            }
+        }
+    }
+}
+
+/// Quotes `text` for a shell if necessary.
+fn quoted(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-/:@%+=".contains(letter);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_names_as_they_are() {
+        assert_eq!(quoted("a.b-c_1"), "a.b-c_1");
+        assert_eq!(quoted("it's $HOME"), r"'it'\''s $HOME'");
+        assert_eq!(quoted(""), "''");
+    }
+}

@@ -1,0 +1,180 @@
+//! The test harness: it starts one shared broker, and runs commands in this process with captured stdin, stdout and
+//! stderr.
+use std::io::{self, Cursor, Write};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use clap::Parser;
+use cli::Console;
+use cli::completions::{self, NameKind};
+use env::real::Runtime;
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
+
+#[derive(Parser)]
+pub struct Arguments {
+    #[command(subcommand)]
+    pub command: cli::Command,
+}
+
+/// Returns the address of the shared broker, which is started at the first call and runs until the process ends.
+pub fn bootstrap() -> &'static str {
+    static BOOTSTRAP: OnceLock<String> = OnceLock::new();
+    BOOTSTRAP.get_or_init(|| match std::env::var("OTTLA_TEST_BOOTSTRAP") {
+        Ok(bootstrap) => bootstrap,
+        Err(_) => {
+            let runtime = Box::leak(Box::new(Runtime::new(2).unwrap()));
+            let home = unused_home();
+            let _ = std::fs::remove_dir_all(&home);
+            std::fs::create_dir_all(&home).unwrap();
+            let mut config = node::config::Config::for_tests(home.to_str().unwrap(), 0);
+            let access = node::config::AccessConfig { allows_without_acls: true, ..Default::default() };
+            config.access = Some(access);
+            let env = runtime.env();
+            let node = runtime.block_on(async { node::Node::start(env, &config, RESOURCES).await.unwrap() });
+            let bootstrap = node.addresses()[0].1.to_string();
+            std::mem::forget(node);
+            bootstrap
+        }
+    })
+}
+
+/// Returns a data directory that no concurrent test process uses, and locks it until this process ends.
+fn unused_home() -> std::path::PathBuf {
+    let lock = |number: u32| {
+        let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("commands-{number}"));
+        let lock = std::fs::File::create(home.with_extension("lock")).unwrap();
+        lock.try_lock().ok()?;
+        std::mem::forget(lock);
+        Some(home)
+    };
+    (0..1000).find_map(lock).expect("a directory that can be locked")
+}
+
+pub struct CommandOutput {
+    pub code: u8,
+    pub out: String,
+    pub err: String,
+}
+
+/// A buffer that captures a command's stdout or stderr.
+#[derive(Clone, Default)]
+pub struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
+
+impl CapturedOutput {
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.0.lock().unwrap()).into_owned()
+    }
+}
+
+impl Write for CapturedOutput {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap().extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A command that runs in a thread of its own until it ends or is interrupted.
+pub struct RunningCommand {
+    pub out: CapturedOutput,
+    pub err: CapturedOutput,
+    interrupt: Option<oneshot::Sender<()>>,
+    thread: std::thread::JoinHandle<u8>,
+}
+
+impl RunningCommand {
+    pub fn start(line: &str, stdin: impl Into<Vec<u8>>) -> RunningCommand {
+        RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')).chain(["-b", bootstrap()]), stdin)
+    }
+
+    /// Starts a command that contacts no cluster.
+    pub fn start_alone(line: &str) -> RunningCommand {
+        RunningCommand::with_words(std::iter::once("ottla").chain(line.split(' ')), "")
+    }
+
+    fn with_words<'a>(words: impl Iterator<Item = &'a str>, stdin: impl Into<Vec<u8>>) -> RunningCommand {
+        let command = Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).command;
+        let (out, err, stdin) = (CapturedOutput::default(), CapturedOutput::default(), stdin.into());
+        let (interrupt, interrupted) = oneshot::channel();
+        let streams = (out.clone(), err.clone());
+        let thread = std::thread::spawn(move || {
+            let runtime = Runtime::new(1).unwrap();
+            runtime.block_on(async {
+                let interrupted = Box::pin(async move {
+                    if interrupted.await.is_err() {
+                        std::future::pending::<()>().await;
+                    }
+                });
+                let (out, err) = streams;
+                let console = Console::new(Box::new(Cursor::new(stdin)), Box::new(out), Box::new(err), interrupted);
+                cli::run(command, env::real::env(), console).await
+            })
+        });
+        RunningCommand { out, err, interrupt: Some(interrupt), thread }
+    }
+
+    pub fn wait_for(&self, what: &str, holds: impl Fn(&str) -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while !holds(&self.out.text()) {
+            assert!(Instant::now() < deadline, "{what}: {} {}", self.out.text(), self.err.text());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    pub fn interrupt(mut self) -> CommandOutput {
+        let _ = self.interrupt.take().unwrap().send(());
+        self.end()
+    }
+
+    pub fn end(self) -> CommandOutput {
+        let keep = self.interrupt;
+        let code = self.thread.join().unwrap();
+        drop(keep);
+        CommandOutput { code, out: self.out.text(), err: self.err.text() }
+    }
+}
+
+pub fn fed(line: &str, stdin: impl Into<Vec<u8>>) -> CommandOutput {
+    RunningCommand::start(line, stdin).end()
+}
+
+pub fn ran(line: &str) -> CommandOutput {
+    fed(line, "")
+}
+
+pub fn ok(line: &str) -> String {
+    let CommandOutput { code, out, err } = ran(line);
+    assert_eq!(code, 0, "{line}: {out}{err}");
+    out
+}
+
+/// Runs a command that must succeed, and parses its stdout as JSON.
+pub fn parsed(line: &str) -> Value {
+    serde_json::from_str(&ok(line)).unwrap()
+}
+
+/// Finds the row of a JSON array in which `column` has `value`.
+pub fn row(rows: &Value, column: &str, value: impl Into<Value>) -> Value {
+    let value = value.into();
+    let found = rows.as_array().unwrap().iter().find(|row| row[column] == value);
+    found.unwrap_or_else(|| panic!("no {column} {value} in {rows}")).clone()
+}
+
+/// Returns the names that shell completion would offer.
+pub fn live(names: NameKind) -> Vec<String> {
+    let runtime = Runtime::new(1).unwrap();
+    runtime.block_on(async { completions::live(env::real::env(), bootstrap(), names).await })
+}
+
+/// Creates a topic whose name includes the process id, so that it does not collide with topics on an external broker.
+pub fn topic(name: &str, options: &str) -> String {
+    let topic = format!("{name}-{}", std::process::id());
+    ok(format!("topic create {topic} {options}").trim());
+    topic
+}

@@ -1,0 +1,298 @@
+//! Fetches records from partition leaders, with one Fetch request in flight per leader, and tracks the position in each
+//! partition.
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use env::Instant;
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::{ApiKey, ErrorCode};
+use record::{BatchError, Batches, Decompressor, Records, TopicPartition};
+use tokio::sync::mpsc;
+
+use super::RecordSink;
+use crate::session::{RETRY_BACKOFF, by_topic};
+use crate::{CallError, Error, Hint, Purpose, Response, Session, offsets, partition_name};
+
+/// Fetch identifies topics by name up to version 12, and by id after that.
+const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 4..=12;
+const MAX_WAIT_MS: i32 = 500;
+const MAX_BYTES: i32 = 50 << 20;
+const PARTITION_MAX_BYTES: i32 = 4 << 20;
+/// The limit on the decompressed size of a record batch.
+const BATCH_BYTES_MAX: usize = 1 << 30;
+
+pub struct Fetcher {
+    positions: BTreeMap<TopicPartition, Position>,
+    /// The leaders to which a Fetch request is in flight.
+    busy: BTreeSet<i32>,
+    /// A counter that each new assignment increments. Fetch responses for an earlier assignment are ignored.
+    generation: u64,
+    /// The end of the retry backoff. No Fetch request is sent before it.
+    retry_at: Option<Instant>,
+    /// Whether the user has been warned of an unreachable leader. The warning is not repeated until a Fetch succeeds.
+    has_warned: bool,
+    decompressor: Decompressor,
+    finished: mpsc::UnboundedSender<CompletedFetch>, // The channel holds at most one completion per leader and assignment.
+    completions: mpsc::UnboundedReceiver<CompletedFetch>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Position {
+    /// The next offset to be read.
+    pub next: i64,
+    /// The offset at which reading stops, or `None` to read without end.
+    pub end: Option<i64>,
+}
+
+impl Position {
+    fn is_open(&self) -> bool {
+        self.end.is_none_or(|end| self.next < end)
+    }
+}
+
+/// A Fetch request that has completed, with its response or error.
+pub struct CompletedFetch {
+    leader: i32,
+    generation: u64,
+    /// The time between sending the request and receiving the response.
+    pub took: Duration,
+    outcome: Result<Response<FetchRequest>, CallError>,
+}
+
+/// Whether consuming continues after a record.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Flow {
+    Continue,
+    /// The caller wants no more records.
+    Stop,
+}
+
+impl Fetcher {
+    pub fn new(positions: BTreeMap<TopicPartition, Position>) -> Fetcher {
+        let (finished, completions) = mpsc::unbounded_channel();
+        Fetcher {
+            positions,
+            busy: BTreeSet::new(),
+            generation: 0,
+            retry_at: None,
+            has_warned: false,
+            decompressor: Decompressor::new(),
+            finished,
+            completions,
+        }
+    }
+
+    /// Replaces the assigned partitions and their positions.
+    pub fn assign(&mut self, positions: BTreeMap<TopicPartition, Position>) {
+        self.positions = positions;
+        self.generation += 1;
+        self.busy.clear();
+    }
+
+    pub fn positions(&self) -> &BTreeMap<TopicPartition, Position> {
+        &self.positions
+    }
+
+    /// Whether every partition has been read up to its `end`.
+    pub fn is_at_end(&self) -> bool {
+        !self.positions.values().any(Position::is_open)
+    }
+
+    /// Sends a Fetch request to every leader that has none in flight. During a retry backoff, returns when it ends.
+    pub fn dispatch(&mut self, session: &Session, now: Instant) -> Option<Instant> {
+        if let Some(at) = self.retry_at.filter(|at| *at > now) {
+            return Some(at);
+        }
+        self.retry_at = None;
+        let open = self.positions.iter().filter(|(_, position)| position.is_open()).map(|(partition, _)| partition);
+        for (leader, partitions) in session.client.cluster().by_leader(open) {
+            let partition = |one: &TopicPartition| FetchPartition {
+                partition: one.partition,
+                fetch_offset: self.positions[one].next,
+                partition_max_bytes: PARTITION_MAX_BYTES,
+                ..Default::default()
+            };
+            let topic = |topic, partitions| FetchTopic { topic, partitions, ..Default::default() };
+            if self.busy.insert(leader) {
+                self.send(session, leader, by_topic(partitions, partition, topic));
+            }
+        }
+        None
+    }
+
+    fn send(&self, session: &Session, leader: i32, topics: Vec<FetchTopic>) {
+        let request =
+            FetchRequest { max_wait_ms: MAX_WAIT_MS, min_bytes: 1, max_bytes: MAX_BYTES, topics, ..Default::default() };
+        let (client, timeout) = (session.client.clone(), session.timeout);
+        let (finished, generation) = (self.finished.clone(), self.generation);
+        let (clock, began) = (session.env.clock.clone(), session.env.clock.now());
+        let task = async move {
+            let work = async {
+                let connection = client.broker(leader, Purpose::Fetch).await?;
+                let version = connection.version_of(ApiKey::Fetch, FETCH_VERSIONS)?;
+                connection.send(&request, version, timeout).await?.response().await
+            };
+            let outcome = work.await;
+            let took = clock.now().since(began);
+            let _ = finished.send(CompletedFetch { leader, generation, took, outcome }); // The consumer may have been dropped.
+        };
+        session.env.spawn.task("fetch", Box::pin(task));
+    }
+
+    /// Waits for the next Fetch request to complete. Never returns if none is in flight.
+    pub async fn completion(&mut self) -> CompletedFetch {
+        self.completions.recv().await.expect("this struct holds a sender, so the channel stays open")
+    }
+
+    /// Passes the records of a Fetch response to `sink`, and handles its errors.
+    pub async fn complete(
+        &mut self,
+        session: &Session,
+        done: CompletedFetch,
+        sink: &mut impl RecordSink,
+    ) -> Result<Flow, Error> {
+        if done.generation != self.generation {
+            return Ok(Flow::Continue);
+        }
+        self.busy.remove(&done.leader);
+        let errors = match done.outcome {
+            Ok(response) => {
+                self.has_warned = false;
+                match self.read(&response, sink)? {
+                    ReadOutcome::Stopped => return Ok(Flow::Stop),
+                    ReadOutcome::All(errors) => errors,
+                }
+            }
+            Err(error) if error.is_retriable() => {
+                if !self.has_warned {
+                    sink.warn(&format!("{error}; trying again"));
+                    self.has_warned = true;
+                }
+                self.retry_later(session).await;
+                return Ok(Flow::Continue);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        for (partition, code) in errors {
+            self.handle_partition_error(session, partition, code).await?;
+        }
+        Ok(Flow::Continue)
+    }
+
+    fn read(&mut self, response: &Response<FetchRequest>, sink: &mut impl RecordSink) -> Result<ReadOutcome, Error> {
+        let view = response.view()?;
+        Error::check("fetch", view.error_code, None)?;
+        let mut errors = Vec::new();
+        for topic in view.responses {
+            for answer in topic.partitions {
+                let partition = TopicPartition::new(topic.topic, answer.partition_index);
+                let Some(position) = self.positions.get_mut(&partition) else { continue };
+                match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+                    ErrorCode::None => {}
+                    code => {
+                        errors.push((partition, code));
+                        continue;
+                    }
+                }
+                let bytes = answer.records.unwrap_or_default();
+                if read_partition(&partition, position, bytes, &mut self.decompressor, sink)? == Flow::Stop {
+                    return Ok(ReadOutcome::Stopped);
+                }
+            }
+        }
+        Ok(ReadOutcome::All(errors))
+    }
+
+    async fn handle_partition_error(
+        &mut self,
+        session: &Session,
+        partition: TopicPartition,
+        code: ErrorCode,
+    ) -> Result<(), Error> {
+        let place = partition_name(&partition);
+        match code {
+            ErrorCode::OffsetOutOfRange => {
+                // Retention has deleted the next records, or the log was truncated. Reset the position to the log's
+                // start or end.
+                let only = [partition.clone()];
+                let bounds = offsets::bounds(session, &only).await?[&partition];
+                let position = self.positions.get_mut(&partition).expect("only assigned partitions report errors");
+                position.next = if position.next > bounds.end { bounds.end } else { bounds.start };
+                Ok(())
+            }
+            // A retry cannot fix a corrupt log, and the client does not know where the corruption ends.
+            ErrorCode::CorruptMessage => {
+                let next = self.positions.get(&partition).map_or(0, |position| position.next);
+                let what = format!("{place}: the log on the broker's disk is damaged at offset {next}");
+                Err(Error::new(what).hint(Hint::SkipToOffset(next + 1)))
+            }
+            code if code.is_retriable() => {
+                self.retry_later(session).await;
+                Ok(())
+            }
+            code => Err(Error::from_code(&place, code.code(), None)),
+        }
+    }
+
+    /// Starts the retry backoff and refreshes the leaders. A metadata error is ignored, since the next fetch reports it.
+    async fn retry_later(&mut self, session: &Session) {
+        self.retry_at = Some(session.env.clock.now() + RETRY_BACKOFF);
+        let _ = session.topics_of(self.positions.keys()).await;
+    }
+}
+
+enum ReadOutcome {
+    All(Vec<(TopicPartition, ErrorCode)>),
+    Stopped,
+}
+
+fn read_partition(
+    partition: &TopicPartition,
+    position: &mut Position,
+    bytes: &[u8],
+    decompressor: &mut Decompressor,
+    sink: &mut impl RecordSink,
+) -> Result<Flow, Error> {
+    let corrupt = |offset: i64, why: String| {
+        Error::new(format!("{}/{} is damaged at offset {offset}: {why}", partition.topic, partition.partition))
+    };
+    for batch in Batches::new(bytes) {
+        let batch = match batch {
+            Ok(batch) => batch,
+            // The response's size limit truncated this batch, and the next Fetch returns it whole.
+            Err(BatchError::Truncated { .. }) => break,
+            Err(error) => return Err(corrupt(position.next, error.to_string())),
+        };
+        let next = batch.next_offset().0;
+        if next <= position.next {
+            continue;
+        }
+        if !batch.crc_is_valid() {
+            return Err(corrupt(batch.base_offset().0, "the checksum is wrong".to_owned()));
+        }
+        if !batch.is_control() {
+            let body = decompressor
+                .body(&batch, BATCH_BYTES_MAX)
+                .map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;
+            let records =
+                Records::new(&batch, body).map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;
+            for record in records {
+                let record = record.map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;
+                if record.offset.0 < position.next {
+                    continue; // A batch may begin before the fetch offset.
+                }
+                if position.end.is_some_and(|end| record.offset.0 >= end) {
+                    position.next = record.offset.0;
+                    return Ok(Flow::Continue);
+                }
+                let go = sink.write(partition, &record)?;
+                position.next = record.offset.0 + 1;
+                if go == Flow::Stop {
+                    return Ok(Flow::Stop);
+                }
+            }
+        }
+        position.next = next;
+    }
+    Ok(Flow::Continue)
+}

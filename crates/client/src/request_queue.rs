@@ -1,0 +1,210 @@
+//! The queue of a socket's requests, with one task that writes request frames and one that reads response frames. A
+//! broker responds in order, so each response belongs to the oldest request in flight.
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::net::{Receive, Send};
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+/// A frame's buffer grows in chunks of at least this size, so that a bogus length prefix cannot cause a huge
+/// allocation.
+const READ_BYTES: usize = 64 * 1024;
+
+/// The state that a socket shares with its reader task and its writer task.
+pub(crate) struct RequestQueue {
+    queue: Mutex<QueueState>,
+    /// This semaphore has one permit for each request that may be in flight.
+    pub in_flight: Arc<Semaphore>,
+    /// This semaphore is closed when the connection closes, which stops the reader and the writer task.
+    stop: Semaphore,
+}
+
+struct QueueState {
+    /// The frames for the writer task, or `None` once the connection is closed. The in-flight permits bound their number.
+    frames: Option<mpsc::UnboundedSender<OutgoingFrame>>,
+    waiting: VecDeque<InFlightRequest>,
+    next_correlation_id: i32,
+    closed: Option<String>,
+}
+
+/// A request frame to be written. If the request has no response, `written` signals when it has been sent.
+pub(crate) struct OutgoingFrame {
+    frame: Vec<u8>,
+    written: Option<oneshot::Sender<()>>,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+struct InFlightRequest {
+    correlation_id: i32,
+    response: oneshot::Sender<Bytes>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl RequestQueue {
+    pub fn new(in_flight_max: usize) -> (Arc<RequestQueue>, mpsc::UnboundedReceiver<OutgoingFrame>) {
+        let (frames, receiver) = mpsc::unbounded_channel();
+        let queue = QueueState { frames: Some(frames), waiting: VecDeque::new(), next_correlation_id: 0, closed: None };
+        let in_flight = Arc::new(Semaphore::new(in_flight_max.max(1)));
+        (Arc::new(RequestQueue { queue: Mutex::new(queue), in_flight, stop: Semaphore::new(0) }), receiver)
+    }
+
+    /// Assigns a correlation id to a request frame and queues it. The returned channel gets the response without its
+    /// length prefix.
+    pub fn send(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<Bytes>, String> {
+        let (response, receiver) = oneshot::channel();
+        let mut queue = self.queue.lock();
+        let correlation_id = queue.number(&mut frame);
+        queue.push(OutgoingFrame { frame, written: None, _permit: None })?;
+        queue.waiting.push_back(InFlightRequest { correlation_id, response, _permit: permit });
+        Ok(receiver)
+    }
+
+    /// Queues a request that has no response (acks=0). The returned channel signals when it has been written.
+    pub fn send_one_way(
+        &self,
+        mut frame: Vec<u8>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<oneshot::Receiver<()>, String> {
+        let (written, receiver) = oneshot::channel();
+        let mut queue = self.queue.lock();
+        queue.number(&mut frame);
+        queue.push(OutgoingFrame { frame, written: Some(written), _permit: Some(permit) })?;
+        Ok(receiver)
+    }
+
+    pub fn close(&self, reason: impl Into<String>) {
+        let mut queue = self.queue.lock();
+        if queue.closed.is_none() {
+            queue.closed = Some(reason.into());
+            queue.frames = None;
+            queue.waiting.clear(); // Dropping the senders fails all requests in flight.
+            self.in_flight.close();
+            self.stop.close();
+        }
+    }
+
+    /// Returns the reason for which the connection was closed, if it is closed.
+    pub fn closed(&self) -> Option<String> {
+        self.queue.lock().closed.clone()
+    }
+
+    async fn stopped(&self) {
+        let never = self.stop.acquire().await;
+        assert!(never.is_err(), "this semaphore never has permits");
+    }
+
+    fn complete_request(&self, frame: Bytes) -> Result<(), String> {
+        let mut queue = self.queue.lock();
+        let id = frame.first_chunk().map(|id| i32::from_be_bytes(*id)).ok_or("a response of less than four bytes")?;
+        let Some(waiting) = queue.waiting.pop_front() else { return Err("a response without a request".to_owned()) };
+        if waiting.correlation_id != id {
+            return Err(format!("a response with correlation id {id} instead of {}", waiting.correlation_id));
+        }
+        let _ = waiting.response.send(frame); // The caller may have dropped its receiver.
+        Ok(())
+    }
+}
+
+/// The position of the correlation id in a request frame: after the length, the API key and the API version.
+const CORRELATION_ID: std::ops::Range<usize> = 8..12;
+
+impl QueueState {
+    fn number(&mut self, frame: &mut [u8]) -> i32 {
+        let id = self.next_correlation_id;
+        self.next_correlation_id = id.wrapping_add(1) & i32::MAX;
+        frame[CORRELATION_ID].copy_from_slice(&id.to_be_bytes());
+        id
+    }
+
+    fn push(&mut self, outgoing: OutgoingFrame) -> Result<(), String> {
+        let closed = || self.closed.clone().unwrap_or_else(|| "closed".to_owned());
+        let frames = self.frames.as_ref().ok_or_else(closed)?;
+        frames.send(outgoing).map_err(|_| "the writer task has ended".to_owned())
+    }
+}
+
+pub(crate) async fn write(
+    shared: Arc<RequestQueue>,
+    mut sender: Box<dyn Send>,
+    mut frames: mpsc::UnboundedReceiver<OutgoingFrame>,
+) {
+    let work = async {
+        while let Some(OutgoingFrame { frame, written, _permit }) = frames.recv().await {
+            sender.write_all(&frame).await?;
+            if frames.is_empty() || written.is_some() {
+                sender.flush().await?;
+            }
+            if let Some(written) = written {
+                let _ = written.send(()); // The caller may have dropped its receiver.
+            }
+        }
+        Ok::<(), io::Error>(())
+    };
+    tokio::select! {
+        biased;
+        () = shared.stopped() => {}
+        result = work => match result {
+            Ok(()) => shared.close("closed by the client"),
+            Err(error) => shared.close(error.to_string()),
+        }
+    }
+}
+
+pub(crate) async fn read(shared: Arc<RequestQueue>, mut receiver: Box<dyn Receive>, response_bytes_max: usize) {
+    let work = async {
+        loop {
+            let frame = match frame(&mut receiver, response_bytes_max).await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => return "closed by the broker".to_owned(),
+                Err(error) => return error.to_string(),
+            };
+            if let Err(reason) = shared.complete_request(frame) {
+                return reason;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = shared.stopped() => {}
+        reason = work => shared.close(reason),
+    }
+}
+
+/// Reads the next frame without its length prefix. Returns `None` if the broker closed the connection between frames.
+async fn frame(receiver: &mut Box<dyn Receive>, bytes_max: usize) -> io::Result<Option<Bytes>> {
+    let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
+    let mut length = [0; 4];
+    if receiver.read(&mut length[..1]).await? == 0 {
+        return Ok(None);
+    }
+    receiver.read_exact(&mut length[1..]).await?;
+    if let Some(other) = other_protocol(length) {
+        return Err(invalid(format!("the server speaks {other}, not Kafka's protocol")));
+    }
+    let length = i32::from_be_bytes(length);
+    let length = usize::try_from(length).map_err(|_| invalid(format!("a response of {length} bytes")))?;
+    if length > bytes_max {
+        return Err(invalid(format!("a response of {length} bytes, above the limit of {bytes_max}")));
+    }
+    let mut frame = Vec::new();
+    while frame.len() < length {
+        let more = (length - frame.len()).min(READ_BYTES.max(frame.len()));
+        let start = frame.len();
+        frame.resize(start + more, 0);
+        receiver.read_exact(&mut frame[start..]).await?;
+    }
+    Ok(Some(frame.into()))
+}
+
+/// Recognizes a wrong port by the first response bytes: an HTTP status line, or a TLS alert.
+fn other_protocol(first: [u8; 4]) -> Option<&'static str> {
+    match first {
+        [b'H', b'T', b'T', b'P'] => Some("HTTP"),
+        [0x15, 3, 0..=4, _] => Some("TLS"),
+        _ => None,
+    }
+}
