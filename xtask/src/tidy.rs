@@ -14,7 +14,9 @@ const FLOORS: &[&[&str]] = &[
     &["quorum", "oauth"],
     &["metadata"],
     &["replication", "coordinator", "controller"],
-    &["server", "admin"],
+    &["network", "admin"],
+    &["broker"],
+    &["handlers"],
     &["node", "cli"],
     &["ottla", "sim", "bench"],
 ];

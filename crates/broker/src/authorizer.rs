@@ -1,0 +1,282 @@
+//! Who may do what: Kafka's `StandardAuthorizer`. The decision is a function of the metadata, the client and the
+//! request; nothing is remembered, so that a change counts from the next request on. The rights that each API asks for
+//! are in `rights`.
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use metadata::{
+    ANY_NAME, ANY_PRINCIPAL, Acls, Host, Image, MetadataVersion, Operation, PatternType, Permission, ResourceType,
+    of_principal,
+};
+use network::audit::{Audit, Event};
+use protocol::access_control_entry_record::AccessControlEntryRecord;
+use protocol::{ApiKey, ErrorCode};
+use security::Principal;
+use tally::Counter;
+
+use crate::permissions::{self, On, Right};
+
+/// Kafka's log has decisions under this name, too: refusals at info, permissions at debug.
+const LOGGER: &str = "kafka.authorizer.logger";
+
+#[derive(Default)]
+pub struct Authorizer {
+    /// `super.users`: known before any metadata is, so that controllers can elect.
+    pub super_users: BTreeSet<Principal>,
+    /// `allow.everyone.if.no.acl.found`
+    pub allows_without_acls: bool,
+    pub counts: Counts,
+    pub audit: Option<Arc<dyn Audit>>,
+}
+
+/// The number of decisions since the start.
+#[derive(Debug, Default)]
+pub struct Counts {
+    pub allowed: Counter,
+    pub denied: Counter,
+}
+
+/// A client, as access control entries name it.
+pub struct Who<'c> {
+    principal: &'c Principal,
+    host: Host,
+}
+
+impl<'c> Who<'c> {
+    pub fn new(principal: &'c Principal, address: IpAddr) -> Self {
+        Self { principal, host: Host::new(address) }
+    }
+}
+
+/// A decision with its reason.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Ruling<'a> {
+    SuperUser,
+    Allowed(&'a AccessControlEntryRecord),
+    Denied(&'a AccessControlEntryRecord),
+    /// No entry is about the resource.
+    Uncovered {
+        is_allowed: bool,
+    },
+    /// Entries are about the resource, and none about this client and operation.
+    Unnamed,
+    /// This node has not read the entries yet.
+    Unknown,
+}
+
+impl Ruling<'_> {
+    pub fn is_allowed(self) -> bool {
+        matches!(self, Ruling::SuperUser | Ruling::Allowed(_) | Ruling::Uncovered { is_allowed: true })
+    }
+}
+
+impl Authorizer {
+    pub fn rule<'a>(
+        &self,
+        image: &'a Image,
+        who: &Who<'_>,
+        operation: Operation,
+        (resource, name): (ResourceType, &'a str),
+    ) -> Ruling<'a> {
+        if self.super_users.contains(who.principal) {
+            return Ruling::SuperUser;
+        }
+        if image.features.level(MetadataVersion::FEATURE).is_none() {
+            return Ruling::Unknown;
+        }
+        let (mut allowed, mut is_covered) = (None, false);
+        for entries in image.acls.covering(resource, name) {
+            is_covered = true;
+            for entry in of_client(entries, who) {
+                let held = Operation::of(entry.operation);
+                match Permission::of(entry.permission_type) {
+                    Some(Permission::Deny) if held == Some(operation) || held == Some(Operation::All) => {
+                        return Ruling::Denied(entry);
+                    }
+                    Some(Permission::Allow) if held.is_some_and(|held| held.implies(operation)) => {
+                        allowed = Some(entry)
+                    }
+                    _ => {}
+                }
+            }
+        }
+        match allowed {
+            Some(entry) => Ruling::Allowed(entry),
+            None if is_covered => Ruling::Unnamed,
+            None => Ruling::Uncovered { is_allowed: self.allows_without_acls },
+        }
+    }
+
+    /// Whether there may be a resource of this type that the client has the right to (`Authorizer.authorizeByResourceType`).
+    pub fn allows_some(&self, image: &Image, who: &Who<'_>, operation: Operation, resource: ResourceType) -> bool {
+        // Kafka begins with some name, too. The name stands for all that no entry names.
+        match self.rule(image, who, operation, (resource, "hardcode")) {
+            Ruling::Unknown => false,
+            ruling if ruling.is_allowed() => true,
+            _ => has_some(&image.acls, who, operation, resource),
+        }
+    }
+}
+
+/// The entries that name the client or everybody, and the client's host.
+fn of_client<'a>(
+    entries: &'a [Arc<AccessControlEntryRecord>],
+    who: &Who<'_>,
+) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
+    let everybody = ANY_PRINCIPAL.split_once(':').expect("it is a principal");
+    let own = of_principal(entries, (&who.principal.kind, &who.principal.name));
+    let named = own.iter().chain(of_principal(entries, everybody));
+    named.filter(|entry| who.host.is_meant_by(&entry.host)).map(|entry| &**entry)
+}
+
+/// Whether a pattern allows something that no prohibition covers.
+fn has_some(acls: &Acls, who: &Who<'_>, operation: Operation, resource: ResourceType) -> bool {
+    let (mut allowed, mut denied) = (BTreeSet::new(), BTreeSet::new());
+    for (pattern, name, entries) in acls.of_type(resource) {
+        for entry in of_client(entries, who) {
+            if ![operation.code(), Operation::All.code()].contains(&entry.operation) {
+                continue;
+            }
+            match Permission::of(entry.permission_type) {
+                Some(Permission::Allow) => drop(allowed.insert((pattern, name))),
+                Some(Permission::Deny) => drop(denied.insert((pattern, name))),
+                None => {}
+            }
+        }
+    }
+    let everything = (PatternType::Literal, ANY_NAME);
+    let is_denied = |(pattern, name): &(PatternType, &str)| {
+        let beginnings = name.char_indices().map(|(at, letter)| &name[..at + letter.len_utf8()]);
+        *pattern == PatternType::Literal && denied.contains(&(*pattern, *name))
+            || beginnings.into_iter().any(|beginning| denied.contains(&(PatternType::Prefixed, beginning)))
+    };
+    !denied.contains(&everything) && (allowed.contains(&everything) || !allowed.iter().all(is_denied))
+}
+
+/// A request whose rights are checked.
+pub struct Asking<'c> {
+    pub authorizer: &'c Authorizer,
+    pub image: Arc<Image>,
+    pub who: Who<'c>,
+    /// API and version.
+    pub request: (ApiKey, i16),
+    /// The rights that this node asks for.
+    pub rights: &'static [Right],
+}
+
+impl Asking<'_> {
+    /// Checks that the client has the right that its request needs on such a resource. `operation` is given if the
+    /// request needs several. The error is for the answer.
+    pub fn check(&self, operation: Option<Operation>, on: On<'_>) -> Result<(), ErrorCode> {
+        self.judge(operation, on, true)
+    }
+
+    /// Whether the client has the right on a resource that it has not named.
+    pub fn finds(&self, operation: Option<Operation>, on: On<'_>) -> bool {
+        self.judge(operation, on, false).is_ok()
+    }
+
+    fn judge(&self, operation: Option<Operation>, on: On<'_>, is_named: bool) -> Result<(), ErrorCode> {
+        let resource = on.resource();
+        let Some(right) = permissions::find(self.rights, self.request, resource.0, operation) else {
+            tracing::error!(request = ?self.request, ?on, "a request has looked for a right that the table lacks, and is refused");
+            return Err(ErrorCode::UnknownServerError);
+        };
+        let ruling = self.authorizer.rule(&self.image, &self.who, right.operation, resource);
+        self.note(right.operation, resource, ruling, is_named);
+        match ruling {
+            Ruling::Unknown => Err(ErrorCode::UnknownServerError),
+            ruling if ruling.is_allowed() => Ok(()),
+            _ => Err(right.error),
+        }
+    }
+
+    /// Whether the client may write to any topic at all.
+    pub fn writes_somewhere(&self) -> bool {
+        self.authorizer.allows_some(&self.image, &self.who, Operation::Write, ResourceType::Topic)
+    }
+
+    fn note(&self, operation: Operation, resource: (ResourceType, &str), ruling: Ruling<'_>, is_named: bool) {
+        let told = Told { asking: self, operation, resource, ruling };
+        if ruling.is_allowed() {
+            self.authorizer.counts.allowed.add(1);
+            tracing::debug!(target: LOGGER, "{told}");
+        } else {
+            self.authorizer.counts.denied.add(1);
+            match is_named {
+                true => {
+                    tracing::info!(target: LOGGER, "{told}");
+                    let (api, (resource, name)) = (self.request.0, resource);
+                    let refused = Event::Refused { api, operation, resource, name };
+                    let audit = self.authorizer.audit.iter();
+                    audit.for_each(|audit| audit.note(self.who.principal, self.who.host.address(), &refused));
+                }
+                false => tracing::trace!(target: LOGGER, "{told}"),
+            }
+        }
+    }
+}
+
+/// The answer if the client has not asked which operations it may use.
+pub const NOT_ASKED: i32 = i32::MIN;
+
+/// All that a client may do with a resource, as bits of Kafka's `AclOperation` codes. Without an authorizer that is
+/// everything.
+pub fn operations(asking: Option<&Asking<'_>>, on: On<'_>) -> i32 {
+    let resource = on.resource();
+    let may = |operation: &&Operation| {
+        asking
+            .is_none_or(|asking| asking.authorizer.rule(&asking.image, &asking.who, **operation, resource).is_allowed())
+    };
+    resource.0.operations().iter().filter(may).fold(0, |bits, operation| bits | 1 << operation.code())
+}
+
+/// All that a client may do with the cluster: nothing for a client that may not even describe it.
+pub fn cluster_operations(asking: Option<&Asking<'_>>, is_asked: bool) -> i32 {
+    let may_describe = || asking.is_none_or(|asking| asking.check(Some(Operation::Describe), On::Cluster).is_ok());
+    match is_asked {
+        false => NOT_ASKED,
+        true if may_describe() => operations(asking, On::Cluster),
+        true => 0,
+    }
+}
+
+/// A decision in the words of Kafka's log, for programs that read it.
+struct Told<'t> {
+    asking: &'t Asking<'t>,
+    operation: Operation,
+    resource: (ResourceType, &'t str),
+    ruling: Ruling<'t>,
+}
+
+impl fmt::Display for Told<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Told { asking, operation, resource: (resource, name), ruling } = self;
+        let (principal, host) = (asking.who.principal, asking.who.host.text());
+        let verdict = if ruling.is_allowed() { "Allowed" } else { "Denied" };
+        let (operation, request) = (operation.name(), asking.request.0.name());
+        write!(f, "Principal = {principal} is {verdict} operation = {operation} from host = {host}")?;
+        write!(f, " on resource = {resource:?}:LITERAL:{name} for request = {request} with resourceRefCount = 1")?;
+        f.write_str(" based on rule ")?;
+        match ruling {
+            Ruling::SuperUser => f.write_str("SuperUser"),
+            Ruling::Uncovered { is_allowed: true } => f.write_str("DefaultAllow"),
+            Ruling::Uncovered { is_allowed: false } | Ruling::Unnamed => f.write_str("DefaultDeny"),
+            Ruling::Unknown => f.write_str("NotReady"),
+            Ruling::Allowed(entry) | Ruling::Denied(entry) => {
+                let pattern = match PatternType::of(entry.pattern_type) {
+                    Some(PatternType::Prefixed) => "PREFIXED",
+                    _ => "LITERAL",
+                };
+                let held = Operation::of(entry.operation).map_or("UNKNOWN", Operation::name);
+                let AccessControlEntryRecord { resource_name, principal, host, .. } = entry;
+                write!(f, "MatchingAcl({pattern}:{resource_name}, {principal} from {host}: {held})")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

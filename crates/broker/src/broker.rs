@@ -1,0 +1,146 @@
+//! What the APIs of one node work on: its image of the cluster, its partitions, its groups, the controller. Put together
+//! by `node`; knows no socket.
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::Handle;
+use env::Env;
+use env::tls::Secret;
+use metadata::{Endpoint, Image, Topic};
+use network::audit::Audit;
+use network::error_counts::ErrorCounts;
+use network::quotas::Quotas;
+use network::request_times::RequestTimes;
+use network::response_memory::AnswerMemory;
+use protocol::ErrorCode;
+use quorum::kraft::Quorum;
+use record::BrokerId;
+use replication::{Partition, Replicas};
+
+use crate::authorizer::Authorizer;
+use crate::auto_topic_creation::{AutoCreation, InternalTopics};
+use crate::channels::controller_channel::ToController;
+use crate::client_telemetry::Telemetry;
+use crate::fetch_session::FetchSessions;
+use crate::group_coordinator::GroupCoordinators;
+use crate::loggers::Loggers;
+use crate::peer::Peer;
+use crate::producer_ids::ProducerIds;
+use crate::share::coordinator::ShareStates;
+use crate::share::latest_offsets::LatestOffsets;
+use crate::share::partitions::SharePartitions;
+use crate::share::persister::SharePersister;
+use crate::share::sessions::ShareSessions;
+use crate::suspected_brokers::Doubts;
+use crate::transactions::{MarkerWriter, Transactions};
+
+pub struct Broker {
+    pub env: Env,
+    pub node_id: BrokerId,
+    pub cluster_id: String,
+    /// This node's view of the metadata, and its controller while it is the active one.
+    pub controller: Handle,
+    pub to_controller: Arc<ToController>,
+    pub quorum: Quorum,
+    pub replicas: Arc<Replicas>,
+    /// `None`: everybody may do everything.
+    pub authorizer: Option<Arc<Authorizer>>,
+    pub audit: Option<Arc<dyn Audit>>,
+    pub groups: GroupCoordinators,
+    pub transactions: Transactions,
+    pub marker_writer: Arc<MarkerWriter>,
+    pub share_partitions: SharePartitions,
+    pub share_persister: SharePersister,
+    pub share_sessions: ShareSessions<Peer>,
+    pub share_states: ShareStates,
+    pub latest_offsets: LatestOffsets,
+    pub loggers: Arc<Loggers>,
+    pub fetch_sessions: FetchSessions,
+    pub answer_memory: Arc<AnswerMemory>,
+    pub producer_ids: Arc<ProducerIds>,
+    pub quotas: Arc<Quotas>,
+    pub telemetry: Arc<Telemetry>,
+    pub auto_creation: AutoCreation,
+    pub doubts: Arc<Doubts>,
+    /// Times of requests, by the place of their API in `SERVED`.
+    pub request_times: RequestTimes,
+    /// Errors in answers, by the place of their API in `SERVED`.
+    pub error_counts: ErrorCounts,
+    pub settings: Settings,
+}
+
+/// What the APIs must know of the node's configuration. Comments give Kafka's names where they differ.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub auto_create_topics: bool,
+    pub internal_topics: InternalTopics,
+    /// `delegation.token.secret.key`
+    pub token_key: Option<Secret>,
+    /// `add.partitions.to.txn.retry.backoff.ms`
+    pub add_partitions_retry_backoff: Duration,
+    /// `add.partitions.to.txn.retry.backoff.max.ms`
+    pub add_partitions_retry_max: Duration,
+    /// `fetch.max.bytes`
+    pub fetch_bytes_max: usize,
+    /// `max.request.partition.size.limit`
+    pub request_partitions_max: usize,
+}
+
+/// Where a client reaches a node.
+pub struct NodeAddress {
+    pub host: String,
+    pub port: i32,
+    pub rack: Option<String>,
+}
+
+impl Broker {
+    #[inline]
+    pub fn image(&self) -> Arc<Image> {
+        self.controller.image()
+    }
+
+    /// The image, once it knows what has become of brokers whose process has just ended. `concerns` says whether those
+    /// brokers matter.
+    pub async fn settled_image(&self, concerns: impl Fn(&Image, &dyn Fn(BrokerId) -> bool) -> bool) -> Arc<Image> {
+        self.doubts.settled(&*self.env.clock, || self.image(), concerns).await
+    }
+
+    /// The epoch of this node's registration in the metadata; -1 before there is one.
+    pub fn epoch(&self) -> i64 {
+        self.image().brokers.find(self.node_id).map_or(-1, |broker| broker.epoch)
+    }
+
+    /// The address of a node for clients of this listener.
+    pub fn endpoint_of(&self, node: BrokerId, listener: &str) -> Option<NodeAddress> {
+        let image = self.image();
+        let broker = image.brokers.find(node)?;
+        let Endpoint { host, port, .. } = broker.endpoint(listener)?.clone();
+        Some(NodeAddress { host, port: port.into(), rack: broker.rack.clone() })
+    }
+
+    /// The replica of a partition that the cluster knows; the error if it does not, or if it is not on this node.
+    pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+        let image = self.image();
+        let topic = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.partition_of(topic, index)
+    }
+
+    /// The replica of a partition of a topic that was found already.
+    #[inline]
+    pub fn partition_of(&self, topic: &Topic, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+        match topic.partitions.find(index) {
+            None => Err(ErrorCode::UnknownTopicOrPartition),
+            Some(_) => self.replica(&topic.name, index),
+        }
+    }
+
+    /// The replica of a partition, if it is on this node (`ReplicaManager.getPartitionOrError`).
+    #[inline]
+    pub fn replica(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+        match self.replicas.partition(topic, index) {
+            None => Err(ErrorCode::NotLeaderOrFollower),
+            Some(partition) if partition.is_offline() => Err(ErrorCode::KafkaStorageError),
+            Some(partition) => Ok(partition),
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! The way to the active controller, wherever it is: a function call if that is this process, else a connection to the
+//! node that leads the quorum. Kafka's `NodeToControllerChannelManager` and `ForwardingManager`.
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{Address, Attempt, CallError, Connection, ConnectionOptions, Links, Versions};
+use env::Env;
+use network::connection::Close;
+use protocol::default_principal_data::DefaultPrincipalData;
+use protocol::envelope_request::EnvelopeRequest;
+use protocol::{ErrorCode, Message, Request, RequestFrame, View, decode_response_header, encode_with_version};
+use record::BrokerId;
+use tokio::sync::Mutex;
+
+use super::local_controller::{Answered, LocalController};
+use crate::peer::Asker;
+
+/// Who leads the quorum, and where it listens for others.
+pub type FindActive = dyn Fn() -> Option<(BrokerId, Option<Address>)> + Send + Sync;
+
+pub struct ToController {
+    env: Env,
+    links: Links,
+    node_id: BrokerId,
+    /// The controller of this node, if it has one.
+    here: Option<Arc<dyn LocalController>>,
+    find_active: Box<FindActive>,
+    /// `controller.socket.timeout.ms`
+    timeout: Duration,
+    /// One connection for each purpose: a heartbeat must not wait behind a change that takes long.
+    connections: [Mutex<Option<(BrokerId, Address, Connection)>>; PURPOSES],
+    /// What the controller at the other end of the newest connection serves.
+    versions: parking_lot::Mutex<Option<Arc<Versions>>>,
+}
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Purpose {
+    AlterPartition,
+    Directories,
+    Forwarding,
+    Heartbeat,
+    ProducerIds,
+    /// A controller registers itself.
+    Registration,
+}
+
+const PURPOSES: usize = 6;
+/// The pause before another try, while no leader is known or the node that was asked does not lead.
+const PAUSE: Duration = Duration::from_millis(50);
+/// How often to look, while an answer is awaited, whether its controller still leads.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How long a request is sent again, to whoever leads then, if the answer is NOT_CONTROLLER or there is none.
+const RETRY_MAX: Duration = Duration::from_secs(60);
+
+impl ToController {
+    pub fn new(
+        env: Env,
+        links: Links,
+        node_id: BrokerId,
+        here: Option<Arc<impl LocalController>>,
+        find_active: Box<FindActive>,
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            env,
+            links,
+            node_id,
+            here: here.map(|here| here as _),
+            find_active,
+            timeout,
+            connections: Default::default(),
+            versions: Default::default(),
+        }
+    }
+
+    /// Sends a request of this node's own. An error of the whole answer is in the answer; a `CallError` says that there
+    /// is no answer.
+    pub async fn call<R: Request>(&self, purpose: Purpose, request: &R) -> Result<R::Response, CallError> {
+        self.call_within(purpose, request, self.timeout).await
+    }
+
+    /// As [`Self::call`], with a timeout that may be shorter. After a timeout the next request takes a new connection.
+    pub async fn call_within<R: Request>(
+        &self,
+        purpose: Purpose,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, CallError> {
+        self.call_at(purpose, request, R::KEY.stable_versions(), timeout.min(self.timeout)).await
+    }
+
+    /// Whether this node knows of an active controller. That controller may have died since.
+    pub fn knows_active(&self) -> bool {
+        (self.find_active)().is_some()
+    }
+
+    /// The versions that the active controller serves. `None` if that is this node, or if none has been reached yet.
+    pub fn controller_versions(&self) -> Option<Arc<Versions>> {
+        let versions = self.versions.lock().clone();
+        versions.filter(|_| (self.find_active)().is_none_or(|(id, _)| id != self.node_id))
+    }
+
+    async fn call_at<R: Request>(
+        &self,
+        purpose: Purpose,
+        request: &R,
+        versions: RangeInclusive<i16>,
+        timeout: Duration,
+    ) -> Result<R::Response, CallError> {
+        let unknown =
+            || CallError::Closed { peer: "the active controller".to_owned(), reason: "nobody leads".to_owned() };
+        let (id, address) = (self.find_active)().ok_or_else(unknown)?;
+        match &self.here {
+            Some(here) if id == self.node_id => self.call_here(here, request, *versions.end()).await,
+            _ => {
+                let call = async {
+                    let address = address.ok_or_else(unknown)?;
+                    let attempt = self.links.attempt(&self.env, Some(id.0), &address, purpose.name());
+                    let connection = self.connect(purpose, id, address, timeout, &attempt).await?;
+                    let outcome = connection.call_within(request, versions, timeout).await;
+                    match &outcome {
+                        // The broker's lifecycle sends such a heartbeat again with fewer fields.
+                        Err(CallError::Encode { .. }) if purpose == Purpose::Heartbeat => {}
+                        outcome => attempt.ended(outcome),
+                    }
+                    outcome
+                };
+                tokio::select! { biased;
+                    answer = call => answer,
+                    () = self.until_another_leads(id) => {
+                        Err(CallError::Closed { peer: format!("node {id}"), reason: "another node leads by now".to_owned() })
+                    }
+                }
+            }
+        }
+    }
+
+    /// Ends when another node leads. A leader that stands still answers nobody, and the next one waits for heartbeats.
+    async fn until_another_leads(&self, asked: BrokerId) {
+        while (self.find_active)().is_none_or(|(id, _)| id == asked) {
+            self.env.clock.sleep_until(self.env.clock.now() + LOOK_EVERY).await;
+        }
+    }
+
+    /// Asks this node's controller as if it were elsewhere, but without sockets.
+    async fn call_here<R: Request>(
+        &self,
+        here: &Arc<dyn LocalController>,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, CallError> {
+        let encode = |error| CallError::Encode { api_key: R::KEY, version, error };
+        let frame = protocol::encode_request(request, version, 0, None).map_err(encode)?;
+        let answered = here.clone().begin(Bytes::from(frame).slice(4..), Asker::here()).await;
+        let closed = |Close(reason)| CallError::Closed { peer: "this node's controller".to_owned(), reason };
+        let Answered { frame, .. } = answered.map_err(closed)?;
+        let decode = |error| CallError::Decode { api_key: R::KEY, version, error };
+        let (_, body) = decode_response_header(R::KEY, version, &frame[4..]).map_err(decode)?;
+        Ok(<R::Response as protocol::Message>::View::decode(version, body).map_err(decode)?.to_message())
+    }
+
+    /// Passes a client's request on as it came, without its length. The answer is a whole frame. Tries again while nobody leads.
+    pub async fn forward(&self, frame: &Bytes, client: &Asker) -> Result<Answered, ErrorCode> {
+        let give_up_at = self.env.clock.now() + RETRY_MAX;
+        loop {
+            let answered = match ((self.find_active)(), &self.here) {
+                (Some((id, _)), Some(here)) if id == self.node_id => {
+                    let asker = Asker { was_forwarded: true, ..client.clone() };
+                    Some(here.clone().begin(frame.clone(), asker).await.map_err(|Close(reason)| {
+                        tracing::debug!(reason, "a request that was passed on to the controller is refused");
+                        ErrorCode::UnsupportedVersion
+                    }))
+                }
+                (Some((id, Some(address))), _) => self.forward_to(id, address, frame, client).await,
+                (None | Some((_, None)), _) => None,
+            };
+            match answered {
+                Some(Ok(answered)) if answered.is_of_no_controller() => {}
+                Some(answered) => return answered,
+                None => {}
+            }
+            if self.env.clock.now() >= give_up_at {
+                return Err(ErrorCode::RequestTimedOut);
+            }
+            self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+        }
+    }
+
+    /// As [`Self::forward`], for a request that has no frame yet. Requests of this node's own go in its own name.
+    pub async fn ask<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        client_id: Option<&str>,
+        client: &Asker,
+    ) -> Result<(R::Response, Duration), ErrorCode> {
+        if client.is_here() {
+            return Ok((self.ask_for_itself(request, version).await?, Duration::ZERO));
+        }
+        let unreadable = |error: &dyn std::fmt::Display| {
+            tracing::error!(api = ?R::KEY, version, %error, "a request to the controller cannot be encoded, or its answer cannot be read");
+            ErrorCode::UnknownServerError
+        };
+        let frame = protocol::encode_request(request, version, 0, client_id).map_err(|error| unreadable(&error))?;
+        let Answered { frame, silence, .. } = self.forward(&Bytes::from(frame).slice(4..), client).await?;
+        let (_, body) = decode_response_header(R::KEY, version, &frame[4..]).map_err(|error| unreadable(&error))?;
+        let response = <R::Response as protocol::Message>::decode(version, body).map_err(|error| unreadable(&error))?;
+        Ok((response, silence))
+    }
+
+    /// Sends this node's own request. Tries again while nobody leads.
+    async fn ask_for_itself<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ErrorCode> {
+        let give_up_at = self.env.clock.now() + RETRY_MAX;
+        while self.env.clock.now() < give_up_at {
+            if let Ok(response) = self.call_at(Purpose::Forwarding, request, version..=version, self.timeout).await {
+                let mut is_of_no_controller = false;
+                let not_controller = ErrorCode::NotController.code();
+                response.each_error_code(version, &mut |code| is_of_no_controller |= code == not_controller);
+                if !is_of_no_controller {
+                    return Ok(response);
+                }
+            }
+            self.env.clock.sleep_until(self.env.clock.now() + PAUSE).await;
+        }
+        Err(ErrorCode::RequestTimedOut)
+    }
+
+    /// Passes a request on. `None` if another controller is to be asked.
+    async fn forward_to(
+        &self,
+        id: BrokerId,
+        address: Address,
+        frame: &Bytes,
+        client: &Asker,
+    ) -> Option<Result<Answered, ErrorCode>> {
+        let principal = DefaultPrincipalData {
+            r#type: client.principal.kind.clone(),
+            name: client.principal.name.clone(),
+            token_authenticated: client.is_by_token,
+            ..Default::default()
+        };
+        let request = EnvelopeRequest {
+            request_data: frame.clone(),
+            request_principal: encode_with_version(&principal, 0).ok().map(Bytes::from),
+            client_host_address: match client.address {
+                IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+                IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+            },
+            ..Default::default()
+        };
+        let attempt = self.links.attempt(&self.env, Some(id.0), &address, Purpose::Forwarding.name());
+        let connection = tokio::select! { biased;
+            connection = self.connect(Purpose::Forwarding, id, address, self.timeout, &attempt) => connection.ok()?,
+            () = self.until_another_leads(id) => return None,
+        };
+        let outcome = connection.call_within(&request, 0..=0, self.timeout).await;
+        attempt.ended(&outcome);
+        let response = outcome.ok()?;
+        match (ErrorCode::from_code(response.error_code), response.response_data) {
+            (Some(ErrorCode::None), Some(data)) => {
+                let length = (data.len() as u32).to_be_bytes();
+                let errors = errors_of(frame, &data);
+                Some(Ok(Answered { frame: [&length[..], &data].concat(), silence: Duration::ZERO, errors }))
+            }
+            (Some(ErrorCode::NotController), _) => None,
+            (error, _) => Some(Err(error.unwrap_or(ErrorCode::UnknownServerError))),
+        }
+    }
+
+    async fn connect(
+        &self,
+        purpose: Purpose,
+        id: BrokerId,
+        address: Address,
+        timeout: Duration,
+        attempt: &Attempt,
+    ) -> Result<Connection, CallError> {
+        let mut slot = self.connections[purpose as usize].lock().await;
+        if let Some((to, at, connection)) = &*slot
+            && (*to, at) == (id, &address)
+            && !connection.is_closed()
+        {
+            return Ok(connection.clone());
+        }
+        let options = ConnectionOptions {
+            client_id: format!("broker-{}-{}", self.node_id, purpose.name()),
+            request_timeout: timeout,
+            ..ConnectionOptions::default()
+        };
+        let connection = attempt.connect(&self.env, &address, options).await?;
+        *self.versions.lock() = Some(Arc::new(connection.versions()));
+        *slot = Some((id, address, connection.clone()));
+        Ok(connection)
+    }
+}
+
+/// The error codes in the answer to a request, both without their lengths.
+fn errors_of(request: &[u8], response: &[u8]) -> Vec<i16> {
+    let Ok(RequestFrame { api_key, api_version: version, .. }) = RequestFrame::parse(request) else {
+        return Vec::new();
+    };
+    let Ok((_, body)) = decode_response_header(api_key, version, response) else { return Vec::new() };
+    api_key.response_kind().error_codes(version, body).unwrap_or_default()
+}
+
+impl Purpose {
+    fn name(self) -> &'static str {
+        match self {
+            Purpose::AlterPartition => "alter-partition",
+            Purpose::Directories => "directory-assignments",
+            Purpose::Forwarding => "forwarding",
+            Purpose::Heartbeat => "heartbeat",
+            Purpose::ProducerIds => "producer-ids",
+            Purpose::Registration => "registration",
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The controller in this process, to which a request is passed by a function call.
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::BoxFuture;
+use network::connection::Close;
+use protocol::ErrorCode;
+
+use crate::peer::Asker;
+
+pub trait LocalController: Send + Sync + 'static {
+    /// Starts to handle a request frame without its length prefix. If the request cannot be decoded or is not
+    /// supported, the result is the reason to close the connection.
+    fn begin(self: Arc<Self>, frame: Bytes, asker: Asker) -> BoxFuture<ControllerAnswer>;
+}
+
+pub type ControllerAnswer = Result<Answered, Close>;
+
+/// An answer that is ready to be sent.
+pub struct Answered {
+    /// The whole frame, with its length.
+    pub frame: Vec<u8>,
+    /// The client's throttle time.
+    pub silence: Duration,
+    /// Every error code in the answer, as Kafka's metrics count them.
+    pub errors: Vec<i16>,
+}
+
+impl Answered {
+    /// Whether the node is not the active controller, so that another one must be asked.
+    pub fn is_of_no_controller(&self) -> bool {
+        self.errors.contains(&ErrorCode::NotController.code())
+    }
+}

@@ -1,0 +1,61 @@
+//! Loads a coordinator: reads its partition of the internal topic from the start.
+use bytes::{Bytes, BytesMut};
+use record::{Batches, Decompressor, Offset, Records};
+use replication::partition::{Fetch, Visibility};
+use storage::Slice;
+
+use super::shard::Shard;
+use super::state_machine::Coordinator;
+
+const READ_BYTES: usize = 1 << 20;
+/// The largest decompressed batch. A coordinator's own batches never come near it.
+const BATCH_BYTES_MAX: usize = 256 << 20;
+
+/// Reads the whole log and returns its end. This includes records that are not committed yet: they will be, as a leader
+/// keeps what it has.
+pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>) -> Result<Offset, String> {
+    let partition = shard.partition();
+    let ends = partition.ends(None).map_err(|error| format!("{error:?}"))?;
+    let mut decompressor = Decompressor::default();
+    let mut from = ends.log_start;
+    while from < ends.log_end {
+        let fetch = Fetch {
+            from,
+            bytes_max: READ_BYTES,
+            minimum_one: true,
+            visibility: Visibility::Debugging,
+            leader_epoch: None,
+            last_fetched_epoch: None,
+        };
+        let fetched = partition.read(&fetch).await.map_err(|error| format!("offset {from}: {error:?}"))?;
+        let bytes = gather(shard, fetched.slices).await?;
+        let before = from;
+        for batch in Batches::new(&bytes) {
+            let batch = batch.map_err(|error| format!("offset {from}: {error:?}"))?;
+            from = batch.next_offset();
+            let body = decompressor.body(&batch, BATCH_BYTES_MAX).map_err(|error| format!("{error:?}"))?;
+            for record in Records::new(&batch, body).map_err(|error| format!("{error:?}"))? {
+                let record = record.map_err(|error| format!("offset {}: {error:?}", batch.base_offset()))?;
+                shard.replay(&batch, &record).map_err(|error| format!("offset {}: {error}", record.offset))?;
+            }
+        }
+        if from == before {
+            return Err(format!("nothing can be read at offset {from}, below the end {}", ends.log_end));
+        }
+    }
+    Ok(from)
+}
+
+async fn gather<C: Coordinator>(shard: &Shard<C>, slices: Vec<Slice>) -> Result<Bytes, String> {
+    let mut all = BytesMut::new();
+    for slice in slices {
+        match slice {
+            Slice::Memory(bytes) => all.extend_from_slice(&bytes),
+            Slice::File(slice) => {
+                let read = shard.partition().read_cold(slice).await;
+                all.extend_from_slice(&read.map_err(|error| format!("{error:?}"))?);
+            }
+        }
+    }
+    Ok(all.freeze())
+}

@@ -1,0 +1,248 @@
+//! What all coordinators of this node have in common. Each partition of their internal topic that this node leads has a
+//! machine, which is loaded from the partition, and resigns with the leadership. Requests, commits and time go to the
+//! machines from here, and their answers to the clients.
+mod loader;
+mod partition_writer;
+mod shard;
+mod state_machine;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use coordinator::partition_for;
+use env::{Env, Instant};
+use machine::Now;
+use metadata::Update;
+use parking_lot::Mutex;
+use replication::{Partition, Replicas};
+use tokio::sync::{Notify, oneshot};
+
+use self::loader::replay;
+pub use self::partition_writer::{PartitionLog, Written};
+pub use self::shard::Shard;
+use self::state_machine::Ticket;
+pub use self::state_machine::{Answers, Coordinator};
+
+/// The coordinators of one kind. All clones share them.
+pub struct Host<C: Coordinator> {
+    inner: Arc<Inner<C>>,
+}
+
+impl<C: Coordinator> Clone for Host<C> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone() }
+    }
+}
+
+type LookAfter<C> = dyn Fn(&Arc<Shard<C>>) + Send + Sync;
+
+struct Inner<C: Coordinator> {
+    env: Env,
+    replicas: Arc<Replicas>,
+    make: Box<dyn Fn() -> C + Send + Sync>,
+    /// Called after every use of a machine.
+    look_after: Box<LookAfter<C>>,
+    state: Mutex<State<C>>,
+    wake: Notify,
+    /// When `keep_time` looks again by itself, in nanoseconds. Whoever has an earlier deadline wakes it.
+    next_look: AtomicU64,
+    closed: AtomicBool,
+}
+
+struct State<C: Coordinator> {
+    /// How many partitions the topic has; 0 before it exists.
+    partitions: i32,
+    shards: BTreeMap<i32, Arc<Shard<C>>>,
+}
+
+impl<C: Coordinator> Host<C> {
+    pub fn new(
+        env: Env,
+        replicas: Arc<Replicas>,
+        make: Box<dyn Fn() -> C + Send + Sync>,
+        look_after: Box<LookAfter<C>>,
+    ) -> Self {
+        let inner = Arc::new(Inner {
+            env,
+            replicas,
+            make,
+            look_after,
+            state: Mutex::new(State { partitions: 0, shards: BTreeMap::new() }),
+            wake: Notify::new(),
+            next_look: AtomicU64::new(u64::MAX),
+            closed: AtomicBool::new(false),
+        });
+        inner.env.spawn.task(C::SERVES, Box::pin(keep_time(inner.clone())));
+        Self { inner }
+    }
+
+    /// Takes in a change of the cluster: which partitions of the topic this node leads.
+    pub fn apply(&self, update: &Update) {
+        if update.delta.topics_deleted.iter().any(|topic| &*topic.name == C::TOPIC) {
+            self.inner.forget_all();
+            self.inner.state.lock().partitions = 0; // The next FindCoordinator creates it again.
+        }
+        let Some(topic) = update.image.topics.by_name(C::TOPIC) else { return };
+        self.inner.state.lock().partitions = topic.partitions.len() as i32;
+        for &(_, index) in update.delta.partitions.iter().filter(|(id, _)| *id == topic.id) {
+            self.inner.lead_or_resign(index);
+        }
+    }
+
+    /// The partition of the topic that keeps what has this name; `None` before the topic exists.
+    pub fn partition_of(&self, name: &str) -> Option<i32> {
+        let partitions = self.inner.state.lock().partitions;
+        (partitions > 0).then(|| partition_for(name, partitions))
+    }
+
+    /// The coordinator of what has this name, if it is here.
+    pub fn shard_of(&self, name: &str) -> Option<Arc<Shard<C>>> {
+        self.shard(self.partition_of(name)?)
+    }
+
+    pub fn shard(&self, index: i32) -> Option<Arc<Shard<C>>> {
+        self.inner.state.lock().shards.get(&index).cloned()
+    }
+
+    pub fn shards(&self) -> Vec<Arc<Shard<C>>> {
+        self.inner.state.lock().shards.values().cloned().collect()
+    }
+
+    /// Lets a machine do something, and sends its answers.
+    pub fn with<T>(
+        &self,
+        shard: &Arc<Shard<C>>,
+        work: impl FnOnce(&mut C, &mut PartitionLog, Now) -> (T, Answers<C>),
+    ) -> Option<T> {
+        let done = shard.with(&*self.inner.env.clock, work);
+        self.inner.after(shard);
+        done
+    }
+
+    /// Asks a machine. `None` if it resigns before it has answered.
+    pub async fn ask(
+        &self,
+        shard: &Arc<Shard<C>>,
+        request: impl FnOnce(&mut C, &mut PartitionLog, Ticket<C>, Now) -> Answers<C>,
+    ) -> Option<C::Answer> {
+        let (ticket, answer) = oneshot::channel();
+        self.with(shard, |machine, log, now| ((), request(machine, log, ticket, now)));
+        answer.await.ok()
+    }
+
+    /// Answers all who wait. From now on, nobody is served.
+    pub fn close(&self) {
+        self.inner.closed.store(true, Ordering::Release);
+        self.inner.forget_all();
+        self.inner.wake.notify_one();
+    }
+}
+
+impl<C: Coordinator> Inner<C> {
+    fn lead_or_resign(self: &Arc<Self>, index: i32) {
+        let partition = self.replicas.partition(C::TOPIC, index).filter(|partition| partition.is_leader());
+        let mut state = self.state.lock();
+        let here = state.shards.get(&index);
+        if let (Some(shard), Some(partition)) = (here, &partition)
+            && shard.leads(partition)
+        {
+            return;
+        }
+        let before = state.shards.remove(&index);
+        if let Some(partition) = partition
+            && !self.closed.load(Ordering::Acquire)
+        {
+            state.shards.insert(index, self.start(partition));
+        }
+        drop(state);
+        if let Some(shard) = before {
+            shard.resign();
+        }
+    }
+
+    /// Starts a coordinator, which loads its partition before it serves.
+    fn start(self: &Arc<Self>, partition: Arc<Partition>) -> Arc<Shard<C>> {
+        let shard = Shard::new(partition, (self.make)());
+        let (inner, weak) = (Arc::downgrade(self), Arc::downgrade(&shard));
+        shard.partition().on_committed(Arc::new(move |_| {
+            if let (Some(inner), Some(shard)) = (inner.upgrade(), weak.upgrade()) {
+                shard.mark_committed();
+                inner.wake.notify_one();
+            }
+        }));
+        self.env.spawn.task("coordinator load", Box::pin(load(self.clone(), shard.clone())));
+        shard
+    }
+
+    /// Called after every use of a shard: its deadline may have moved, or a failed append may have ended it.
+    fn after(self: &Arc<Self>, shard: &Arc<Shard<C>>) {
+        (self.look_after)(shard);
+        if shard.is_lost() {
+            self.lead_or_resign(shard.index());
+        }
+        if shard.next_deadline().is_some_and(|deadline| deadline.0 < self.next_look.load(Ordering::Acquire)) {
+            self.wake.notify_one();
+        }
+    }
+
+    fn forget_all(&self) {
+        let shards = std::mem::take(&mut self.state.lock().shards);
+        shards.into_values().for_each(|shard| shard.resign());
+    }
+}
+
+/// The only task of all coordinators of a kind. It tells them what has been committed and what time it is.
+async fn keep_time<C: Coordinator>(inner: Arc<Inner<C>>) {
+    while !inner.closed.load(Ordering::Acquire) {
+        let clock = &*inner.env.clock;
+        inner.next_look.store(0, Ordering::Release); // Nobody needs to wake this task now.
+        let shards: Vec<Arc<Shard<C>>> = inner.state.lock().shards.values().cloned().collect();
+        for shard in &shards {
+            if shard.look(clock) {
+                (inner.look_after)(shard);
+            }
+            if shard.is_lost() {
+                inner.lead_or_resign(shard.index());
+            }
+        }
+        let next = shards.iter().filter_map(|shard| shard.next_deadline()).min().unwrap_or(Instant::NEVER);
+        inner.next_look.store(next.0, Ordering::Release);
+        // A deadline that came in between has seen the 0 and woken nobody.
+        let missed =
+            shards.iter().filter_map(|shard| shard.next_deadline()).min().is_some_and(|deadline| deadline < next);
+        if missed {
+            continue;
+        }
+        let sleep = clock.sleep_until(next);
+        tokio::select! {
+            biased;
+            () = inner.wake.notified() => {}
+            () = sleep => {}
+        }
+    }
+}
+
+/// The pause after a failed attempt.
+const PAUSE: Duration = Duration::from_secs(10);
+
+async fn load<C: Coordinator>(inner: Arc<Inner<C>>, shard: Arc<Shard<C>>) {
+    match replay(&shard).await {
+        Ok(end) => {
+            shard.loaded(&*inner.env.clock, end);
+            inner.after(&shard);
+            inner.wake.notify_one();
+        }
+        // No coordinator is better than a forgetful one. Clients get COORDINATOR_LOAD_IN_PROGRESS until an attempt succeeds.
+        Err(reason) => {
+            let partition = shard.partition().name();
+            tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
+            let clock = &*inner.env.clock;
+            clock.sleep_until(clock.now() + PAUSE).await;
+            // What was loaded so far goes with the machine.
+            shard.resign();
+            inner.lead_or_resign(shard.index());
+        }
+    }
+}

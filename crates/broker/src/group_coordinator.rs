@@ -1,0 +1,286 @@
+//! The groups of this node: one coordinator for each partition of `__consumer_offsets` that it leads. Their rules are
+//! in `coordinator::group`.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coordinator::group::{
+    Caller, DeletedTopic, GroupAnswer, GroupConfig, GroupRecord, GroupRequest, GroupShard, GroupSummary,
+    Initialization, Matched, Unmatched,
+};
+use coordinator::transaction::Producer;
+use env::{Env, Instant};
+use machine::Now;
+use metadata::{Image, Resource, Update};
+use parking_lot::Mutex;
+use protocol::{ErrorCode, Uuid};
+use record::control::EndTxnMarker;
+use record::{BatchBuilder, BatchView, Compression, Offset, Record, Sequence, Timestamp};
+use replication::Replicas;
+use storage::Guard;
+use storage::validate::Origin;
+use tokio::sync::oneshot;
+
+use crate::coordinator_host::{Answers, Coordinator, Host, PartitionLog, Shard, Written};
+use crate::futures::breathe;
+use crate::share::persister::SharePersister;
+use crate::transaction_marker::Marker;
+
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+type Machine = GroupShard<oneshot::Sender<GroupAnswer>>;
+
+/// The group coordinators of this node. All clones share them.
+#[derive(Clone)]
+pub struct GroupCoordinators {
+    host: Host<Machine>,
+    /// The metadata that new coordinators begin with.
+    image: Arc<Mutex<Arc<Image>>>,
+    serves_consumer_protocol: bool,
+    serves_streams_protocol: bool,
+}
+
+impl GroupCoordinators {
+    /// `persister` tells the share coordinators where groups begin.
+    pub fn new(env: Env, replicas: Arc<Replicas>, config: GroupConfig, persister: SharePersister) -> Self {
+        let GroupConfig { serves_consumer_protocol, serves_streams_protocol, .. } = config;
+        let (config, rng, image) = (Arc::new(config), env.rng.clone(), Arc::<Mutex<Arc<Image>>>::default());
+        let newest = image.clone();
+        let make = Box::new(move || GroupShard::new(config.clone(), rng.clone(), newest.lock().clone()));
+        let around = env.clone();
+        let look_after = Box::new(move |shard: &Arc<Shard<Machine>>| {
+            let unmatched = shard.with(&*around.clock, |machine, _, _| (machine.take_unmatched(), Vec::new()));
+            for group in unmatched.into_iter().flatten() {
+                around.spawn.task("patterns of groups", Box::pin(match_patterns(around.clone(), shard.clone(), group)));
+            }
+            let initializations =
+                shard.with(&*around.clock, |machine, _, _| (machine.take_initializations(), Vec::new()));
+            for initialization in initializations.into_iter().flatten() {
+                let initialize = initialize(around.clone(), shard.clone(), persister.clone(), initialization);
+                around.spawn.task("beginnings of share groups", Box::pin(initialize));
+            }
+        });
+        Self {
+            host: Host::new(env, replicas, make, look_after),
+            image,
+            serves_consumer_protocol,
+            serves_streams_protocol,
+        }
+    }
+
+    pub fn serves_consumer_protocol(&self) -> bool {
+        self.serves_consumer_protocol
+    }
+
+    pub fn serves_streams_protocol(&self) -> bool {
+        self.serves_streams_protocol
+    }
+
+    /// Takes in a change of the cluster: which partitions of the offsets topic this node leads, and which topics are
+    /// gone.
+    pub fn apply(&self, update: &Update) {
+        for topic in update.delta.topics_deleted.iter().filter(|topic| &*topic.name != OFFSETS_TOPIC) {
+            let deleted = [DeletedTopic { name: topic.name.to_string(), id: Uuid(topic.id.0) }];
+            for shard in self.host.shards() {
+                self.host.with(&shard, |machine, log, now| ((), machine.topics_deleted(log, &deleted, now)));
+            }
+        }
+        let before = std::mem::replace(&mut *self.image.lock(), update.image.clone());
+        self.host.apply(update);
+        if concerns_groups(&before, update) {
+            for shard in self.host.shards() {
+                self.host.with(&shard, |machine, _, _| (machine.cluster_changed(&update.image), Vec::new()));
+            }
+        }
+    }
+
+    /// Asks the coordinator of a group; the answer may take as long as a rebalance.
+    pub async fn request(&self, group_id: &str, caller: &Caller, request: GroupRequest) -> GroupAnswer {
+        match self.host.shard_of(group_id) {
+            Some(shard) => self.ask(&shard, caller, request).await,
+            None => request.refused(ErrorCode::NotCoordinator),
+        }
+    }
+
+    /// Asks every coordinator of this node the same.
+    pub async fn request_all(&self, caller: &Caller, request: GroupRequest) -> Vec<GroupAnswer> {
+        let shards = self.host.shards();
+        let mut answers = Vec::with_capacity(shards.len());
+        for shard in shards {
+            answers.push(self.ask(&shard, caller, request.clone()).await);
+        }
+        answers
+    }
+
+    async fn ask(&self, shard: &Arc<Shard<Machine>>, caller: &Caller, request: GroupRequest) -> GroupAnswer {
+        let refused = request.refused(ErrorCode::NotCoordinator);
+        let asked =
+            self.host.ask(shard, |machine, log, ticket, now| machine.request(log, caller, request, ticket, now));
+        asked.await.unwrap_or(refused)
+    }
+
+    /// Tells a partition of the offsets topic how a transaction has ended: its offsets count now, or never will.
+    pub async fn end_transaction(&self, index: i32, marker: &Marker) -> ErrorCode {
+        let request = GroupRequest::EndTransaction {
+            producer_id: marker.producer.id,
+            producer_epoch: marker.producer.epoch,
+            coordinator_epoch: marker.coordinator_epoch,
+            committed: marker.commits,
+            version: marker.version,
+        };
+        let error = match self.host.shard(index) {
+            Some(shard) => self.ask(&shard, &Caller::default(), request).await.into_end_transaction(),
+            None => ErrorCode::NotCoordinator,
+        };
+        match error {
+            // The caller knows partitions and their leaders, but no coordinators.
+            ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,
+            error => error,
+        }
+    }
+
+    /// Tells a group that the share coordinators know where it begins anew.
+    pub fn share_initialized(&self, initialization: &Initialization) {
+        if let Some(shard) = self.host.shard_of(&initialization.group_id) {
+            self.host.with(&shard, |machine, log, now| ((), note_initialized(machine, log, initialization, true, now)));
+        }
+    }
+
+    /// The partitions of the offsets topic that are coordinated here.
+    pub fn shards(&self) -> Vec<i32> {
+        self.host.shards().iter().map(|shard| shard.index()).collect()
+    }
+
+    /// The groups in one of these partitions. Its requests wait meanwhile.
+    pub fn summaries(&self, shard: i32) -> Vec<GroupSummary> {
+        self.host.shard(shard).and_then(|shard| shard.read(GroupShard::summaries)).unwrap_or_default()
+    }
+
+    /// The partition of the offsets topic that keeps a group; `None` before the topic exists.
+    pub fn partition_of(&self, group_id: &str) -> Option<i32> {
+        self.host.partition_of(group_id)
+    }
+
+    /// Answers all who wait. From now on, nobody is served.
+    pub fn close(&self) {
+        self.host.close();
+    }
+}
+
+/// Matches a group's patterns, one topic at a time, so that other tasks get their turn.
+async fn match_patterns(env: Env, shard: Arc<Shard<Machine>>, group: Unmatched) {
+    let mut matched = Matched::new();
+    for pattern in group.patterns {
+        let (compiled, mut topics) = (metadata::Pattern::new(&pattern), BTreeSet::new());
+        for topic in group.image.topics.iter() {
+            if compiled.matches_whole(&topic.name) && group.sight.has(&topic.name) {
+                topics.insert(topic.name.to_string());
+            }
+            breathe().await;
+        }
+        matched.insert(pattern, topics);
+    }
+    shard.with(&*env.clock, |machine, log, now| ((), machine.patterns_matched(log, &group.group_id, &matched, now)));
+}
+
+async fn initialize(env: Env, shard: Arc<Shard<Machine>>, persister: SharePersister, initialization: Initialization) {
+    let failed = persister.initialize_all(&initialization).await;
+    if let Some(((topic_id, index), error)) = failed.first_key_value() {
+        let (group, count) = (&*initialization.group_id, failed.len());
+        tracing::warn!(group, %topic_id, index, ?error, count, "share coordinators do not know yet where a group begins");
+    }
+    shard.with(&*env.clock, |machine, log, now| {
+        ((), note_initialized(machine, log, &initialization, failed.is_empty(), now))
+    });
+}
+
+fn note_initialized(
+    machine: &mut Machine,
+    log: &mut PartitionLog,
+    initialization: &Initialization,
+    is_done: bool,
+    now: Now,
+) -> Answers<Machine> {
+    machine.partitions_initialized(log, &initialization.group_id, &initialization.by_topic(), is_done, now)
+}
+
+/// Whether a change concerns groups. Leaders and in-sync replicas do not. New and deleted partitions change the number
+/// of partitions.
+fn concerns_groups(before: &Image, update: &Update) -> bool {
+    let delta = &update.delta;
+    let has_group_configs =
+        |resource: &Resource| matches!(resource, Resource::Broker(_) | Resource::BrokerDefault | Resource::Group(_));
+    !delta.topics_created.is_empty()
+        || !delta.topics_deleted.is_empty()
+        || before.topics.partitions_count() != update.image.topics.partitions_count()
+        || delta.configs.iter().any(has_group_configs)
+}
+
+impl Coordinator for Machine {
+    type Record = GroupRecord;
+    type Answer = GroupAnswer;
+
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+    const SERVES: &'static str = "groups";
+
+    fn replay(&mut self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String> {
+        if batch.is_control() {
+            if let Ok(marker) = EndTxnMarker::parse(record) {
+                self.replay_end(batch.producer_id(), marker.committed);
+            }
+            return Ok(());
+        }
+        let replayed = match batch.is_transactional() {
+            true => self.replay_in_transaction(record.offset, batch.producer_id(), record.key, record.value),
+            false => GroupShard::replay(self, record.offset, record.key, record.value),
+        };
+        replayed.map_err(|error| format!("{error:?}"))
+    }
+
+    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self> {
+        GroupShard::loaded(self, log, log_end, high_watermark, now)
+    }
+
+    fn committed(&mut self, high_watermark: Offset) -> Answers<Self> {
+        GroupShard::committed(self, high_watermark)
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        GroupShard::next_deadline(self)
+    }
+
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self> {
+        GroupShard::tick(self, log, now)
+    }
+
+    fn is_lost(&self) -> bool {
+        GroupShard::is_lost(self)
+    }
+
+    fn resign(self) -> Answers<Self> {
+        GroupShard::resign(self)
+    }
+}
+
+impl Written for GroupRecord {
+    fn batch(records: &[GroupRecord], now: Timestamp) -> (Vec<u8>, Origin) {
+        let mut batch = BatchBuilder::new(Compression::None);
+        let mut origin = Origin::Coordinator;
+        match records {
+            [GroupRecord::TransactionEnd { producer_id, producer_epoch, coordinator_epoch, committed, version }] => {
+                let producer = Producer { id: *producer_id, epoch: *producer_epoch };
+                let (commits, coordinator_epoch, version) = (*committed, *coordinator_epoch, *version);
+                let marker = Marker { producer, commits, coordinator_epoch, version };
+                return (marker.batch(now), marker.origin());
+            }
+            [GroupRecord::TransactionalOffsetCommit { producer, .. }, ..] => {
+                batch = batch.with_producer(producer.id, producer.epoch, Sequence::NONE, true);
+                origin = Origin::Verified { produce_version: None, guard: Guard(producer.guard) };
+            }
+            _ => {}
+        }
+        for record in records {
+            batch.append(now, Some(&record.key()), record.value().as_deref());
+        }
+        (batch.build(), origin)
+    }
+}

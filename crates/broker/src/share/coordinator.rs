@@ -1,0 +1,126 @@
+//! The share coordinators of this node: one for each partition of `__share_group_state` that it leads (KIP-932). Their
+//! rules are in `coordinator::share_state`.
+use std::sync::Arc;
+
+use coordinator::share_state::{
+    ShareStateAnswer, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateShard,
+};
+use env::{Env, Instant};
+use machine::Now;
+use metadata::{SHARE_GROUP_STATE_TOPIC, Update};
+use protocol::{ErrorCode, Uuid};
+use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
+use replication::{Partition, Replicas};
+use storage::validate::Origin;
+use tokio::sync::oneshot;
+
+use crate::coordinator_host::{Answers, Coordinator, Host, PartitionLog, Shard, Written};
+
+type Machine = ShareStateShard<oneshot::Sender<ShareStateAnswer>>;
+
+/// The share coordinators of this node. All clones share them.
+#[derive(Clone)]
+pub struct ShareStates {
+    host: Host<Machine>,
+}
+
+impl ShareStates {
+    pub fn new(env: Env, replicas: Arc<Replicas>, config: ShareStateConfig) -> Self {
+        let config = Arc::new(config);
+        let make = Box::new(move || ShareStateShard::new(config.clone()));
+        let around = env.clone();
+        let look_after = Box::new(move |shard: &Arc<Shard<Machine>>| {
+            let prunable = shard.with(&*around.clock, |machine, _, _| (machine.take_prunable(), Vec::new()));
+            if let Some(needed_from) = prunable.flatten() {
+                let pruned = prune(shard.partition().clone(), needed_from);
+                around.spawn.task("pruning of share states", Box::pin(pruned));
+            }
+        });
+        Self { host: Host::new(env, replicas, make, look_after) }
+    }
+
+    /// Takes in a change of the cluster: which partitions of the topic this node leads, and which topics are gone.
+    pub fn apply(&self, update: &Update) {
+        let deleted: Vec<Uuid> = update.delta.topics_deleted.iter().map(|topic| Uuid(topic.id.0)).collect();
+        if !deleted.is_empty() {
+            for shard in self.host.shards() {
+                self.host.with(&shard, |machine, log, now| ((), machine.topics_deleted(log, &deleted, now)));
+            }
+        }
+        self.host.apply(update);
+    }
+
+    /// The partition of the topic that keeps what has this name; `None` before the topic exists.
+    pub fn partition_of(&self, name: &str) -> Option<i32> {
+        self.host.partition_of(name)
+    }
+
+    /// Asks the coordinator of a state. It must be on this node.
+    pub async fn request(&self, request: &ShareStateRequest) -> ShareStateAnswer {
+        let refused = request.refused(ShareStateError::Unserved(ErrorCode::NotCoordinator));
+        let Some(shard) = self.host.shard_of(&request.share.to_string()) else { return refused };
+        let answer = self.host.ask(&shard, |machine, log, ticket, now| machine.request(log, request, ticket, now));
+        answer.await.unwrap_or(refused)
+    }
+
+    /// Answers all who wait. From now on, nobody is served.
+    pub fn close(&self) {
+        self.host.close();
+    }
+}
+
+/// Deletes old records. What cannot be deleted now is deleted the next time.
+async fn prune(partition: Arc<Partition>, needed_from: Offset) {
+    if let Err(error) = partition.delete_records(needed_from).await {
+        tracing::debug!(partition = %partition.name(), %needed_from, ?error, "old share states could not be deleted");
+    }
+}
+
+impl Coordinator for Machine {
+    type Record = ShareStateRecord;
+    type Answer = ShareStateAnswer;
+
+    const TOPIC: &'static str = SHARE_GROUP_STATE_TOPIC;
+    const SERVES: &'static str = "share states";
+
+    fn replay(&mut self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String> {
+        if batch.is_control() {
+            return Ok(());
+        }
+        ShareStateShard::replay(self, record.offset, record.key, record.value).map_err(|error| format!("{error:?}"))
+    }
+
+    fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self> {
+        ShareStateShard::loaded(self, log, log_end, high_watermark, now)
+    }
+
+    fn committed(&mut self, high_watermark: Offset) -> Answers<Self> {
+        ShareStateShard::committed(self, high_watermark)
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        ShareStateShard::next_deadline(self)
+    }
+
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self> {
+        ShareStateShard::tick(self, log, now)
+    }
+
+    fn is_lost(&self) -> bool {
+        ShareStateShard::is_lost(self)
+    }
+
+    fn resign(self) -> Answers<Self> {
+        ShareStateShard::resign(self)
+    }
+}
+
+impl Written for ShareStateRecord {
+    fn batch(records: &[ShareStateRecord], now: Timestamp) -> (Vec<u8>, Origin) {
+        let mut batch = BatchBuilder::new(Compression::None);
+        for record in records {
+            batch.append(now, Some(&record.key()), record.value().as_deref());
+        }
+        (batch.build(), Origin::Coordinator)
+    }
+}

@@ -1,0 +1,234 @@
+//! The dead letters of share groups (KIP-1191): one for each record that a group gives up, in the topic that the group
+//! names. The rules are those of Kafka's `ShareGroupDLQStateManager`. A letter that cannot be written is lost, and its
+//! record is given up all the same.
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use controller::Handle;
+use coordinator::share_partition::{Cause, DeadLetters};
+use env::Env;
+use metadata::{Image, Resource, Topic};
+use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::{ErrorCode, Records, Uuid};
+use record::{BatchBuilder, BrokerId, Compression, Offset, Timestamp};
+
+use super::dead_letter_payloads::Originals;
+use super::share_partition::LedSharePartition;
+use crate::channels::broker_channel::{Purpose, ToBrokers};
+use crate::channels::controller_channel::ToController;
+use crate::peer::Asker;
+
+pub struct DeadLetterOffice {
+    pub env: Env,
+    pub node_id: BrokerId,
+    pub controller: Handle,
+    pub to_brokers: Arc<ToBrokers>,
+    pub to_controller: Arc<ToController>,
+    pub settings: DeadLetterSettings,
+}
+
+/// The broker's configuration; a dynamic config of this broker, or of all, overrides it.
+#[derive(Clone, Debug)]
+pub struct DeadLetterSettings {
+    /// `errors.deadletterqueue.auto.create.topics.enable`
+    pub creates_topics: bool,
+    /// `errors.deadletterqueue.topic.name.prefix`
+    pub prefix: String,
+}
+
+#[derive(Debug)]
+enum Unwritten {
+    /// The group's topic does not exist, or is not for dead letters.
+    NoTopic(&'static str),
+    /// A broker refuses them, and would do so again.
+    Refused(ErrorCode),
+    /// Another try may succeed.
+    NotYet,
+    TooLarge,
+}
+
+const TRIES_MAX: u32 = 5;
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+const TIMEOUT_MS: i32 = 30_000;
+/// The most records in a batch. If the topic does not take so large a batch, there are fewer.
+const RECORDS_MAX: i64 = 500;
+/// The versions of Produce that name topics by their ids.
+const PRODUCE: std::ops::RangeInclusive<i16> = 13..=13;
+const CREATE_TOPICS: i16 = 5;
+
+/// The topic that a group has named for its dead letters.
+pub fn topic_of<'i>(image: &'i Image, group_id: &str) -> Option<&'i str> {
+    let named = image.configs.value(&Resource::Group(group_id.into()), "errors.deadletterqueue.topic.name");
+    named.map(str::trim).filter(|name| !name.is_empty())
+}
+
+impl DeadLetterOffice {
+    /// Writes dead letters. Ready when they are written or given up.
+    pub async fn bury(&self, led: &LedSharePartition, letters: &DeadLetters) {
+        let (mut next, mut records_max, mut tries) = (letters.offsets.start, RECORDS_MAX, 0);
+        while next < letters.offsets.end {
+            let end = Offset((next.0 + records_max).min(letters.offsets.end.0));
+            let error = match self.write(led, letters, next..end).await {
+                Ok(()) => {
+                    (next, tries) = (end, 0);
+                    continue;
+                }
+                Err(Unwritten::TooLarge) if end.0 - next.0 > 1 => {
+                    records_max = (end.0 - next.0) / 2;
+                    continue;
+                }
+                Err(error) => error,
+            };
+            tries += 1;
+            if !matches!(error, Unwritten::NotYet) || tries >= TRIES_MAX {
+                let (group, partition) = (&led.key.group_id, led.partition.name());
+                let offsets = format!("{next}-{}", letters.offsets.end.0 - 1);
+                tracing::error!(%group, %partition, offsets, %error, "records were given up without a dead letter");
+                return;
+            }
+            let pause = PAUSE_MAX.min(PAUSE_MIN * 2u32.pow(tries - 1));
+            self.env.clock.sleep_until(self.env.clock.now() + pause).await;
+        }
+    }
+
+    async fn write(
+        &self,
+        led: &LedSharePartition,
+        letters: &DeadLetters,
+        offsets: std::ops::Range<Offset>,
+    ) -> Result<(), Unwritten> {
+        let image = self.controller.image();
+        let topic = self.find(&image, &led.key.group_id).await?;
+        let partition = led.key.partition % i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX).max(1);
+        let leader = topic.partitions.find(partition).and_then(|found| found.leader).ok_or(Unwritten::NotYet)?;
+        let copies = image.configs.value(&group(led), "errors.deadletterqueue.copy.record.enable");
+        let originals = match copies.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
+            true => Originals::read(&led.partition, &offsets).await,
+            false => Originals::default(),
+        };
+        let batch = self.batch(led, letters, offsets, &originals);
+        self.produce(leader, topic, partition, batch).await
+    }
+
+    /// The group's topic, if it is for dead letters. A missing topic is created where that is allowed.
+    async fn find<'i>(&self, image: &'i Image, group_id: &str) -> Result<&'i Arc<Topic>, Unwritten> {
+        let refused = |why| Err(Unwritten::NoTopic(why));
+        let Some(name) = topic_of(image, group_id) else { return refused("the group names none") };
+        let dynamic = |key: &str| image.configs.dynamic_broker_value(self.node_id, key).map(str::trim);
+        let prefix = dynamic("errors.deadletterqueue.topic.name.prefix").unwrap_or(&self.settings.prefix);
+        if name.starts_with("__") || !name.starts_with(prefix) {
+            return refused("its name is not one for dead letters");
+        }
+        if let Some(topic) = image.topics.by_name(name) {
+            let allows = image.configs.value(&Resource::topic(name), "errors.deadletterqueue.group.enable");
+            let is_allowed = allows.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+            return if is_allowed {
+                Ok(topic)
+            } else {
+                refused("errors.deadletterqueue.group.enable of it is not true")
+            };
+        }
+        let creates = dynamic("errors.deadletterqueue.auto.create.topics.enable")
+            .map_or(self.settings.creates_topics, |text| text.eq_ignore_ascii_case("true"));
+        if !creates {
+            return refused("it does not exist");
+        }
+        self.create(name).await?;
+        Err(Unwritten::NotYet)
+    }
+
+    async fn create(&self, name: &str) -> Result<(), Unwritten> {
+        let config = |name: &str, value: &str| CreatableTopicConfig {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+            ..Default::default()
+        };
+        let topic = CreatableTopic {
+            name: name.to_owned(),
+            num_partitions: -1,
+            replication_factor: -1,
+            configs: vec![
+                config("errors.deadletterqueue.group.enable", "true"),
+                config("message.timestamp.type", "CreateTime"),
+            ],
+            ..Default::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let answer = self.to_controller.ask(&request, CREATE_TOPICS, None, &Asker::here()).await;
+        let (response, _) = answer.map_err(|_| Unwritten::NotYet)?;
+        match response.topics.first().and_then(|topic| ErrorCode::from_code(topic.error_code)) {
+            Some(ErrorCode::None | ErrorCode::ThrottlingQuotaExceeded | ErrorCode::TopicAlreadyExists) => Ok(()),
+            error => Err(Unwritten::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
+        }
+    }
+
+    fn batch(
+        &self,
+        led: &LedSharePartition,
+        letters: &DeadLetters,
+        offsets: std::ops::Range<Offset>,
+        originals: &Originals,
+    ) -> Vec<u8> {
+        let now = Timestamp(self.env.clock.wall_ms());
+        let name = led.partition.name();
+        let (partition, deliveries) = (led.key.partition.to_string(), letters.deliveries.to_string());
+        let cause = match letters.cause {
+            Cause::DeliveriesExceeded => "The record was delivered as often as the group allows.",
+            Cause::Rejected => "A consumer has rejected the record.",
+        };
+        let mut batch = BatchBuilder::new(Compression::None);
+        for offset in offsets.start.0..offsets.end.0 {
+            let text = offset.to_string();
+            let headers: [(&str, &str); 6] = [
+                ("__dlq.errors.topic", &name.topic),
+                ("__dlq.errors.partition", &partition),
+                ("__dlq.errors.offset", &text),
+                ("__dlq.errors.group", &led.key.group_id),
+                ("__dlq.errors.delivery.count", &deliveries),
+                ("__dlq.errors.message", cause),
+            ];
+            let headers = headers.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+            let (key, value) = originals.of(Offset(offset));
+            batch.append_with_headers(now, key, value, &headers);
+        }
+        batch.build()
+    }
+
+    async fn produce(&self, leader: BrokerId, topic: &Topic, partition: i32, batch: Vec<u8>) -> Result<(), Unwritten> {
+        let data = PartitionProduceData {
+            index: partition,
+            records: Some(Records::Here(Bytes::from(batch))),
+            ..Default::default()
+        };
+        let data = TopicProduceData { topic_id: Uuid(topic.id.0), partition_data: vec![data], ..Default::default() };
+        let request = ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![data], ..Default::default() };
+        let answer = self.to_brokers.call(leader, Purpose::DeadLetters, &request, PRODUCE).await;
+        let response = answer.map_err(|_| Unwritten::NotYet)?;
+        let answered = response.responses.first().and_then(|topic| topic.partition_responses.first());
+        match answered.and_then(|answered| ErrorCode::from_code(answered.error_code)) {
+            Some(ErrorCode::None) => Ok(()),
+            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => Err(Unwritten::TooLarge),
+            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId) => Err(Unwritten::NotYet),
+            error => Err(Unwritten::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
+        }
+    }
+}
+
+fn group(led: &LedSharePartition) -> Resource {
+    Resource::Group((&*led.key.group_id).into())
+}
+
+impl fmt::Display for Unwritten {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unwritten::NoTopic(why) => write!(f, "there is no topic for them: {why}"),
+            Unwritten::NotYet => f.write_str("no broker could take them"),
+            Unwritten::Refused(error) => write!(f, "the broker answered {error:?}"),
+            Unwritten::TooLarge => f.write_str("a single one is too large for the topic"),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! What a share partition's leader reads of its log: bytes in memory, with the batches in them. A member gets the whole
+//! batches in which its records are, and is told which records are its own.
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+use coordinator::share_partition::{Acquired, LogBatch};
+use network::reply::{Piece, Pieces};
+use protocol::ErrorCode;
+use record::control::EndTxnMarker;
+use record::{BatchView, Batches};
+use replication::Partition;
+use replication::partition::{Fetched, ReadError};
+use storage::producer_state::AbortedTransaction;
+use storage::{FileSlice, Slice};
+
+use crate::error_codes;
+
+/// A range of at most this size is read right here if it is in the page cache; a larger one would keep others waiting.
+const READ_HERE_BYTES_MAX: usize = 64 * 1024;
+
+#[derive(Default)]
+pub struct ReadRecords {
+    chunks: Vec<Bytes>,
+    /// The chunk of each batch, and its range there.
+    places: Vec<(usize, Range<usize>)>,
+    pub batches: Vec<LogBatch>,
+    pub size_bytes: usize,
+}
+
+impl ReadRecords {
+    /// Brings all that was read into memory: only its batches say which records can be acquired.
+    pub async fn of(partition: &Partition, fetched: Fetched) -> Result<ReadRecords, ErrorCode> {
+        let mut read = ReadRecords::default();
+        for slice in fetched.slices {
+            let chunk = match slice {
+                Slice::Memory(bytes) => bytes,
+                Slice::File(slice) => from_file(partition, slice).await?,
+            };
+            let is_whole = read.add(chunk);
+            if !is_whole {
+                break; // Its end is damaged or cut off, and the next slice would leave a gap.
+            }
+        }
+        read.mark_aborted(fetched.aborted.unwrap_or_default());
+        Ok(read)
+    }
+
+    fn add(&mut self, chunk: Bytes) -> bool {
+        let (mut batches, mut start) = (Batches::new(&chunk), 0);
+        while let Some(Ok(batch)) = batches.next() {
+            self.places.push((self.chunks.len(), start..batches.position()));
+            self.batches.push(LogBatch { offsets: batch.base_offset()..batch.next_offset(), is_aborted: false });
+            start = batches.position();
+        }
+        self.size_bytes += start;
+        let is_whole = start == chunk.len();
+        self.chunks.push(chunk);
+        is_whole
+    }
+
+    /// Marks the records of aborted transactions, which a consumer of committed records passes over.
+    fn mark_aborted(&mut self, mut aborted: Vec<AbortedTransaction>) {
+        if aborted.is_empty() {
+            return;
+        }
+        aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
+        let mut aborted = aborted.into_iter().peekable();
+        let mut producers = BTreeSet::new();
+        for (batch, (chunk, place)) in self.batches.iter_mut().zip(&self.places) {
+            let Ok(view) = BatchView::parse(&self.chunks[*chunk][place.clone()]) else { return };
+            while let Some(transaction) = aborted.next_if(|transaction| transaction.first_offset < batch.offsets.end) {
+                producers.insert(transaction.producer_id);
+            }
+            if view.is_control() {
+                if is_abort(&view) {
+                    producers.remove(&view.producer_id());
+                }
+            } else {
+                batch.is_aborted = view.is_transactional() && producers.contains(&view.producer_id());
+            }
+        }
+    }
+
+    pub fn chunks(&self) -> &[Bytes] {
+        &self.chunks
+    }
+
+    /// The batches from the first acquired record to the last one.
+    pub fn pieces(&self, acquired: &[Acquired]) -> Pieces {
+        let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Pieces::new() };
+        let mut pieces: Vec<(usize, Range<usize>)> = Vec::new();
+        for (batch, (chunk, place)) in self.batches.iter().zip(&self.places) {
+            if batch.offsets.end <= first.offsets.start || batch.offsets.start >= last.offsets.end {
+                continue;
+            }
+            match pieces.last_mut() {
+                Some((same, so_far)) if same == chunk => so_far.end = place.end,
+                _ => pieces.push((*chunk, place.clone())),
+            }
+        }
+        pieces.into_iter().map(|(chunk, place)| Piece::Memory(self.chunks[chunk].slice(place))).collect()
+    }
+}
+
+/// Whether a control batch aborts. Its marker is its only record, and not compressed.
+fn is_abort(batch: &BatchView<'_>) -> bool {
+    let marker = record::Records::new(batch, batch.body()).ok().and_then(|mut records| records.next());
+    matches!(marker, Some(Ok(record)) if EndTxnMarker::parse(&record).is_ok_and(|marker| !marker.committed))
+}
+
+async fn from_file(partition: &Partition, slice: FileSlice) -> Result<Bytes, ErrorCode> {
+    if slice.size_bytes <= READ_HERE_BYTES_MAX
+        && let Ok(Some(bytes)) = slice.read_cached()
+    {
+        return Ok(bytes);
+    }
+    partition.read_cold(slice).await.map_err(|error| {
+        tracing::error!(partition = %partition.name(), %error, "records of a share group cannot be read");
+        error_codes::of_read(&ReadError::Log(error))
+    })
+}

@@ -1,0 +1,265 @@
+//! The share partitions of this node: one for each share group and each partition that it consumes and this node leads.
+//! Loads them from the share coordinator when they are first asked for, writes back what their members acknowledge, and
+//! looks after their locks. The rules are those of Kafka's `SharePartitionManager`. Reads no log, and knows no
+//! sessions.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use controller::Handle;
+use coordinator::share_partition::{Acknowledgement, DeadLetters, MemberId, Rules, Write};
+use env::Env;
+use metadata::{Image, Update};
+use parking_lot::Mutex;
+use protocol::ErrorCode;
+use record::BrokerId;
+use replication::Partition;
+use tokio::sync::oneshot;
+
+use super::dead_letter_queue::DeadLetterOffice;
+use super::metrics::{AcknowledgementCounts, KINDS, Standing};
+use super::settings::ShareGroupSettings;
+use super::share_partition::{LedSharePartition, SharePartitionKey};
+use super::{persistence, state_loader};
+use crate::share::persister::SharePersister;
+
+/// All share partitions of this node. Clones are cheap and share the same ones.
+#[derive(Clone)]
+pub struct SharePartitions(Arc<Inner>);
+
+struct Inner {
+    env: Env,
+    node_id: BrokerId,
+    /// Its image has the configs of groups.
+    controller: Handle,
+    persister: Arc<SharePersister>,
+    dead_letters: DeadLetterOffice,
+    settings: ShareGroupSettings,
+    acknowledged: AcknowledgementCounts,
+    /// The share partitions that members have fetched from, in groups that the share coordinators know.
+    led: Mutex<BTreeMap<SharePartitionKey, Arc<LedSharePartition>>>,
+}
+
+/// The outcome of an acknowledgement, which is there at once or when it is written.
+pub enum Acknowledged {
+    Now(Result<(), ErrorCode>),
+    Later(oneshot::Receiver<Result<(), ErrorCode>>),
+}
+
+impl Acknowledged {
+    pub async fn outcome(self) -> Result<(), ErrorCode> {
+        match self {
+            Self::Now(outcome) => outcome,
+            // Only a node that stops sends no outcome.
+            Self::Later(outcome) => outcome.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)),
+        }
+    }
+}
+
+impl SharePartitions {
+    pub fn new(
+        env: Env,
+        node_id: BrokerId,
+        controller: Handle,
+        persister: Arc<SharePersister>,
+        dead_letters: DeadLetterOffice,
+        settings: ShareGroupSettings,
+    ) -> Self {
+        Self(Arc::new(Inner {
+            env,
+            node_id,
+            controller,
+            persister,
+            dead_letters,
+            settings,
+            acknowledged: Default::default(),
+            led: Mutex::default(),
+        }))
+    }
+
+    /// Returns the metrics of all active share partitions.
+    pub fn standings(&self) -> Vec<Standing> {
+        let all: Vec<Arc<LedSharePartition>> = self.0.led.lock().values().cloned().collect();
+        all.iter().filter_map(|led| Standing::of(led)).collect()
+    }
+
+    /// Returns the number of acknowledged records for each acknowledge type.
+    pub fn acknowledged(&self) -> [(&'static str, u64); KINDS.len()] {
+        self.0.acknowledged.read()
+    }
+
+    pub fn rules(&self, image: &Image, group_id: &str) -> Rules {
+        self.0.settings.rules(image, group_id)
+    }
+
+    /// Finds a share partition for a fetch. The first fetch begins to load its state.
+    pub fn find_or_load(
+        &self,
+        key: SharePartitionKey,
+        partition: &Arc<Partition>,
+    ) -> Result<Arc<LedSharePartition>, ErrorCode> {
+        let mut all = self.0.led.lock();
+        if let Some(led) = all.get(&key) {
+            return Ok(led.clone());
+        }
+        if !partition.is_leader() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let led = LedSharePartition::new(key.clone(), partition.clone());
+        all.insert(key, led.clone());
+        drop(all);
+        self.0.env.spawn.task("state of a share partition", Box::pin(self.clone().load(led.clone())));
+        Ok(led)
+    }
+
+    async fn load(self, led: Arc<LedSharePartition>) {
+        let inner = &self.0;
+        let loaded = state_loader::load(&inner.env, &inner.controller, &inner.persister, &led).await;
+        if let Err(error) = &loaded {
+            let SharePartitionKey { group_id, .. } = &led.key;
+            let partition = led.partition.name();
+            tracing::warn!(group = %group_id, %partition, ?error, "the state of a share partition cannot be read");
+            self.forget(&led);
+        }
+        led.loaded(loaded);
+        let rules = self.rules(&inner.controller.image(), &led.key.group_id);
+        self.bury(&led, led.with(|machine| machine.unburied(&rules)).unwrap_or_default());
+    }
+
+    /// Lets the next fetch load a share partition again.
+    fn forget(&self, led: &Arc<LedSharePartition>) {
+        let mut all = self.0.led.lock();
+        if all.get(&led.key).is_some_and(|known| Arc::ptr_eq(known, led)) {
+            all.remove(&led.key);
+        }
+    }
+
+    /// Takes in a change of the cluster. Other nodes have already loaded the partitions that this node no longer leads.
+    pub fn apply(&self, update: &Update) {
+        let is_led = |key: &SharePartitionKey, led: &LedSharePartition| {
+            let partition = update.image.topics.partition((key.topic, key.partition));
+            let partition = partition.filter(|partition| partition.leader == Some(self.0.node_id));
+            partition.is_some_and(|partition| led.has_led_until(partition.leader_epoch))
+        };
+        let mut lost = Vec::new();
+        self.0.led.lock().retain(|key, led| {
+            let stays = is_led(key, led) && !led.partition.is_offline();
+            if !stays {
+                lost.push(led.clone());
+            }
+            stays
+        });
+        lost.iter().for_each(|led| led.fence());
+    }
+
+    /// Drops all share partitions of a group that has no session here any more.
+    pub fn group_left(&self, group_id: &str) {
+        let mut left = Vec::new();
+        self.0.led.lock().retain(|key, led| {
+            let stays = *key.group_id != *group_id;
+            if !stays {
+                left.push(led.clone());
+            }
+            stays
+        });
+        left.iter().for_each(|led| led.fence());
+    }
+
+    /// Takes a member's acknowledgements, either all of them or none.
+    pub fn acknowledge(
+        &self,
+        key: &SharePartitionKey,
+        member: &MemberId,
+        acknowledgements: &[Acknowledgement],
+    ) -> Acknowledged {
+        let Some(led) = self.0.led.lock().get(key).cloned() else {
+            return Acknowledged::Now(Err(ErrorCode::UnknownTopicOrPartition));
+        };
+        let (rules, now) = (self.rules(&self.0.controller.image(), &key.group_id), self.0.env.clock.now());
+        let done = led.acknowledge(member, acknowledgements, &rules, now);
+        if done.is_ok() {
+            self.0.acknowledged.add(acknowledgements);
+        }
+        match done {
+            Ok(Some(write)) => self.write_for(led, write),
+            Ok(None) => {
+                self.look_after(&led); // Locks may have been renewed.
+                Acknowledged::Now(Ok(()))
+            }
+            Err(error) => Acknowledged::Now(Err(error)),
+        }
+    }
+
+    /// Frees the records of a member for others, as its session has ended.
+    pub fn release(&self, key: &SharePartitionKey, member: &MemberId) -> Acknowledged {
+        let Some(led) = self.0.led.lock().get(key).cloned() else { return Acknowledged::Now(Ok(())) };
+        let rules = self.rules(&self.0.controller.image(), &key.group_id);
+        match led.with(|machine| machine.release(member, &rules)).flatten() {
+            Some(write) => self.write_for(led, write),
+            None => Acknowledged::Now(Ok(())),
+        }
+    }
+
+    /// Whoever has acquired records must call this, so that their locks end.
+    pub fn look_after(&self, led: &Arc<LedSharePartition>) {
+        if led.begin_timing() {
+            self.0.env.spawn.task("locks of a share partition", Box::pin(self.clone().keep_time(led.clone())));
+        }
+    }
+
+    async fn keep_time(self, led: Arc<LedSharePartition>) {
+        let clock = &self.0.env.clock;
+        while let Some(deadline) = led.next_deadline() {
+            clock.sleep_until(deadline).await;
+            let rules = self.rules(&self.0.controller.image(), &led.key.group_id);
+            if let Some(write) = led.with(|machine| machine.expire(&rules, clock.now())).flatten() {
+                led.expired.add(write.records().unsigned_abs());
+                led.changed();
+                self.write(led.clone(), write, None);
+            }
+        }
+    }
+
+    /// Writes dead letters for records that were given up. The records are done once their letters are written, or
+    /// cannot be.
+    fn bury(&self, led: &Arc<LedSharePartition>, letters: Vec<DeadLetters>) {
+        for letters in letters {
+            let (this, led) = (self.clone(), led.clone());
+            let bury = async move {
+                this.0.dead_letters.bury(&led, &letters).await;
+                if let Some(write) = led.with(|machine| machine.buried(&letters)).flatten() {
+                    this.write(led, write, None);
+                }
+            };
+            self.0.env.spawn.task("dead letters", Box::pin(bury));
+        }
+    }
+
+    fn write_for(&self, led: Arc<LedSharePartition>, write: Write) -> Acknowledged {
+        let (done, outcome) = oneshot::channel();
+        self.write(led, write, Some(done));
+        Acknowledged::Later(outcome)
+    }
+
+    /// Writes a state in a task of its own: the write must go on even if the client has gone.
+    fn write(&self, led: Arc<LedSharePartition>, write: Write, done: Option<oneshot::Sender<Result<(), ErrorCode>>>) {
+        let this = self.clone();
+        let write = async move {
+            let outcome = persistence::write(&this.0.persister, &led, &write).await;
+            let (rules, now) = (this.rules(&this.0.controller.image(), &led.key.group_id), this.0.env.clock.now());
+            let letters = led.with(|machine| machine.written(&write, outcome.is_ok(), &rules, now));
+            this.bury(&led, letters.unwrap_or_default());
+            if let Err(error) = outcome {
+                tracing::debug!(group = %led.key.group_id, partition = %led.partition.name(), ?error, "not written");
+                if done.is_some() && persistence::is_fenced(error) {
+                    this.forget(&led);
+                    led.fence();
+                }
+            }
+            led.changed();
+            if let Some(done) = done {
+                let _ = done.send(outcome);
+            }
+        };
+        self.0.env.spawn.task("state of a share partition", Box::pin(write));
+    }
+}

@@ -1,0 +1,45 @@
+//! How share partitions read and write the state that the share coordinators keep, and what the errors mean to a client
+//! (`SharePartition.fetchPersisterError`).
+use coordinator::share_partition::{StateBatch, Write};
+use protocol::ErrorCode;
+use record::Offset;
+
+use super::share_partition::LedSharePartition;
+use crate::share::persister::{self, SharePersister, WriteState};
+
+pub async fn write(persister: &SharePersister, led: &LedSharePartition, write: &Write) -> Result<(), ErrorCode> {
+    let state = WriteState {
+        state_epoch: write.state_epoch,
+        leader_epoch: led.leader_epoch.0,
+        start_offset: write.start,
+        delivery_complete_count: write.delivery_complete_count,
+        batches: write.batches.iter().map(to_write).collect(),
+    };
+    persister.write(&led.key.group_id, led.key.topic, led.key.partition, state).await.map_err(told)
+}
+
+fn to_write(batch: &StateBatch) -> persister::StateBatch {
+    persister::StateBatch {
+        first_offset: batch.offsets.start,
+        last_offset: Offset(batch.offsets.end.0 - 1),
+        delivery_state: batch.state.code(),
+        delivery_count: batch.deliveries,
+    }
+}
+
+/// The error that a client is told.
+pub fn told(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
+            ErrorCode::CoordinatorNotAvailable
+        }
+        ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => ErrorCode::NotLeaderOrFollower,
+        ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => error,
+        _ => ErrorCode::UnknownServerError,
+    }
+}
+
+/// Whether this node's view of the share partition is outdated.
+pub fn is_fenced(told: ErrorCode) -> bool {
+    matches!(told, ErrorCode::GroupIdNotFound | ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicOrPartition)
+}

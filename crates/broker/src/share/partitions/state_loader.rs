@@ -1,0 +1,55 @@
+//! Where a share partition begins on a new leader: where the last leader has left it, or where the group wants to
+//! begin.
+use controller::Handle;
+use coordinator::share_partition::{RecordState, SharePartition, StateBatch};
+use env::Env;
+use metadata::configs::OffsetReset;
+use protocol::ErrorCode;
+use record::{Offset, Timestamp};
+
+use super::share_partition::LedSharePartition;
+use super::{persistence, settings};
+use crate::error_codes;
+use crate::share::persister::{self, SharePersister};
+
+pub async fn load(
+    env: &Env,
+    controller: &Handle,
+    persister: &SharePersister,
+    led: &LedSharePartition,
+) -> Result<SharePartition, ErrorCode> {
+    let state = persister.read(&led.key.group_id, led.key.topic, led.key.partition, led.leader_epoch.0);
+    let state = state.await.map_err(persistence::told)?;
+    let start = match state.start_offset {
+        Some(start) => start,
+        None => {
+            let reset = settings::offset_reset(&controller.image(), &led.key.group_id);
+            first_offset(env, led, reset).await?
+        }
+    };
+    let batches: Option<Vec<StateBatch>> = state.batches.iter().map(read_batch).collect();
+    let loaded = batches.and_then(|batches| SharePartition::load(state.state_epoch, start, &batches).ok());
+    loaded.ok_or(ErrorCode::UnknownServerError)
+}
+
+fn read_batch(read: &persister::StateBatch) -> Option<StateBatch> {
+    let offsets = read.first_offset..Offset(read.last_offset.0.checked_add(1)?);
+    Some(StateBatch { offsets, state: RecordState::of_code(read.delivery_state)?, deliveries: read.delivery_count })
+}
+
+async fn first_offset(env: &Env, led: &LedSharePartition, reset: OffsetReset) -> Result<Offset, ErrorCode> {
+    let ends = led.partition.ends(Some(led.leader_epoch)).map_err(|error| error_codes::of_read(&error))?;
+    match reset {
+        OffsetReset::Earliest => Ok(ends.log_start),
+        // A new leader does not know yet what was committed before it.
+        _ if !ends.are_settled() => Err(ErrorCode::OffsetNotAvailable),
+        OffsetReset::Latest => Ok(ends.high_watermark),
+        OffsetReset::Before(duration) => {
+            let before_ms = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+            let since = Timestamp(env.clock.wall_ms().saturating_sub(before_ms));
+            let found = led.partition.offset_for_timestamp(since, ends.high_watermark).await;
+            let found = found.map_err(|error| error_codes::of_read(&error))?;
+            found.map(|found| found.offset).ok_or(ErrorCode::OffsetNotAvailable)
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The way to the share coordinators, which keep what share groups have consumed (KIP-932). Partition leaders and group
+//! coordinators use it, whichever broker the share coordinator is on. This is Kafka's `PersisterStateManager`; it knows
+//! no sessions, locks or acknowledgements.
+mod bulk_operations;
+mod remote_requests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::Handle;
+use coordinator::share_state::{Operation, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRequest};
+pub use coordinator::share_state::{ReadState, StateBatch, Summary, WriteState};
+use env::Env;
+use metadata::SHARE_GROUP_STATE_TOPIC;
+use protocol::{ErrorCode, Uuid};
+use record::{BrokerId, Offset, TopicId};
+use tokio::sync::Mutex;
+
+use super::coordinator::ShareStates;
+use crate::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT, InternalTopics};
+use crate::channels::broker_channel::ToBrokers;
+use crate::channels::controller_channel::ToController;
+use crate::channels::request_batcher::Batches;
+use crate::logging_rate_limit::LogLimit;
+use crate::peer::Asker;
+
+/// Asks the share coordinators of the cluster. Clones are cheap and share the same requests.
+#[derive(Clone)]
+pub struct SharePersister {
+    parts: Arc<Parts>,
+    elsewhere: Arc<Batches<ShareStateRequest, ShareStateAnswer>>,
+    /// Held by the task that creates the topic. It limits the warnings about that.
+    creation: Arc<Mutex<LogLimit>>,
+}
+
+/// What is needed to find the share coordinators.
+pub struct Parts {
+    pub env: Env,
+    pub node_id: BrokerId,
+    pub controller: Handle,
+    pub states: ShareStates,
+    pub to_brokers: Arc<ToBrokers>,
+    pub to_controller: Arc<ToController>,
+    pub internal_topics: InternalTopics,
+}
+
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long to wait for a coordinator that moves. Kafka makes five attempts.
+const RETRY_MAX: Duration = Duration::from_secs(15);
+
+impl SharePersister {
+    pub fn new(parts: Parts) -> Self {
+        let (env, to_brokers) = (parts.env.clone(), parts.to_brokers.clone());
+        let send =
+            move |coordinator: BrokerId, requests: Vec<ShareStateRequest>| -> env::BoxFuture<Vec<ShareStateAnswer>> {
+                Box::pin(remote_requests::ask_all(to_brokers.clone(), coordinator, requests))
+            };
+        let elsewhere = Batches::new(env, "share states elsewhere", Box::new(send));
+        Self { parts: Arc::new(parts), elsewhere, creation: Arc::default() }
+    }
+
+    /// Reads the state of a partition. From then on, its coordinator refuses the writes of leaders of earlier epochs.
+    pub async fn read(
+        &self,
+        group_id: &str,
+        topic: TopicId,
+        partition: i32,
+        leader_epoch: i32,
+    ) -> Result<ReadState, ErrorCode> {
+        let answer = self.ask(group_id, topic, partition, Operation::Read { leader_epoch }).await;
+        answer.into_read().map_err(ShareStateError::error_code)
+    }
+
+    /// Ready once the state is committed. FENCED_LEADER_EPOCH and FENCED_STATE_EPOCH mean that another node leads the
+    /// partition by now, or that the group has begun anew: what the caller knows is outdated.
+    pub async fn write(
+        &self,
+        group_id: &str,
+        topic: TopicId,
+        partition: i32,
+        state: WriteState,
+    ) -> Result<(), ErrorCode> {
+        let answer = self.ask(group_id, topic, partition, Operation::Write(state)).await;
+        answer.into_done().map_err(ShareStateError::error_code)
+    }
+
+    /// Lets the group begin anew in the partition, at this offset. If it is `None`, the first leader that is asked for
+    /// records finds one.
+    pub async fn initialize(
+        &self,
+        group_id: &str,
+        topic: TopicId,
+        partition: i32,
+        state_epoch: i32,
+        start_offset: Option<Offset>,
+    ) -> Result<(), ErrorCode> {
+        let operation = Operation::Initialize { state_epoch, start_offset };
+        self.ask(group_id, topic, partition, operation).await.into_done().map_err(ShareStateError::error_code)
+    }
+
+    pub async fn delete(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<(), ErrorCode> {
+        let answer = self.ask(group_id, topic, partition, Operation::Delete).await;
+        answer.into_done().map_err(ShareStateError::error_code)
+    }
+
+    /// Reads a summary and fences nobody. If there is no state, its offsets are unknown.
+    pub async fn read_summary(&self, group_id: &str, topic: TopicId, partition: i32) -> Result<Summary, ErrorCode> {
+        let answer = self.ask(group_id, topic, partition, Operation::ReadSummary).await;
+        answer.into_summary().map_err(ShareStateError::error_code)
+    }
+
+    async fn ask(&self, group_id: &str, topic: TopicId, partition: i32, operation: Operation) -> ShareStateAnswer {
+        let clock = &*self.parts.env.clock;
+        let share = ShareKey { group_id: group_id.into(), topic_id: Uuid(topic.0), partition };
+        let mut request = ShareStateRequest { share, is_known: false, operation };
+        let give_up_at = clock.now() + RETRY_MAX;
+        let mut pause = PAUSE_MIN;
+        loop {
+            let answer = self.ask_once(&mut request).await;
+            if !answer.error().is_some_and(is_passing) || clock.now() + pause >= give_up_at {
+                return answer;
+            }
+            clock.sleep_until(clock.now() + pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    async fn ask_once(&self, request: &mut ShareStateRequest) -> ShareStateAnswer {
+        let parts = &self.parts;
+        let name = request.share.to_string();
+        if parts.states.partition_of(&name).is_none() {
+            let clock = &parts.env.clock;
+            tokio::select! { biased;
+                () = self.create_topic(&name) => {}
+                () = clock.sleep_until(clock.now() + INTERNAL_TOPIC_WAIT) => {}
+            }
+        }
+        let image = parts.controller.image();
+        let index = parts.states.partition_of(&name);
+        let leader =
+            index.and_then(|index| image.topics.by_name(SHARE_GROUP_STATE_TOPIC)?.partitions.find(index)?.leader);
+        match leader {
+            None => request.refused(ShareStateError::Unserved(ErrorCode::CoordinatorNotAvailable)),
+            Some(leader) if leader == parts.node_id => {
+                request.is_known = is_known(&image, &request.share);
+                parts.states.request(request).await
+            }
+            Some(leader) => {
+                let unanswered = request.refused(ShareStateError::Unserved(ErrorCode::NetworkException));
+                self.elsewhere.ask(leader, request.clone()).await.unwrap_or(unanswered)
+            }
+        }
+    }
+
+    /// Creates the topic. The first caller does it, and the others wait.
+    async fn create_topic(&self, name: &str) {
+        let parts = &self.parts;
+        let warnings = self.creation.lock().await;
+        if parts.states.partition_of(name).is_none() {
+            let names = [SHARE_GROUP_STATE_TOPIC.to_owned()];
+            let (to_controller, internal) = (&parts.to_controller, &parts.internal_topics);
+            let creator = Creator { to_controller, internal, clock: &*parts.env.clock, warnings: &warnings };
+            creator.create(&names, None, &Asker::here()).await;
+        }
+    }
+}
+
+/// Whether the cluster has the partition.
+pub fn is_known(image: &metadata::Image, share: &ShareKey) -> bool {
+    let topic = image.topics.by_id(TopicId(share.topic_id.0));
+    topic.is_some_and(|topic| topic.partitions.find(share.partition).is_some())
+}
+
+/// Whether the error passes: the coordinator has moved, or does not know yet what this node knows.
+fn is_passing(error: ShareStateError) -> bool {
+    matches!(
+        error.error_code(),
+        ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::NetworkException
+            | ErrorCode::NotCoordinator
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::UnknownTopicOrPartition
+    )
+}

@@ -1,0 +1,241 @@
+//! Asks share coordinators on other brokers. Each request of Kafka's has one kind and one group, and names many
+//! partitions, each of them once.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use coordinator::share_state::{
+    Operation, ReadState, ShareStateAnswer, ShareStateError, ShareStateRequest, StateBatch, Summary,
+};
+use protocol::delete_share_group_state_request::{self, DeleteShareGroupStateRequest, DeleteStateData};
+use protocol::initialize_share_group_state_request::{self, InitializeShareGroupStateRequest, InitializeStateData};
+use protocol::read_share_group_state_request::{self, ReadShareGroupStateRequest, ReadStateData};
+use protocol::read_share_group_state_summary_request::{self, ReadShareGroupStateSummaryRequest, ReadStateSummaryData};
+use protocol::write_share_group_state_request::{self, WriteShareGroupStateRequest, WriteStateData};
+use protocol::{ErrorCode, Uuid};
+use record::{BrokerId, Offset};
+
+use crate::channels::broker_channel::{Purpose, ToBrokers};
+use crate::futures::{Waits, together};
+
+/// The answers by topic and partition.
+type Answered = BTreeMap<(Uuid, i32), ShareStateAnswer>;
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+enum Kind {
+    Delete,
+    Initialize,
+    Read,
+    ReadSummary,
+    Write,
+}
+
+/// A second request for the same partition goes into the next round, so that writes stay in order.
+pub(super) async fn ask_all(
+    to: Arc<ToBrokers>,
+    coordinator: BrokerId,
+    requests: Vec<ShareStateRequest>,
+) -> Vec<ShareStateAnswer> {
+    let unanswered =
+        |request: &ShareStateRequest| request.refused(ShareStateError::Unserved(ErrorCode::NetworkException));
+    let mut answers: Vec<ShareStateAnswer> = requests.iter().map(unanswered).collect();
+    let mut left: Vec<usize> = (0..requests.len()).collect();
+    while !left.is_empty() {
+        let mut named = BTreeSet::new();
+        let (round, rest) = left.into_iter().partition(|index| named.insert(&requests[*index].share));
+        left = rest;
+        let mut by_kind: BTreeMap<(Kind, &str), Vec<usize>> = BTreeMap::new();
+        for index in round {
+            let request = &requests[index];
+            by_kind.entry((kind(&request.operation), &request.share.group_id)).or_default().push(index);
+        }
+        let asked = by_kind.iter().map(|((kind, group_id), indexes)| -> Waits<'_, Option<Answered>> {
+            let requests = indexes.iter().map(|index| &requests[*index]).collect();
+            Box::pin(ask(&to, coordinator, *kind, group_id, requests))
+        });
+        let answered = together(asked.collect()).await;
+        for (indexes, mut answered) in by_kind.values().zip(answered) {
+            for &index in indexes {
+                let share = &requests[index].share;
+                let answer = answered.as_mut().and_then(|answered| answered.remove(&(share.topic_id, share.partition)));
+                answers[index] = answer.unwrap_or_else(|| unanswered(&requests[index]));
+            }
+        }
+    }
+    answers
+}
+
+fn kind(operation: &Operation) -> Kind {
+    match operation {
+        Operation::Delete => Kind::Delete,
+        Operation::Initialize { .. } => Kind::Initialize,
+        Operation::Read { .. } => Kind::Read,
+        Operation::ReadSummary => Kind::ReadSummary,
+        Operation::Write(_) => Kind::Write,
+    }
+}
+
+/// Sends one of the five requests. They have the same shape in types of their own: partitions by topic, there and back.
+macro_rules! exchange {
+    ($to:expr, $coordinator:expr, $group_id:expr, $requests:expr, $request:ident, $topic:ident,
+     |$asked:ident| $partition:expr, |$result:ident| $answer:expr) => {{
+        let mut topics: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
+        for $asked in $requests {
+            topics.entry($asked.share.topic_id).or_default().push($partition);
+        }
+        let topic = |(topic_id, partitions)| $topic { topic_id, partitions, ..Default::default() };
+        let request = $request {
+            group_id: $group_id.to_owned(),
+            topics: topics.into_iter().map(topic).collect(),
+            ..Default::default()
+        };
+        let versions = <$request as protocol::Request>::KEY.stable_versions();
+        let response = $to.call($coordinator, Purpose::ShareStates, &request, versions).await;
+        let response = response.inspect_err(|error| {
+            tracing::debug!(coordinator = $coordinator.0, %error, "a share coordinator has not answered");
+        });
+        let mut answered = Answered::new();
+        for topic in response.ok()?.results {
+            for $result in topic.partitions {
+                answered.insert((topic.topic_id, $result.partition), $answer);
+            }
+        }
+        Some(answered)
+    }};
+}
+
+async fn ask(
+    to: &ToBrokers,
+    coordinator: BrokerId,
+    kind: Kind,
+    group_id: &str,
+    requests: Vec<&ShareStateRequest>,
+) -> Option<Answered> {
+    match kind {
+        Kind::Delete => exchange!(
+            to,
+            coordinator,
+            group_id,
+            requests,
+            DeleteShareGroupStateRequest,
+            DeleteStateData,
+            |asked| delete_share_group_state_request::PartitionData {
+                partition: asked.share.partition,
+                ..Default::default()
+            },
+            |result| ShareStateAnswer::Done(outcome(result.error_code))
+        ),
+        Kind::Initialize => exchange!(
+            to,
+            coordinator,
+            group_id,
+            requests,
+            InitializeShareGroupStateRequest,
+            InitializeStateData,
+            |asked| {
+                let (state_epoch, start_offset) = match &asked.operation {
+                    Operation::Initialize { state_epoch, start_offset } => (*state_epoch, *start_offset),
+                    other => panic!("{other:?} is of another kind"),
+                };
+                initialize_share_group_state_request::PartitionData {
+                    partition: asked.share.partition,
+                    state_epoch,
+                    start_offset: start_offset.unwrap_or(Offset::NONE).0,
+                    ..Default::default()
+                }
+            },
+            |result| ShareStateAnswer::Done(outcome(result.error_code))
+        ),
+        Kind::Read => exchange!(
+            to,
+            coordinator,
+            group_id,
+            requests,
+            ReadShareGroupStateRequest,
+            ReadStateData,
+            |asked| {
+                let leader_epoch = match &asked.operation {
+                    Operation::Read { leader_epoch } => *leader_epoch,
+                    other => panic!("{other:?} is of another kind"),
+                };
+                let partition = asked.share.partition;
+                read_share_group_state_request::PartitionData { partition, leader_epoch, ..Default::default() }
+            },
+            |result| ShareStateAnswer::Read(outcome(result.error_code).map(|()| {
+                ReadState {
+                    state_epoch: result.state_epoch,
+                    start_offset: known_offset(result.start_offset),
+                    batches: result
+                        .state_batches
+                        .iter()
+                        .map(|batch| StateBatch {
+                            first_offset: Offset(batch.first_offset),
+                            last_offset: Offset(batch.last_offset),
+                            delivery_state: batch.delivery_state,
+                            delivery_count: batch.delivery_count,
+                        })
+                        .collect(),
+                }
+            }))
+        ),
+        Kind::ReadSummary => exchange!(
+            to,
+            coordinator,
+            group_id,
+            requests,
+            ReadShareGroupStateSummaryRequest,
+            ReadStateSummaryData,
+            |asked| read_share_group_state_summary_request::PartitionData {
+                partition: asked.share.partition,
+                ..Default::default()
+            },
+            |result| ShareStateAnswer::Summary(outcome(result.error_code).map(|()| Summary {
+                state_epoch: result.state_epoch,
+                leader_epoch: result.leader_epoch,
+                start_offset: known_offset(result.start_offset),
+                delivery_complete_count: result.delivery_complete_count,
+            }))
+        ),
+        Kind::Write => exchange!(
+            to,
+            coordinator,
+            group_id,
+            requests,
+            WriteShareGroupStateRequest,
+            WriteStateData,
+            |asked| {
+                let write = match &asked.operation {
+                    Operation::Write(write) => write,
+                    other => panic!("{other:?} is of another kind"),
+                };
+                let batch = |batch: &StateBatch| write_share_group_state_request::StateBatch {
+                    first_offset: batch.first_offset.0,
+                    last_offset: batch.last_offset.0,
+                    delivery_state: batch.delivery_state,
+                    delivery_count: batch.delivery_count,
+                    ..Default::default()
+                };
+                write_share_group_state_request::PartitionData {
+                    partition: asked.share.partition,
+                    state_epoch: write.state_epoch,
+                    leader_epoch: write.leader_epoch,
+                    start_offset: write.start_offset.0,
+                    delivery_complete_count: write.delivery_complete_count,
+                    state_batches: write.batches.iter().map(batch).collect(),
+                    ..Default::default()
+                }
+            },
+            |result| ShareStateAnswer::Done(outcome(result.error_code))
+        ),
+    }
+}
+
+fn outcome(code: i16) -> Result<(), ShareStateError> {
+    match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        error => Err(ShareStateError::Unserved(error)),
+    }
+}
+
+fn known_offset(offset: i64) -> Option<Offset> {
+    (offset >= 0).then_some(Offset(offset))
+}

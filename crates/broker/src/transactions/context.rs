@@ -1,0 +1,46 @@
+//! What the parts of the transaction coordinator share: the services of the broker, and per-partition results.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use controller::Handle;
+use coordinator::transaction::{Partitions, TransactionAnswer, TransactionShard};
+use env::Env;
+use protocol::ErrorCode;
+use record::{BrokerId, ProducerId};
+use replication::Replicas;
+use tokio::sync::oneshot;
+
+use crate::channels::broker_channel::ToBrokers;
+use crate::group_coordinator::GroupCoordinators;
+use crate::producer_ids::ProducerIds;
+
+pub(super) type Machine = TransactionShard<oneshot::Sender<TransactionAnswer>>;
+
+/// The outcome for each partition.
+pub type Verdicts = BTreeMap<(String, i32), ErrorCode>;
+
+/// What the coordinators use of this node.
+pub struct Parts {
+    pub env: Env,
+    pub node_id: BrokerId,
+    pub controller: Handle,
+    pub replicas: Arc<Replicas>,
+    pub groups: GroupCoordinators,
+    pub producer_ids: Arc<ProducerIds>,
+    pub to_brokers: Arc<ToBrokers>,
+}
+
+impl Parts {
+    pub(super) async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+        let epoch = self.controller.image().brokers.find(self.node_id).map_or(-1, |broker| broker.epoch);
+        self.producer_ids.next(self.node_id.0, epoch).await
+    }
+}
+
+pub fn each(partitions: &Partitions) -> impl Iterator<Item = (String, i32)> {
+    partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)))
+}
+
+pub fn same_for_all(partitions: &Partitions, error: ErrorCode) -> Verdicts {
+    each(partitions).map(|partition| (partition, error)).collect()
+}

@@ -1,0 +1,282 @@
+//! The transactions of this node: one coordinator for each partition of `__transaction_state` that it leads, and the
+//! way to the coordinators on other nodes. Their rules are in `coordinator::transaction`.
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::transaction::{
+    Partitions, Producer, Transaction, TransactionAnswer, TransactionConfig, TransactionRecord, TransactionRequest,
+    TransactionShard,
+};
+use env::Instant;
+use machine::Now;
+use metadata::{TRANSACTION_STATE_TOPIC, Update};
+use protocol::ErrorCode;
+use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
+use storage::validate::Origin;
+
+use super::context::{Machine, Parts, Verdicts, each, same_for_all};
+use super::marker_writer::MarkerWriter;
+use super::verification::{self, Question};
+use crate::channels::request_batcher::Batches;
+use crate::coordinator_host::{Answers, Coordinator, Host, PartitionLog, Shard, Written};
+use crate::features::TRANSACTION_VERSION;
+
+/// The transaction coordinators of this node. All clones share them.
+#[derive(Clone)]
+pub struct Transactions {
+    host: Host<Machine>,
+    parts: Arc<Parts>,
+    config: Arc<TransactionConfig>,
+    elsewhere: Arc<Batches<Question, Verdicts>>,
+    writer: Arc<MarkerWriter>,
+}
+
+impl Transactions {
+    pub fn new(parts: Parts, config: TransactionConfig) -> Self {
+        let parts = Arc::new(parts);
+        let config = Arc::new(config);
+        let writer = MarkerWriter::new(parts.clone());
+        let (env, around, of_shards) = (parts.env.clone(), parts.clone(), writer.clone());
+        let make = {
+            let (controller, config) = (parts.controller.clone(), config.clone());
+            Box::new(move || {
+                TransactionShard::new(
+                    config.clone(),
+                    controller.image().features.level(TRANSACTION_VERSION).unwrap_or(0),
+                )
+            })
+        };
+        let look_after = Box::new(move |shard: &Arc<Shard<Machine>>| {
+            let found = shard.with(&*around.env.clock, |machine, _, _| {
+                ((machine.take_markers(), machine.take_lacks_producer_id()), Vec::new())
+            });
+            let Some((ended, lacks_producer_id)) = found else { return };
+            for markers in ended {
+                let written = of_shards.clone().end(shard.clone(), markers);
+                around.env.spawn.task("transaction markers", Box::pin(written));
+            }
+            if lacks_producer_id {
+                around.env.spawn.task("producer id", Box::pin(give_producer_id(around.clone(), shard.clone())));
+            }
+        });
+        Self {
+            host: Host::new(env, parts.replicas.clone(), make, look_after),
+            elsewhere: verification::elsewhere(&parts),
+            parts,
+            config,
+            writer,
+        }
+    }
+
+    /// Takes in a change of the cluster.
+    pub fn apply(&self, update: &Update) {
+        let version = update.image.features.level(TRANSACTION_VERSION).unwrap_or(0);
+        for shard in self.host.shards() {
+            self.host.with(&shard, |machine, _, _| (machine.set_version(version), Vec::new()));
+        }
+        self.host.apply(update);
+    }
+
+    /// The longest that a transaction may take.
+    pub fn timeout_max(&self) -> Duration {
+        Duration::from_millis(self.config.timeout_ms_max.max(0) as u64)
+    }
+
+    /// The partition that keeps a transactional id; `None` before the topic exists.
+    pub fn partition_of(&self, transactional_id: &str) -> Option<i32> {
+        self.host.partition_of(transactional_id)
+    }
+
+    /// Asks the coordinator of a transactional id. It must be on this node.
+    pub async fn request(&self, request: TransactionRequest) -> TransactionAnswer {
+        let Some(shard) = self.host.shard_of(request.transactional_id()) else {
+            let error = if request.transactional_id().is_empty() {
+                ErrorCode::InvalidRequest
+            } else {
+                ErrorCode::NotCoordinator
+            };
+            return request.refused(error);
+        };
+        loop {
+            let asked = request.clone();
+            let answer = self.host.ask(&shard, |machine, log, ticket, now| machine.request(log, asked, ticket, now));
+            match answer.await {
+                Some(TransactionAnswer::NeedsProducerId) => match self.parts.next_producer_id().await {
+                    Ok(id) => {
+                        self.host.with(&shard, |machine, _, _| (machine.give_producer_id(id), Vec::new()));
+                    }
+                    Err(error) => return request.refused(error),
+                },
+                Some(answer) => return answer,
+                None => return request.refused(ErrorCode::NotCoordinator),
+            }
+        }
+    }
+
+    /// Whether partitions that this broker leads belong to a transaction. If `adds`, those that do not are added to it.
+    pub async fn verify(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        partitions: Partitions,
+        adds: bool,
+    ) -> Verdicts {
+        let image = self.parts.controller.image();
+        let index = self.partition_of(transactional_id);
+        let leader =
+            index.and_then(|index| image.topics.by_name(TRANSACTION_STATE_TOPIC)?.partitions.find(index)?.leader);
+        match leader {
+            None => same_for_all(&partitions, ErrorCode::CoordinatorNotAvailable),
+            Some(leader) if leader == self.parts.node_id => {
+                self.verify_here(transactional_id, producer, partitions, adds).await
+            }
+            Some(leader) => {
+                let question = Question { transactional_id: transactional_id.to_owned(), producer, partitions, adds };
+                let unanswered = question.refused(ErrorCode::NetworkException);
+                self.elsewhere.ask(leader, question).await.unwrap_or(unanswered)
+            }
+        }
+    }
+
+    /// Like [`Self::verify`], for ids that are coordinated on this node.
+    pub async fn verify_here(
+        &self,
+        transactional_id: &str,
+        producer: Producer,
+        partitions: Partitions,
+        adds: bool,
+    ) -> Verdicts {
+        let transactional_id = transactional_id.to_owned();
+        let image = self.parts.controller.image();
+        let is_known = |(topic, index): &(String, i32)| {
+            image.topics.by_name(topic).is_some_and(|topic| topic.partitions.find(*index).is_some())
+        };
+        // Added partitions are told how the transaction ends, so they must exist.
+        if adds && !each(&partitions).all(|partition| is_known(&partition)) {
+            return same_for_all(&partitions, ErrorCode::UnknownTopicOrPartition);
+        }
+        let asked = partitions.clone();
+        let refused = match adds {
+            true => {
+                let request =
+                    TransactionRequest::AddPartitions { transactional_id, producer, partitions: asked, version: 2 };
+                self.request(request).await.into_added().map(|()| Partitions::new())
+            }
+            false => {
+                let request = TransactionRequest::VerifyPartitions { transactional_id, producer, partitions: asked };
+                self.request(request).await.into_verified()
+            }
+        };
+        let verdict = |(topic, index): (String, i32)| {
+            let error = match &refused {
+                Err(error) => *error,
+                Ok(missing) if missing.get(&topic).is_some_and(|indexes| indexes.contains(&index)) => {
+                    ErrorCode::TransactionAbortable
+                }
+                Ok(_) => ErrorCode::None,
+            };
+            ((topic, index), error)
+        };
+        each(&partitions).map(verdict).collect()
+    }
+
+    /// The transaction of an id that is coordinated here, if it is known.
+    pub fn describe(&self, transactional_id: &str) -> Result<Transaction, ErrorCode> {
+        let shard = self.host.shard_of(transactional_id).ok_or(ErrorCode::NotCoordinator)?;
+        let found = shard.read(|machine| match machine.is_loading() {
+            true => Err(ErrorCode::CoordinatorLoadInProgress),
+            false => machine.find(transactional_id).cloned().ok_or(ErrorCode::TransactionalIdNotFound),
+        });
+        found.unwrap_or(Err(ErrorCode::NotCoordinator))
+    }
+
+    /// Looks at every transactional id that is coordinated here. Their requests wait meanwhile.
+    pub fn each(&self, mut look: impl FnMut(&Transaction)) {
+        for shard in self.host.shards() {
+            shard.read(|machine| machine.all().for_each(|(_, transaction)| look(transaction)));
+        }
+    }
+
+    /// All transactions that are coordinated here and for which `is_wanted` holds.
+    pub fn list(&self, is_wanted: impl Fn(&Transaction) -> bool) -> Result<Vec<(Arc<str>, Transaction)>, ErrorCode> {
+        let mut found = Vec::new();
+        for shard in self.host.shards() {
+            let listed = shard.read(|machine| {
+                let wanted = machine.all().filter(|(_, transaction)| is_wanted(transaction));
+                found.extend(wanted.map(|(id, transaction)| (id.clone(), transaction.clone())));
+                !machine.is_loading()
+            });
+            if listed == Some(false) {
+                return Err(ErrorCode::CoordinatorLoadInProgress);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Writes the ends of transactions, for coordinators on this node and on others.
+    pub fn marker_writer(&self) -> Arc<MarkerWriter> {
+        self.writer.clone()
+    }
+
+    /// Answers all who wait. From now on, nobody is served.
+    pub fn close(&self) {
+        self.host.close();
+    }
+}
+
+/// Gives the machine a producer id for a transaction that it aborts by itself.
+async fn give_producer_id(parts: Arc<Parts>, shard: Arc<Shard<Machine>>) {
+    if let Ok(id) = parts.next_producer_id().await {
+        shard.with(&*parts.env.clock, |machine, _, _| (machine.give_producer_id(id), Vec::new()));
+    }
+}
+
+impl Coordinator for Machine {
+    type Record = TransactionRecord;
+    type Answer = TransactionAnswer;
+
+    const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
+    const SERVES: &'static str = "transactions";
+
+    fn replay(&mut self, batch: &BatchView<'_>, record: &Record<'_>) -> Result<(), String> {
+        if batch.is_control() {
+            return Ok(());
+        }
+        TransactionShard::replay(self, record.offset, record.key, record.value).map_err(|error| format!("{error:?}"))
+    }
+
+    fn loaded(&mut self, _log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Answers<Self> {
+        TransactionShard::loaded(self, log_end, high_watermark, now);
+        Vec::new()
+    }
+
+    fn committed(&mut self, high_watermark: Offset) -> Answers<Self> {
+        TransactionShard::committed(self, high_watermark)
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        TransactionShard::next_deadline(self)
+    }
+
+    fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Answers<Self> {
+        TransactionShard::tick(self, log, now)
+    }
+
+    fn is_lost(&self) -> bool {
+        TransactionShard::is_lost(self)
+    }
+
+    fn resign(self) -> Answers<Self> {
+        TransactionShard::resign(self)
+    }
+}
+
+impl Written for TransactionRecord {
+    fn batch(records: &[TransactionRecord], now: Timestamp) -> (Vec<u8>, Origin) {
+        let mut batch = BatchBuilder::new(Compression::None);
+        for record in records {
+            batch.append(now, Some(&record.key()), record.value().as_deref());
+        }
+        (batch.build(), Origin::Coordinator)
+    }
+}

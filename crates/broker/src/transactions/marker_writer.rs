@@ -1,0 +1,200 @@
+//! Tells the partitions of a transaction how it ended. That is already decided: this goes on until each of them has its
+//! marker, or until the coordinator resigns and its successor begins anew.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinator::transaction::{Markers, Partitions};
+use env::Instant;
+use protocol::ErrorCode;
+use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use record::{BrokerId, Decompressor, Timestamp};
+use replication::acknowledged::{Outcome, PendingAppend, acknowledged};
+use replication::partition::Acks;
+
+use super::context::{Machine, Parts, Verdicts, each, same_for_all};
+use crate::channels::broker_channel::Purpose;
+use crate::channels::request_batcher::Batches;
+use crate::coordinator_host::Shard;
+use crate::error_codes;
+use crate::futures::{Waits, together};
+use crate::group_coordinator::OFFSETS_TOPIC;
+use crate::transaction_marker::Marker;
+
+pub struct MarkerWriter {
+    parts: Arc<Parts>,
+    elsewhere: Arc<Batches<(Marker, Partitions), Verdicts>>,
+}
+
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// This node's metadata may be a little behind that of the node that added a partition: only a topic that is unknown
+/// for longer than this is gone.
+const GONE_AFTER: Duration = Duration::from_secs(1);
+/// How long a marker may wait for its replicas before it is sent again. Its sender waits longer.
+const COMMIT_MAX: Duration = Duration::from_secs(10);
+
+impl MarkerWriter {
+    pub(super) fn new(parts: Arc<Parts>) -> Arc<Self> {
+        let asked = parts.clone();
+        let send = move |leader: BrokerId, markers: Vec<(Marker, Partitions)>| -> env::BoxFuture<Vec<Verdicts>> {
+            Box::pin(send(asked.clone(), leader, markers))
+        };
+        let elsewhere = Batches::new(parts.env.clone(), "transaction markers", Box::new(send));
+        Arc::new(Self { parts, elsewhere })
+    }
+
+    pub(super) async fn end(self: Arc<Self>, shard: Arc<Shard<Machine>>, markers: Markers) {
+        let clock = self.parts.env.clock.clone();
+        let Markers { producer, commits, version, .. } = markers;
+        let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
+        let mut left = markers.partitions.clone();
+        let mut pause = PAUSE_MIN;
+        let gone_at = clock.now() + GONE_AFTER;
+        while !left.is_empty() && !shard.is_lost() {
+            left = match self.tell(&marker, left, gone_at).await {
+                Ok(left) => left,
+                Err(error) => {
+                    return tracing::warn!(
+                        transactional_id = &*markers.transactional_id,
+                        ?error,
+                        "a partition refuses the end of a transaction: the next coordinator tries again"
+                    );
+                }
+            };
+            if !left.is_empty() {
+                clock.sleep_until(clock.now() + pause).await;
+                pause = (pause * 2).min(PAUSE_MAX);
+            }
+        }
+        // The log may lack replicas for a while.
+        while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, &markers, now)) {
+            clock.sleep_until(clock.now() + PAUSE_MAX).await;
+        }
+    }
+
+    /// Tells each partition's leader once. Returns the partitions that do not have the marker yet.
+    async fn tell(&self, marker: &Marker, partitions: Partitions, gone_at: Instant) -> Result<Partitions, ErrorCode> {
+        let mut by_leader: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
+        let mut left = Partitions::new();
+        let may_be_gone = self.parts.env.clock.now() >= gone_at;
+        let image = self.parts.controller.image();
+        for (topic, index) in each(&partitions) {
+            let known = image.topics.by_name(&topic).and_then(|topic| topic.partitions.find(index));
+            let to = match known.map(|partition| partition.leader) {
+                None if may_be_gone => continue,
+                // The next leader will be told.
+                None | Some(None) => &mut left,
+                Some(Some(leader)) => by_leader.entry(leader).or_default(),
+            };
+            to.entry(topic).or_default().insert(index);
+        }
+        let told = by_leader.iter().map(|(leader, partitions)| -> Waits<'_, Verdicts> {
+            match *leader == self.parts.node_id {
+                true => Box::pin(self.write(marker, partitions)),
+                false => Box::pin(async {
+                    let told = self.elsewhere.ask(*leader, (*marker, partitions.clone())).await;
+                    told.unwrap_or_else(|| unanswered(partitions))
+                }),
+            }
+        });
+        let verdicts = together(told.collect()).await.into_iter().flatten();
+        for ((topic, index), error) in verdicts {
+            match error {
+                ErrorCode::None => {}
+                ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => return Err(error),
+                _ => {
+                    left.entry(topic).or_default().insert(index);
+                }
+            }
+        }
+        Ok(left)
+    }
+
+    /// Writes the marker to partitions that are led here, and waits until all in-sync replicas have it.
+    pub async fn write(&self, marker: &Marker, partitions: &Partitions) -> Verdicts {
+        let parts = &self.parts;
+        let mut verdicts = Verdicts::new();
+        let mut appended = Vec::new();
+        for (topic, index) in each(partitions) {
+            if topic == OFFSETS_TOPIC {
+                continue;
+            }
+            match self.append(marker, &topic, index) {
+                Ok(one) => appended.push(((topic, index), one)),
+                Err(error) => drop(verdicts.insert((topic, index), error)),
+            }
+        }
+        for &index in partitions.get(OFFSETS_TOPIC).into_iter().flatten() {
+            let error = parts.groups.end_transaction(index, marker).await;
+            verdicts.insert((OFFSETS_TOPIC.to_owned(), index), error);
+        }
+        let (keys, mut appended): (Vec<_>, Vec<_>) = appended.into_iter().unzip();
+        let clock = &*parts.env.clock;
+        acknowledged(&mut appended, Acks::All, clock, clock.now() + COMMIT_MAX).await;
+        for (key, appended) in keys.into_iter().zip(appended) {
+            let error = match appended.outcome {
+                Outcome::Acknowledged => ErrorCode::None,
+                Outcome::Failed(error) => error_codes::of_append(&error),
+                Outcome::Waits => ErrorCode::RequestTimedOut,
+            };
+            verdicts.insert(key, error);
+        }
+        verdicts
+    }
+
+    fn append(&self, marker: &Marker, topic: &str, index: i32) -> Result<PendingAppend, ErrorCode> {
+        let partition = self.parts.replicas.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let now = Timestamp(self.parts.env.clock.wall_ms());
+        let bytes = Bytes::from(marker.batch(now));
+        let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
+        let end = appended.map_err(|error| error_codes::of_append(&error))?.end;
+        Ok(PendingAppend { epoch: partition.epoch_before(end), partition, end, outcome: Outcome::Waits })
+    }
+}
+
+fn unanswered(partitions: &Partitions) -> Verdicts {
+    same_for_all(partitions, ErrorCode::NetworkException)
+}
+
+/// Sends all markers in one request.
+async fn send(parts: Arc<Parts>, leader: BrokerId, markers: Vec<(Marker, Partitions)>) -> Vec<Verdicts> {
+    let topic = |(name, indexes): (&String, &BTreeSet<i32>)| WritableTxnMarkerTopic {
+        name: name.clone(),
+        partition_indexes: indexes.iter().copied().collect(),
+        ..Default::default()
+    };
+    let written = markers.iter().map(|(marker, partitions)| WritableTxnMarker {
+        producer_id: marker.producer.id.0,
+        producer_epoch: marker.producer.epoch.0,
+        transaction_result: marker.commits,
+        topics: partitions.iter().map(topic).collect(),
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: marker.version as i8,
+        ..Default::default()
+    });
+    let request = WriteTxnMarkersRequest { markers: written.collect(), ..Default::default() };
+    // Without an answer, no partition has its marker.
+    let mut verdicts: Vec<Verdicts> = markers.iter().map(|(_, partitions)| unanswered(partitions)).collect();
+    let versions = protocol::ApiKey::WriteTxnMarkers.stable_versions();
+    let response = match parts.to_brokers.call(leader, Purpose::Markers, &request, versions).await {
+        Ok(response) => response,
+        Err(error) => {
+            tracing::debug!(leader = leader.0, %error, "transaction markers could not be sent");
+            return verdicts;
+        }
+    };
+    for answered in response.markers {
+        let is_it = |(marker, _): &(Marker, Partitions)| marker.producer.id.0 == answered.producer_id;
+        let Some(index) = markers.iter().position(is_it) else { continue };
+        for topic in answered.topics {
+            for partition in topic.partitions {
+                let error = ErrorCode::from_code(partition.error_code);
+                let key = (topic.name.clone(), partition.partition_index);
+                verdicts[index].insert(key, error.unwrap_or(ErrorCode::UnknownServerError));
+            }
+        }
+    }
+    verdicts
+}

@@ -1,0 +1,97 @@
+//! Asks coordinators on other brokers whether partitions belong to a transaction.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use coordinator::transaction::{Partitions, Producer};
+use protocol::add_partitions_to_txn_request::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use protocol::{ApiKey, ErrorCode};
+use record::BrokerId;
+
+use super::context::{Parts, Verdicts, same_for_all};
+use crate::channels::broker_channel::Purpose;
+use crate::channels::request_batcher::Batches;
+
+/// The first version of AddPartitionsToTxn that is for brokers.
+const OF_BROKERS_SINCE: i16 = 4;
+
+pub(super) struct Question {
+    pub transactional_id: String,
+    pub producer: Producer,
+    pub partitions: Partitions,
+    pub adds: bool,
+}
+
+impl Question {
+    pub fn refused(&self, error: ErrorCode) -> Verdicts {
+        same_for_all(&self.partitions, error)
+    }
+
+    fn transaction(&self) -> AddPartitionsToTxnTransaction {
+        let topic = |(name, indexes): (&String, &BTreeSet<i32>)| AddPartitionsToTxnTopic {
+            name: name.clone(),
+            partitions: indexes.iter().copied().collect(),
+            ..Default::default()
+        };
+        AddPartitionsToTxnTransaction {
+            transactional_id: self.transactional_id.clone(),
+            producer_id: self.producer.id.0,
+            producer_epoch: self.producer.epoch.0,
+            verify_only: !self.adds,
+            topics: self.partitions.iter().map(topic).collect(),
+            ..Default::default()
+        }
+    }
+}
+
+pub(super) fn elsewhere(parts: &Arc<Parts>) -> Arc<Batches<Question, Verdicts>> {
+    let asked = parts.clone();
+    let send = move |coordinator: BrokerId, questions: Vec<Question>| -> env::BoxFuture<Vec<Verdicts>> {
+        Box::pin(ask_all(asked.clone(), coordinator, questions))
+    };
+    Batches::new(parts.env.clone(), "transaction verification", Box::new(send))
+}
+
+/// A request names each transactional id once. A second question about the same id goes into the next request.
+async fn ask_all(parts: Arc<Parts>, coordinator: BrokerId, questions: Vec<Question>) -> Vec<Verdicts> {
+    let mut verdicts: Vec<Verdicts> = questions.iter().map(|_| Verdicts::new()).collect();
+    let mut left: Vec<usize> = (0..questions.len()).collect();
+    while !left.is_empty() {
+        let mut named = BTreeMap::new();
+        left.retain(|&index| match named.contains_key(&questions[index].transactional_id) {
+            true => true,
+            false => {
+                named.insert(questions[index].transactional_id.clone(), index);
+                false
+            }
+        });
+        let request = AddPartitionsToTxnRequest {
+            transactions: named.values().map(|index| questions[*index].transaction()).collect(),
+            ..Default::default()
+        };
+        let versions = OF_BROKERS_SINCE..=*ApiKey::AddPartitionsToTxn.stable_versions().end();
+        let answer = parts.to_brokers.call(coordinator, Purpose::Verification, &request, versions).await;
+        let (of_all, answered) = match answer {
+            Ok(answer) => (ErrorCode::from_code(answer.error_code), answer.results_by_transaction),
+            Err(error) => {
+                tracing::debug!(coordinator = coordinator.0, %error, "the coordinator of a transaction has not answered");
+                (Some(ErrorCode::NetworkException), Vec::new())
+            }
+        };
+        // Partitions that the answer does not mention get this error.
+        let of_all = of_all.filter(|error| *error != ErrorCode::None).unwrap_or(ErrorCode::UnknownServerError);
+        named.values().for_each(|&index| verdicts[index] = questions[index].refused(of_all));
+        for result in answered {
+            let Some(&index) = named.get(&result.transactional_id) else { continue };
+            for topic in result.topic_results {
+                for partition in topic.results_by_partition {
+                    let error = ErrorCode::from_code(partition.partition_error_code);
+                    let key = (topic.name.clone(), partition.partition_index);
+                    verdicts[index].insert(key, error.unwrap_or(ErrorCode::UnknownServerError));
+                }
+            }
+        }
+    }
+    verdicts
+}

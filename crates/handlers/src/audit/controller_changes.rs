@@ -1,0 +1,131 @@
+//! What a request to a controller changes, in words for the audit log. Secrets stay out of it.
+use metadata::{Operation, PatternType, Permission, Resource, ResourceType};
+use protocol::ApiKey;
+use protocol::add_raft_voter_request::AddRaftVoterRequestView;
+use protocol::alter_client_quotas_request::AlterClientQuotasRequestView;
+use protocol::alter_configs_request::AlterConfigsRequestView;
+use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequestView;
+use protocol::alter_user_scram_credentials_request::AlterUserScramCredentialsRequestView;
+use protocol::create_acls_request::CreateAclsRequestView;
+use protocol::create_delegation_token_request::CreateDelegationTokenRequestView;
+use protocol::create_partitions_request::CreatePartitionsRequestView;
+use protocol::create_topics_request::CreateTopicsRequestView;
+use protocol::delete_acls_request::DeleteAclsRequestView;
+use protocol::delete_topics_request::DeleteTopicsRequestView;
+use protocol::elect_leaders_request::ElectLeadersRequestView;
+use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequestView;
+use protocol::remove_raft_voter_request::RemoveRaftVoterRequestView;
+use protocol::unregister_broker_request::UnregisterBrokerRequestView;
+use protocol::unregister_controller_request::UnregisterControllerRequestView;
+use protocol::update_features_request::UpdateFeaturesRequestView;
+
+use super::subjects::Subjects;
+
+/// The subjects of a request; `None` if it changes nothing that people ask for. A body that cannot be read has none.
+pub(crate) fn changes_at_controller(api: ApiKey, version: i16, body: &[u8]) -> Option<Subjects> {
+    Some(match api {
+        ApiKey::AlterClientQuotas => Subjects::read::<AlterClientQuotasRequestView<'_>>(version, body, |request| {
+            let entities = request.entries.iter().flat_map(|entry| entry.entity);
+            entities.map(|part| format!("{} {}", part.entity_type, part.entity_name.unwrap_or("<default>"))).collect()
+        }),
+        ApiKey::AlterConfigs => Subjects::read::<AlterConfigsRequestView<'_>>(version, body, |request| {
+            request.resources.iter().map(|one| resource(one.resource_type, one.resource_name)).collect()
+        }),
+        ApiKey::AlterUserScramCredentials => {
+            Subjects::read::<AlterUserScramCredentialsRequestView<'_>>(version, body, |request| {
+                let gone = request.deletions.iter().map(|one| one.name);
+                gone.chain(request.upsertions.iter().map(|one| one.name)).map(|name| format!("user {name}")).collect()
+            })
+        }
+        ApiKey::CreateAcls => Subjects::read::<CreateAclsRequestView<'_>>(version, body, |request| {
+            let entries = request.creations.iter().map(|acl| {
+                let permission = Permission::of(acl.permission_type).map_or("?", |one| match one {
+                    Permission::Allow => "allow",
+                    Permission::Deny => "deny",
+                });
+                let operation = Operation::of(acl.operation).map_or("?", Operation::name);
+                let resource = ResourceType::of(acl.resource_type).map_or("?".to_owned(), |one| format!("{one:?}"));
+                let is_prefix = PatternType::of(acl.resource_pattern_type) == Some(PatternType::Prefixed);
+                let (name, star) = (acl.resource_name, if is_prefix { "*" } else { "" });
+                format!("{permission} {} from {} {operation} on {resource} {name}{star}", acl.principal, acl.host)
+            });
+            entries.collect()
+        }),
+        ApiKey::CreatePartitions => Subjects::read::<CreatePartitionsRequestView<'_>>(version, body, |request| {
+            request.topics.iter().map(|topic| format!("topic {}", topic.name)).collect()
+        }),
+        ApiKey::CreateTopics => Subjects::read::<CreateTopicsRequestView<'_>>(version, body, |request| {
+            request.topics.iter().map(|topic| format!("topic {}", topic.name)).collect()
+        }),
+        ApiKey::DeleteAcls => Subjects::read::<DeleteAclsRequestView<'_>>(version, body, |request| {
+            let filters = request.filters.iter().map(|filter| {
+                let or_any = |text: Option<&str>| text.unwrap_or("any").to_owned();
+                format!("entries of {} on {}", or_any(filter.principal_filter), or_any(filter.resource_name_filter))
+            });
+            filters.collect()
+        }),
+        ApiKey::DeleteTopics => Subjects::read::<DeleteTopicsRequestView<'_>>(version, body, |request| {
+            let named = request.topic_names.iter().map(str::to_owned);
+            let topics =
+                request.topics.iter().map(|topic| topic.name.map_or(topic.topic_id.to_string(), str::to_owned));
+            named.chain(topics).map(|topic| format!("topic {topic}")).collect()
+        }),
+        ApiKey::IncrementalAlterConfigs => {
+            Subjects::read::<IncrementalAlterConfigsRequestView<'_>>(version, body, |request| {
+                request.resources.iter().map(|one| resource(one.resource_type, one.resource_name)).collect()
+            })
+        }
+        ApiKey::AddRaftVoter => Subjects::read::<AddRaftVoterRequestView<'_>>(version, body, |request| {
+            Subjects::one(format!("controller {}", request.voter_id))
+        }),
+        ApiKey::AlterPartitionReassignments => {
+            Subjects::read::<AlterPartitionReassignmentsRequestView<'_>>(version, body, |request| {
+                let partitions = request.topics.iter().flat_map(|topic| {
+                    topic.partitions.iter().map(move |one| format!("partition {}-{}", topic.name, one.partition_index))
+                });
+                partitions.collect()
+            })
+        }
+        ApiKey::CreateDelegationToken => {
+            Subjects::read::<CreateDelegationTokenRequestView<'_>>(version, body, |request| {
+                request.owner_principal_name.iter().map(|owner| format!("user {owner}")).collect()
+            })
+        }
+        ApiKey::ElectLeaders => Subjects::read::<ElectLeadersRequestView<'_>>(version, body, |request| {
+            let Some(topics) = request.topic_partitions else { return Subjects::one("all partitions".to_owned()) };
+            let partitions = topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(move |index| format!("partition {}-{index}", topic.topic))
+            });
+            partitions.collect()
+        }),
+        // These name a token by its HMAC, which is its password.
+        ApiKey::ExpireDelegationToken | ApiKey::RenewDelegationToken => Subjects::default(),
+        ApiKey::RemoveRaftVoter => Subjects::read::<RemoveRaftVoterRequestView<'_>>(version, body, |request| {
+            Subjects::one(format!("controller {}", request.voter_id))
+        }),
+        ApiKey::UnregisterBroker => Subjects::read::<UnregisterBrokerRequestView<'_>>(version, body, |request| {
+            Subjects::one(format!("broker {}", request.broker_id))
+        }),
+        ApiKey::UnregisterController => {
+            Subjects::read::<UnregisterControllerRequestView<'_>>(version, body, |request| {
+                Subjects::one(format!("controller {}", request.controller_id))
+            })
+        }
+        ApiKey::UpdateFeatures => Subjects::read::<UpdateFeaturesRequestView<'_>>(version, body, |request| {
+            let updates = request.feature_updates.iter();
+            updates.map(|one| format!("feature {} to level {}", one.feature, one.max_version_level)).collect()
+        }),
+        _ => return None,
+    })
+}
+
+fn resource(kind: i8, name: &str) -> String {
+    let kind = match kind {
+        Resource::TOPIC_TYPE => "topic",
+        Resource::BROKER_TYPE => "broker",
+        Resource::GROUP_TYPE => "group",
+        Resource::CLIENT_METRICS_TYPE => "client metrics",
+        _ => "resource",
+    };
+    format!("{kind} {}", if name.is_empty() { "<default>" } else { name })
+}

@@ -1,0 +1,106 @@
+//! ApiVersions: the APIs that this broker serves. It is answered at every version, even an unknown one (KIP-511).
+use std::ops::RangeInclusive;
+
+use broker::{Broker, features};
+use client::Versions;
+use network::connection::RequestResult;
+use protocol::api_versions_request::ApiVersionsRequestView;
+use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use protocol::{ApiKey, ErrorCode};
+
+use super::call::{Call, Served};
+use crate::clock_report;
+use crate::controller_apis::envelope::FORWARDABLE;
+
+/// Kafka advertises Produce from 0, though it refuses 0 to 2: older librdkafka takes a higher minimum for a broker that
+/// cannot read compressed batches (KAFKA-18659).
+const PRODUCE_ADVERTISED_MIN: i16 = 0;
+
+pub async fn handle(call: Call, apis: &[Served]) -> RequestResult {
+    let request: ApiVersionsRequestView<'_> = call.request()?;
+    if let Some((name, version)) = software(call.version, &request) {
+        // If a client sends several names on one connection, the first one counts.
+        let _ = call.peer.software.set(Box::new((name.to_owned(), version.to_owned())));
+    }
+    call.reply(&respond(&call, apis, &request))
+}
+
+fn respond(call: &Call, apis: &[Served], request: &ApiVersionsRequestView<'_>) -> ApiVersionsResponse {
+    let (broker, version) = (&call.broker, call.version);
+    if version >= 3 && software(version, request).is_none() {
+        return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
+    }
+    match misrouted(broker, request) {
+        Some(error) => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
+        None => ApiVersionsResponse {
+            unknown_tagged_fields: clock_report::fields_for(request, broker.node_id, &*broker.env.clock),
+            ..all(broker, apis, version)
+        },
+    }
+}
+
+/// The name and version of the client's software, if it sends valid ones.
+fn software<'r>(version: i16, request: &ApiVersionsRequestView<'r>) -> Option<(&'r str, &'r str)> {
+    let names = [request.client_software_name, request.client_software_version];
+    (version >= 3 && names.into_iter().all(is_software_name)).then_some(names.into())
+}
+
+/// The answer to a version that is not served. It has the form of version 0 and names only ApiVersions (KIP-511).
+pub fn unsupported_version(call: &Call, served: &Served) -> RequestResult {
+    let response = ApiVersionsResponse {
+        error_code: ErrorCode::UnsupportedVersion.code(),
+        api_keys: vec![advertised(served)],
+        ..Default::default()
+    };
+    call.reply_at(&response, 0)
+}
+
+fn all(broker: &Broker, apis: &[Served], version: i16) -> ApiVersionsResponse {
+    let (image, of_controller) = (broker.image(), broker.to_controller.controller_versions());
+    let api_keys = apis.iter().filter(|served| served.is_advertised).filter_map(|served| match &of_controller {
+        Some(of_controller) if FORWARDABLE.contains(&served.key) => shared_with(of_controller, served),
+        _ => Some(advertised(served)),
+    });
+    ApiVersionsResponse {
+        api_keys: api_keys.collect(),
+        supported_features: features::supported(version),
+        // As in Kafka, the epoch of the finalized features is the last offset of the metadata.
+        finalized_features_epoch: image.position.offset.0 - 1,
+        finalized_features: features::finalized(&image, broker.quorum.kraft_version()),
+        ..Default::default()
+    }
+}
+
+fn advertised(served: &Served) -> ApiVersion {
+    let versions: &RangeInclusive<i16> = &served.versions;
+    let min_version = if served.key == ApiKey::Produce { PRODUCE_ADVERTISED_MIN } else { *versions.start() };
+    ApiVersion { api_key: served.key.code(), min_version, max_version: *versions.end(), ..Default::default() }
+}
+
+/// A request is forwarded in the version in which it came, so only versions that the controller serves too are advertised
+/// (`ApiVersionsResponse.intersectForwardableApis`). `None` if there are none.
+fn shared_with(of_controller: &Versions, served: &Served) -> Option<ApiVersion> {
+    let (ours, theirs) = (advertised(served), of_controller.of(served.key)?);
+    let (min_version, max_version) = (ours.min_version.max(*theirs.start()), ours.max_version.min(*theirs.end()));
+    (min_version <= max_version).then_some(ApiVersion { min_version, max_version, ..ours })
+}
+
+/// Refuses a client that wanted another node: it must bootstrap again (KIP-1242).
+fn misrouted(broker: &Broker, request: &ApiVersionsRequestView<'_>) -> Option<ErrorCode> {
+    match (request.cluster_id, request.node_id) {
+        (None, -1) => None,
+        (Some(cluster_id), node_id) if node_id >= 0 => {
+            let here = cluster_id == broker.cluster_id && node_id == broker.node_id.0;
+            (!here).then_some(ErrorCode::RebootstrapRequired)
+        }
+        _ => Some(ErrorCode::InvalidRequest),
+    }
+}
+
+/// `ApiVersionsRequest.SOFTWARE_NAME_VERSION_PATTERN`: letters and digits, with dots and dashes between.
+fn is_software_name(name: &str) -> bool {
+    let bytes = name.as_bytes();
+    let ends = [bytes.first(), bytes.last()];
+    ends.iter().all(|end| end.is_some_and(u8::is_ascii_alphanumeric))
+        && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
+}

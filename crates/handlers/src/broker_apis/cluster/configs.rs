@@ -1,0 +1,165 @@
+//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs, of topics and of this node. Rules of Kafka's `ConfigHelper`;
+//! what is altered goes to the controller.
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::loggers::Loggers;
+use broker::permissions::{self, On};
+use metadata::configs::{BrokerConfigs, ConfigSelection};
+use metadata::{Image, Resource};
+use network::connection::{Close, RequestResult};
+use protocol::alter_configs_request::{AlterConfigsRequest, AlterConfigsRequestView};
+use protocol::alter_configs_response::AlterConfigsResponse;
+use protocol::describe_configs_request::{DescribeConfigsRequestView, DescribeConfigsResourceView};
+use protocol::describe_configs_response::{DescribeConfigsResponse, DescribeConfigsResult};
+use protocol::incremental_alter_configs_request::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsRequestView};
+use protocol::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use protocol::{ErrorCode, View};
+use record::BrokerId;
+
+use super::broker_loggers;
+use crate::broker_apis::call::Call;
+use crate::broker_apis::find_coordinator::MALFORMED;
+use crate::broker_apis::forwarding;
+
+/// The kinds of resources that have configs.
+const DESCRIBED: [i8; 5] = [
+    Resource::TOPIC_TYPE,
+    Resource::BROKER_TYPE,
+    Resource::BROKER_LOGGER_TYPE,
+    Resource::CLIENT_METRICS_TYPE,
+    Resource::GROUP_TYPE,
+];
+
+/// What a broker or a controller describes configs from.
+pub struct NodeConfigs<'a> {
+    pub node_id: BrokerId,
+    pub image: Arc<Image>,
+    /// The configuration that the node was started with.
+    pub fixed: &'a BrokerConfigs,
+    pub loggers: &'a Loggers,
+}
+
+pub async fn describe(call: Call) -> RequestResult {
+    let broker = &call.broker;
+    let configs = NodeConfigs {
+        node_id: broker.node_id,
+        image: broker.image(),
+        fixed: broker.replicas.broker_configs(),
+        loggers: &broker.loggers,
+    };
+    call.reply(&configs.describe(&call.request()?, |on| call.check(on)))
+}
+
+impl NodeConfigs<'_> {
+    pub fn describe(
+        &self,
+        request: &DescribeConfigsRequestView<'_>,
+        authorize: impl Fn(On<'_>) -> Result<(), ErrorCode>,
+    ) -> DescribeConfigsResponse {
+        // One resource of another kind, and Kafka looks at none of them.
+        let is_served = request.resources.iter().all(|resource| DESCRIBED.contains(&resource.resource_type));
+        let results = request.resources.iter().map(|resource| {
+            let on = match resource.resource_type {
+                Resource::TOPIC_TYPE => On::Topic(resource.resource_name),
+                Resource::GROUP_TYPE => On::Group(resource.resource_name),
+                _ => On::Cluster,
+            };
+            let result = match is_served.then(|| authorize(on)) {
+                None => refused(ErrorCode::InvalidRequest, MALFORMED.to_owned()),
+                Some(Err(error)) => refused(error, permissions::message(error).to_owned()),
+                Some(Ok(())) => self.describe_one(request, &resource),
+            };
+            DescribeConfigsResult {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.to_owned(),
+                ..result
+            }
+        });
+        DescribeConfigsResponse { results: results.collect(), ..Default::default() }
+    }
+
+    fn describe_one(
+        &self,
+        request: &DescribeConfigsRequestView<'_>,
+        resource: &DescribeConfigsResourceView<'_>,
+    ) -> DescribeConfigsResult {
+        let asked = ConfigSelection {
+            // None and an empty list both mean all.
+            names: resource.configuration_keys.filter(|names| !names.is_empty()).map(|names| names.iter().collect()),
+            synonyms: request.include_synonyms,
+            documentation: request.include_documentation,
+        };
+        let name = resource.resource_name;
+        let described = match resource.resource_type {
+            Resource::BROKER_LOGGER_TYPE => broker_loggers::describe(self.loggers, self.node_id, name, &asked),
+            kind => metadata::configs::describe(&self.image, self.node_id, self.fixed, (kind, name), &asked),
+        };
+        match described {
+            Ok(configs) => DescribeConfigsResult { error_message: Some(String::new()), configs, ..Default::default() },
+            Err((error, text)) => refused(error, text),
+        }
+    }
+}
+
+fn refused(error: ErrorCode, message: String) -> DescribeConfigsResult {
+    DescribeConfigsResult { error_code: error.code(), error_message: Some(message), ..Default::default() }
+}
+
+pub async fn alter(call: Call) -> RequestResult {
+    let mut request: AlterConfigsRequest = call.request::<AlterConfigsRequestView<'_>>()?.to_message();
+    let order = Order::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
+    let mut responses = call.broker.controller.as_asked_broker(|broker| broker.refuse_legacy(&mut request));
+    let mut silence = Duration::ZERO;
+    if !request.resources.is_empty() || responses.is_empty() {
+        let (rest, of_controller) = forwarding::ask(&call, &request).await.map_err(unanswered)?;
+        responses.extend(rest.responses);
+        silence = of_controller;
+    }
+    let responses = order.restore(responses, |answer| (answer.resource_type, answer.resource_name.clone()));
+    call.reply_after(&AlterConfigsResponse { responses, ..Default::default() }, silence.max(call.request_silence()))
+}
+
+pub async fn incremental_alter(call: Call) -> RequestResult {
+    let mut request: IncrementalAlterConfigsRequest =
+        call.request::<IncrementalAlterConfigsRequestView<'_>>()?.to_message();
+    let order = Order::of(request.resources.iter().map(|asked| (asked.resource_type, &*asked.resource_name)));
+    let mut responses =
+        broker_loggers::alter_all(&call.broker.loggers, call.broker.node_id, &mut request, |on| call.check(on));
+    responses.extend(call.broker.controller.as_asked_broker(|broker| broker.refuse_incremental(&mut request)));
+    let mut silence = Duration::ZERO;
+    if !request.resources.is_empty() || responses.is_empty() {
+        let (rest, of_controller) = forwarding::ask(&call, &request).await.map_err(unanswered)?;
+        responses.extend(rest.responses);
+        silence = of_controller;
+    }
+    let responses = order.restore(responses, |answer| (answer.resource_type, answer.resource_name.clone()));
+    let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
+    call.reply_after(&response, silence.max(call.request_silence()))
+}
+
+/// In which order resources were asked for: the answers come from several places, and leave in that order.
+struct Order(BTreeMap<(i8, String), VecDeque<usize>>);
+
+impl Order {
+    fn of<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> Self {
+        let mut places: BTreeMap<(i8, String), VecDeque<usize>> = BTreeMap::new();
+        for (place, (kind, name)) in resources.enumerate() {
+            places.entry((kind, name.to_owned())).or_default().push_back(place);
+        }
+        Self(places)
+    }
+
+    fn restore<A>(mut self, answers: Vec<A>, resource: impl Fn(&A) -> (i8, String)) -> Vec<A> {
+        let mut place = |answer: &A| self.0.get_mut(&resource(answer)).and_then(VecDeque::pop_front);
+        let mut placed: Vec<(usize, A)> =
+            answers.into_iter().map(|answer| (place(&answer).unwrap_or(usize::MAX), answer)).collect();
+        placed.sort_by_key(|(place, _)| *place);
+        placed.into_iter().map(|(_, answer)| answer).collect()
+    }
+}
+
+fn unanswered(error: ErrorCode) -> Close {
+    Close(format!("a change of configs could not be passed on to the controller: {error}"))
+}

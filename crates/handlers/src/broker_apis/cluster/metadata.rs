@@ -1,0 +1,288 @@
+//! Metadata: the nodes, and the topics that were asked for with their leaders. The rules are those of
+//! `KafkaApis.handleTopicMetadataRequest`; missing topics are created here where that is allowed.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::authorizer::NOT_ASKED;
+use broker::permissions::On;
+use metadata::{Image, Operation, Partition, Topic};
+use network::connection::RequestResult;
+use protocol::metadata_request::{MetadataRequestTopicView, MetadataRequestView};
+use protocol::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use protocol::{ErrorCode, Uuid};
+use record::{BrokerId, TopicId};
+
+use crate::broker_apis::auto_topic_creation;
+use crate::broker_apis::call::Call;
+
+pub async fn handle(call: Call) -> RequestResult {
+    let request: MetadataRequestView<'_> = call.request()?;
+    if let Some(refused) = impossible(&call, &request) {
+        return call.reply(&refused);
+    }
+    let asked = Asked::of(call.version, &request);
+    let mut image = call.broker.settled_image(|image, is_doubted| asked.are_led_by(image, is_doubted)).await;
+    let (asked, refused) = allowed(&call, &request, &image, asked);
+    if let Asked::Names(names) = &asked
+        && create_missing(&call, &request, &image, names)
+    {
+        image = until_there(&call, names).await;
+    }
+    let describe = Describe { call: &call, image: &image, operations: request.include_topic_authorized_operations };
+    let mut topics: Vec<MetadataResponseTopic> = match asked {
+        Asked::All => {
+            let seen = image.topics.iter().filter(|topic| call.may(On::Topic(&topic.name)));
+            seen.map(|topic| describe.topic(topic)).collect()
+        }
+        Asked::Ids(ids) => ids.into_iter().map(|id| describe.by_id(id)).collect(),
+        Asked::Names(names) => names.into_iter().map(|name| describe.by_name(name)).collect(),
+    };
+    topics.extend(refused);
+    call.reply(&MetadataResponse {
+        brokers: brokers(&call, &image),
+        cluster_id: Some(call.broker.cluster_id.clone()),
+        // Every node takes requests for the controller and passes them on.
+        controller_id: call.broker.node_id.0,
+        topics,
+        cluster_authorized_operations: call.cluster_operations(request.include_cluster_authorized_operations),
+        ..Default::default()
+    })
+}
+
+/// What a request asks for, with each topic once.
+enum Asked<'r> {
+    All,
+    Ids(BTreeSet<Uuid>),
+    Names(BTreeSet<&'r str>),
+}
+
+impl<'r> Asked<'r> {
+    fn of(version: i16, request: &MetadataRequestView<'r>) -> Self {
+        let Some(topics) = request.topics else { return Self::All };
+        if topics.is_empty() && version == 0 {
+            return Self::All;
+        }
+        let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect();
+        // A single id makes the whole request one by ids.
+        if !ids.is_empty() {
+            return Self::Ids(ids);
+        }
+        Self::Names(topics.iter().filter_map(|topic| topic.name).collect())
+    }
+
+    /// Whether a broker for which `is_meant` holds leads a partition of these topics.
+    fn are_led_by(&self, image: &Image, is_meant: &dyn Fn(BrokerId) -> bool) -> bool {
+        let is_led = |topic: &Arc<Topic>| topic.partitions.iter().any(|(_, one)| one.leader.is_some_and(is_meant));
+        match self {
+            Self::All => image.topics.iter().any(is_led),
+            Self::Ids(ids) => ids.iter().filter_map(|id| image.topics.by_id(TopicId(id.0))).any(is_led),
+            Self::Names(names) => names.iter().filter_map(|name| image.topics.by_name(name)).any(is_led),
+        }
+    }
+}
+
+/// Refuses what Kafka refuses: ids before version 12, though versions 10 and 11 have a field for them, and topics
+/// without a name in a request by names.
+fn impossible(call: &Call, request: &MetadataRequestView<'_>) -> Option<MetadataResponse> {
+    let topics = request.topics.unwrap_or_default();
+    let error = match call.version {
+        ..=11 if topics.iter().any(|topic| topic.name.is_none() || !topic.topic_id.is_zero()) => {
+            ErrorCode::InvalidRequest
+        }
+        12.. if topics.iter().all(|topic| topic.topic_id.is_zero())
+            && topics.iter().any(|topic| topic.name.is_none()) =>
+        {
+            ErrorCode::UnknownServerError
+        }
+        _ => return None,
+    };
+    let refused = |topic: MetadataRequestTopicView<'_>| MetadataResponseTopic {
+        error_code: error.code(),
+        name: Some(topic.name.unwrap_or("").to_owned()),
+        topic_id: topic.topic_id,
+        ..Default::default()
+    };
+    Some(MetadataResponse {
+        topics: topics.iter().map(refused).collect(),
+        error_code: if call.version >= 13 { error.code() } else { 0 },
+        ..Default::default()
+    })
+}
+
+/// Takes out the topics that the client may not see or create. Their answers say only that it lacks the right.
+fn allowed<'r>(
+    call: &Call,
+    request: &MetadataRequestView<'r>,
+    image: &Image,
+    mut asked: Asked<'r>,
+) -> (Asked<'r>, Vec<MetadataResponseTopic>) {
+    let mut refused = Vec::new();
+    if !call.has_authorizer() {
+        return (asked, refused);
+    }
+    let mut refuse = |error: ErrorCode, name: Option<&str>, topic_id, is_internal| {
+        let (error_code, name) = (error.code(), name.map(str::to_owned));
+        refused.push(MetadataResponseTopic { error_code, name, topic_id, is_internal, ..Default::default() });
+    };
+    match &mut asked {
+        Asked::All => {}
+        Asked::Ids(ids) => ids.retain(|id| {
+            let known = image.topics.by_id(TopicId(id.0));
+            let lack = known.and_then(|topic| call.check(On::Topic(&topic.name)).err());
+            lack.into_iter().for_each(|error| refuse(error, None, *id, false));
+            lack.is_none()
+        }),
+        Asked::Names(names) => {
+            names.retain(|name| {
+                let lack = call.check(On::Topic(name)).err();
+                lack.into_iter().for_each(|error| refuse(error, Some(name), Uuid::ZERO, false));
+                lack.is_none()
+            });
+            let is_missing = |name: &str| image.topics.by_name(name).is_none();
+            let creates = creates_topics(call, request) && names.iter().any(|name| is_missing(name));
+            if creates && !call.may_to(Operation::Create, On::Cluster) {
+                names.retain(|name| {
+                    let lack =
+                        is_missing(name).then(|| call.check_to(Operation::Create, On::Topic(name)).err()).flatten();
+                    let is_internal = metadata::is_internal(name);
+                    lack.into_iter().for_each(|error| refuse(error, Some(name), Uuid::ZERO, is_internal));
+                    lack.is_none()
+                });
+            }
+        }
+    }
+    (asked, refused)
+}
+
+fn creates_topics(call: &Call, request: &MetadataRequestView<'_>) -> bool {
+    request.allow_auto_topic_creation && call.broker.settings.auto_create_topics
+}
+
+/// Creates missing topics. Returns whether some are being created now.
+fn create_missing(call: &Call, request: &MetadataRequestView<'_>, image: &Image, names: &BTreeSet<&str>) -> bool {
+    if !creates_topics(call, request) {
+        return false;
+    }
+    let is_missing = |name: &&str| image.topics.by_name(name).is_none() && metadata::check_topic_name(name).is_ok();
+    let missing =
+        call.broker.auto_creation.begin(names.iter().copied().filter(is_missing), call.broker.env.clock.now());
+    if missing.is_empty() {
+        return call.broker.auto_creation.is_making(names);
+    }
+    auto_topic_creation::spawn(&call.broker, missing, Some(call.client_id().to_owned()), call.peer.asker());
+    true
+}
+
+/// This is long enough for a change of the metadata. After it, the answer is UNKNOWN_TOPIC_OR_PARTITION, and the client
+/// asks again.
+const MADE_WITHIN: Duration = Duration::from_millis(300);
+
+/// Waits for the new topics and returns the metadata with them. Kafka answers for a while that they are unknown. Here
+/// they would exist by the second request, and clients that wait for two equal answers take that for a change of the
+/// cluster.
+async fn until_there(call: &Call, names: &BTreeSet<&str>) -> Arc<Image> {
+    let clock = &call.broker.env.clock;
+    tokio::select! {
+        biased;
+        () = call.broker.auto_creation.until_ended(names) => {}
+        () = clock.sleep_until(clock.now() + MADE_WITHIN) => {}
+    }
+    call.broker.image()
+}
+
+fn brokers(call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
+    let broker = |broker: &metadata::Broker| {
+        let endpoint = broker.endpoint(&call.peer.listener)?;
+        Some(MetadataResponseBroker {
+            node_id: broker.id.0,
+            host: endpoint.host.clone(),
+            port: endpoint.port.into(),
+            rack: broker.rack.clone(),
+            ..Default::default()
+        })
+    };
+    image.brokers.iter().filter(|broker| !broker.fenced).filter_map(|one| broker(one)).collect()
+}
+
+struct Describe<'c> {
+    call: &'c Call,
+    image: &'c Image,
+    operations: bool,
+}
+
+impl Describe<'_> {
+    fn by_name(&self, name: &str) -> MetadataResponseTopic {
+        match self.image.topics.by_name(name) {
+            Some(topic) => self.topic(topic),
+            None => MetadataResponseTopic {
+                error_code: missing(name).code(),
+                name: Some(name.to_owned()),
+                is_internal: metadata::is_internal(name),
+                topic_authorized_operations: self.operations(name),
+                ..Default::default()
+            },
+        }
+    }
+
+    fn by_id(&self, id: Uuid) -> MetadataResponseTopic {
+        match self.image.topics.by_id(TopicId(id.0)) {
+            Some(topic) => self.topic(topic),
+            None => MetadataResponseTopic {
+                error_code: ErrorCode::UnknownTopicId.code(),
+                name: None,
+                topic_id: id,
+                ..Default::default()
+            },
+        }
+    }
+
+    fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
+        MetadataResponseTopic {
+            name: Some(topic.name.to_string()),
+            topic_id: Uuid(topic.id.0),
+            is_internal: topic.is_internal(),
+            partitions: topic.partitions.iter().map(|(index, partition)| self.partition(index, partition)).collect(),
+            topic_authorized_operations: self.operations(&topic.name),
+            ..Default::default()
+        }
+    }
+
+    fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
+        let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect::<Vec<i32>>();
+        let is_offline = |node: &&BrokerId| self.image.is_offline(partition, **node);
+        let leader = partition.leader.filter(|leader| !is_offline(&leader));
+        MetadataResponsePartition {
+            error_code: self.partition_error(leader).code(),
+            partition_index: index,
+            leader_id: leader.map_or(-1, |leader| leader.0),
+            leader_epoch: partition.leader_epoch.0,
+            replica_nodes: ids(&partition.replicas),
+            isr_nodes: ids(&partition.isr),
+            offline_replicas: partition.replicas.iter().filter(is_offline).map(|node| node.0).collect(),
+            ..Default::default()
+        }
+    }
+
+    fn partition_error(&self, leader: Option<BrokerId>) -> ErrorCode {
+        let Some(leader) = leader else { return ErrorCode::LeaderNotAvailable };
+        match self.call.broker.endpoint_of(leader, &self.call.peer.listener) {
+            Some(_) => ErrorCode::None,
+            None if self.call.version >= 6 => ErrorCode::ListenerNotFound,
+            None => ErrorCode::LeaderNotAvailable,
+        }
+    }
+
+    fn operations(&self, topic: &str) -> i32 {
+        if self.operations { self.call.operations(On::Topic(topic)) } else { NOT_ASKED }
+    }
+}
+
+fn missing(name: &str) -> ErrorCode {
+    match metadata::check_topic_name(name).is_ok() {
+        true => ErrorCode::UnknownTopicOrPartition,
+        false => ErrorCode::InvalidTopicException,
+    }
+}

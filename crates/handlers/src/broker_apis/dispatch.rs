@@ -1,0 +1,232 @@
+//! The table of the served APIs; their handlers are in the files beside this one. Finds the API of a frame and begins
+//! it. A frame that cannot be read or is not served ends the connection, as in Kafka (`RequestContext`,
+//! `SocketServer`).
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
+
+use broker::Broker;
+use broker::peer::Peer;
+use env::BoxFuture;
+use network::connection::{Close, InPlace, RequestResult, Service, Times};
+use network::frame::Frame;
+use network::quotas::Metered;
+use protocol::{ApiKey, RequestFrame};
+use security::sasl::Proven;
+
+use super::call::{Call, Measured, Served};
+use super::cluster::{
+    client_quotas, client_telemetry, config_resources, configs, describe_cluster, describe_topic_partitions, metadata,
+};
+use super::groups::{classic_groups, consumer_groups, group_admin, offsets, streams_groups};
+use super::partitions::{
+    delete_records, describe_producers, fetch, list_offsets, log_dirs, offset_for_leader_epoch, produce,
+};
+use super::security::{acls, delegation_tokens, sasl, scram_credentials};
+use super::share::{
+    acknowledgements, group_membership, share_acknowledge, share_fetch, share_group_offsets, share_group_state,
+};
+use super::transactions::{producer_requests, transaction_admin, txn_offset_commit, write_txn_markers};
+use super::{api_versions, find_coordinator, forwarding};
+use crate::audit::broker_changes::changes_at_broker;
+use crate::audit::pending_change::PendingChange;
+
+/// A line of the table: an API, its versions, and its handler.
+macro_rules! served {
+    ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
+        &[$(Served {
+            key: ApiKey::$key,
+            versions: $least..=$most,
+            is_advertised: !matches!(ApiKey::$key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry),
+            begin: |call| Box::pin($handler(call)),
+        },)*]
+    };
+}
+
+pub static SERVED: &[Served] = served![
+    Produce 3..=13 => produce::handle,
+    Fetch 4..=18 => fetch::handle,
+    ListOffsets 1..=11 => list_offsets::handle,
+    Metadata 0..=13 => metadata::handle,
+    OffsetCommit 2..=10 => offsets::commit,
+    OffsetFetch 1..=10 => offsets::fetch,
+    FindCoordinator 0..=6 => find_coordinator::handle,
+    JoinGroup 0..=9 => classic_groups::join,
+    Heartbeat 0..=4 => classic_groups::heartbeat,
+    LeaveGroup 0..=5 => classic_groups::leave,
+    SyncGroup 0..=5 => classic_groups::sync,
+    DescribeGroups 0..=6 => group_admin::describe,
+    ListGroups 0..=5 => group_admin::list,
+    SaslHandshake 0..=1 => sasl::sasl_handshake,
+    ApiVersions 0..=5 => |call| api_versions::handle(call, SERVED),
+    CreateTopics 2..=7 => forwarding::handle,
+    DeleteTopics 1..=6 => forwarding::handle,
+    DeleteRecords 0..=2 => delete_records::handle,
+    InitProducerId 0..=5 => producer_requests::init_producer_id,
+    OffsetForLeaderEpoch 2..=4 => offset_for_leader_epoch::handle,
+    AddPartitionsToTxn 0..=5 => producer_requests::add_partitions,
+    AddOffsetsToTxn 0..=4 => producer_requests::add_offsets,
+    EndTxn 0..=5 => producer_requests::end,
+    WriteTxnMarkers 1..=2 => write_txn_markers::handle,
+    TxnOffsetCommit 0..=6 => txn_offset_commit::handle,
+    DescribeAcls 1..=3 => acls::describe,
+    CreateAcls 1..=3 => acls::create,
+    DeleteAcls 1..=3 => acls::delete,
+    DescribeConfigs 1..=4 => configs::describe,
+    AlterConfigs 0..=2 => configs::alter,
+    AlterReplicaLogDirs 1..=2 => log_dirs::alter_replicas,
+    DescribeLogDirs 1..=5 => log_dirs::describe,
+    SaslAuthenticate 0..=2 => sasl::sasl_authenticate,
+    CreatePartitions 0..=3 => forwarding::handle,
+    CreateDelegationToken 1..=3 => delegation_tokens::create,
+    RenewDelegationToken 1..=2 => delegation_tokens::renew,
+    ExpireDelegationToken 1..=2 => delegation_tokens::expire,
+    DescribeDelegationToken 1..=3 => delegation_tokens::describe,
+    DeleteGroups 0..=3 => group_admin::delete,
+    ElectLeaders 0..=2 => forwarding::handle,
+    IncrementalAlterConfigs 0..=1 => configs::incremental_alter,
+    AlterPartitionReassignments 0..=1 => forwarding::handle,
+    ListPartitionReassignments 0..=0 => forwarding::handle,
+    OffsetDelete 0..=0 => offsets::delete,
+    DescribeClientQuotas 0..=1 => client_quotas::describe,
+    AlterClientQuotas 0..=1 => forwarding::handle,
+    DescribeUserScramCredentials 0..=0 => scram_credentials::describe,
+    AlterUserScramCredentials 0..=0 => forwarding::handle,
+    DescribeQuorum 0..=2 => forwarding::handle,
+    UpdateFeatures 0..=2 => forwarding::handle,
+    DescribeCluster 0..=2 => describe_cluster::handle,
+    DescribeProducers 0..=0 => describe_producers::handle,
+    UnregisterBroker 0..=0 => forwarding::handle,
+    DescribeTransactions 0..=0 => transaction_admin::describe,
+    ListTransactions 0..=2 => transaction_admin::list,
+    ConsumerGroupHeartbeat 0..=1 => consumer_groups::heartbeat,
+    ConsumerGroupDescribe 0..=1 => consumer_groups::describe,
+    StreamsGroupHeartbeat 0..=1 => streams_groups::heartbeat,
+    StreamsGroupDescribe 0..=1 => streams_groups::describe,
+    GetTelemetrySubscriptions 0..=0 => client_telemetry::subscriptions,
+    PushTelemetry 0..=0 => client_telemetry::push,
+    ListConfigResources 0..=1 => config_resources::handle,
+    DescribeTopicPartitions 0..=0 => describe_topic_partitions::handle,
+    AddRaftVoter 0..=1 => forwarding::handle,
+    RemoveRaftVoter 0..=0 => forwarding::handle,
+    ShareFetch 1..=2 => share_fetch::handle,
+    ShareAcknowledge 1..=2 => share_acknowledge::handle,
+    ShareGroupHeartbeat 1..=1 => group_membership::heartbeat,
+    ShareGroupDescribe 1..=1 => group_membership::describe,
+    InitializeShareGroupState 0..=0 => share_group_state::initialize,
+    ReadShareGroupState 0..=0 => share_group_state::read,
+    WriteShareGroupState 0..=1 => share_group_state::write,
+    DeleteShareGroupState 0..=0 => share_group_state::delete,
+    ReadShareGroupStateSummary 0..=1 => share_group_state::read_summary,
+    DescribeShareGroupOffsets 0..=1 => share_group_offsets::describe,
+    AlterShareGroupOffsets 0..=0 => share_group_offsets::alter,
+    DeleteShareGroupOffsets 0..=0 => share_group_offsets::delete,
+    UnregisterController 0..=0 => forwarding::handle,
+    StreamsGroupTopologyDescriptionUpdate 0..=0 => streams_groups::update_description,
+];
+
+/// The index of each API in [`SERVED`], by its key. APIs that are not served have the one behind the last.
+static PLACES: LazyLock<[u8; 256]> = LazyLock::new(|| {
+    let mut places = [SERVED.len() as u8; 256];
+    for (place, served) in SERVED.iter().enumerate() {
+        places[served.key.code() as usize] = place as u8;
+    }
+    places
+});
+
+/// The fetches of followers have request times of their own, at this index. The index before it is for APIs that are
+/// not served.
+pub const FETCH_FOLLOWER: usize = SERVED.len() + 1;
+
+fn place_of(key: i16) -> usize {
+    let place = usize::try_from(key).ok().and_then(|key| PLACES.get(key));
+    place.map_or(SERVED.len(), |place| (*place).into())
+}
+
+/// Handles the frames of one connection.
+pub struct Api {
+    pub broker: Arc<Broker>,
+    pub peer: Arc<Peer>,
+}
+
+impl Drop for Api {
+    fn drop(&mut self) {
+        self.broker.telemetry.forget(&self.peer.teller);
+        acknowledgements::connection_ended(&self.broker, &self.peer);
+    }
+}
+
+impl Service for Api {
+    fn may_run_ahead(&self, frame: &[u8]) -> bool {
+        frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
+    }
+
+    fn kind(&self, frame: &[u8]) -> usize {
+        frame.first_chunk().map_or(SERVED.len(), |key| place_of(i16::from_be_bytes(*key)))
+    }
+
+    fn log_in(&mut self, proven: &Proven) {
+        let peer = Arc::get_mut(&mut self.peer).expect("no request is under way before the login");
+        peer.principal = Arc::new(proven.principal.clone());
+        peer.is_by_token = proven.is_by_token;
+    }
+
+    fn is_held(&self, is_held: bool) {
+        let queued = &self.broker.request_times.queued;
+        if is_held { queued.enter() } else { queued.leave() }
+    }
+
+    fn served(&self, kind: usize, times: &Times) {
+        let is_followers = self.peer.is_follower.load(Ordering::Relaxed) && kind == place_of(ApiKey::Fetch.code());
+        self.broker.request_times.record(if is_followers { FETCH_FOLLOWER } else { kind }, times);
+    }
+
+    fn begin(&self, frame: Frame, in_place: InPlace) -> BoxFuture<RequestResult> {
+        let parsed = match RequestFrame::parse(&frame.bytes) {
+            Ok(parsed) => parsed,
+            Err(error) => return closed(error.to_string()),
+        };
+        let RequestFrame { api_key, api_version: version, correlation_id, body, .. } = parsed;
+        let api_index = place_of(api_key.code());
+        let Some(served) = SERVED.get(api_index) else {
+            return closed(format!("{api_key:?} is not served"));
+        };
+        let answered_at = parsed.answered_at(&served.versions);
+        let body_at = frame.bytes.len() - body.len();
+        let (broker, peer) = (self.broker.clone(), self.peer.clone());
+        let measured = Measured::of(&broker, &peer.principal, parsed.client_id, frame.bytes.len());
+        let meter = measured.as_ref().and_then(|measured| measured.meter.clone());
+        let change = broker.audit.as_ref().and_then(|audit| {
+            let subjects = changes_at_broker(&broker, &parsed)?;
+            Some(Box::new(PendingChange::new(audit, &peer.principal, peer.address.ip(), api_key, subjects)))
+        });
+        let api_index = api_index as u8;
+        let call = Call {
+            broker,
+            peer,
+            api_key,
+            version,
+            correlation_id,
+            api_index,
+            frame,
+            body_at,
+            measured,
+            in_place,
+            change,
+        };
+        match answered_at {
+            Some(at) if at == version => match meter {
+                Some(meter) => Box::pin(Metered { future: (served.begin)(call), meter }),
+                None => (served.begin)(call),
+            },
+            Some(_) => Box::pin(std::future::ready(api_versions::unsupported_version(&call, served))),
+            None => closed(format!("{api_key:?} version {version} is not served")),
+        }
+    }
+}
+
+fn closed(reason: String) -> BoxFuture<RequestResult> {
+    Box::pin(std::future::ready(Err(Close(reason))))
+}
+
+#[cfg(test)]
+mod tests;

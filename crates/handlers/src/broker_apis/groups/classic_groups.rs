@@ -1,0 +1,49 @@
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: a member's requests, passed on to its coordinator.
+use coordinator::group::GroupRequest;
+use network::connection::RequestResult;
+use protocol::heartbeat_request::HeartbeatRequestView;
+use protocol::join_group_request::JoinGroupRequestView;
+use protocol::leave_group_request::{LeaveGroupRequestView, MemberIdentity};
+use protocol::sync_group_request::SyncGroupRequestView;
+use protocol::{ErrorCode, View};
+
+use crate::broker_apis::call::Call;
+
+/// From this version on, a SyncGroup names its protocol.
+const NAMES_PROTOCOL_SINCE: i16 = 5;
+
+pub async fn join(call: Call) -> RequestResult {
+    let request = call.request::<JoinGroupRequestView<'_>>()?.to_message();
+    let group_id = request.group_id.clone();
+    let answer = call.ask_own_group(&group_id, GroupRequest::JoinGroup(request)).await;
+    call.reply(&answer.into_join_group(call.version))
+}
+
+pub async fn sync(call: Call) -> RequestResult {
+    let request = call.request::<SyncGroupRequestView<'_>>()?.to_message();
+    let group_id = request.group_id.clone();
+    let is_complete = request.protocol_type.is_some() && request.protocol_name.is_some();
+    let answer = match call.version >= NAMES_PROTOCOL_SINCE && !is_complete {
+        true => GroupRequest::SyncGroup(request).refused(ErrorCode::InconsistentGroupProtocol),
+        false => call.ask_own_group(&group_id, GroupRequest::SyncGroup(request)).await,
+    };
+    call.reply(&answer.into_sync_group())
+}
+
+pub async fn heartbeat(call: Call) -> RequestResult {
+    let request = call.request::<HeartbeatRequestView<'_>>()?.to_message();
+    let group_id = request.group_id.clone();
+    let answer = call.ask_own_group(&group_id, GroupRequest::Heartbeat(request)).await;
+    call.reply(&answer.into_heartbeat())
+}
+
+pub async fn leave(call: Call) -> RequestResult {
+    let mut request = call.request::<LeaveGroupRequestView<'_>>()?.to_message();
+    if call.version < 3 {
+        let member_id = std::mem::take(&mut request.member_id);
+        request.members = vec![MemberIdentity { member_id, ..Default::default() }];
+    }
+    let group_id = request.group_id.clone();
+    let answer = call.ask_own_group(&group_id, GroupRequest::LeaveGroup(request)).await;
+    call.reply(&answer.into_leave_group(call.version))
+}

@@ -1,0 +1,52 @@
+//! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848), passed on to the coordinator of the group. They are
+//! served if the cluster has finalized `group.version` 1 and `group.coordinator.rebalance.protocols` names `consumer`.
+use broker::permissions::On;
+use coordinator::group::{GroupAnswer, GroupRequest};
+use network::connection::RequestResult;
+use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequestView;
+use protocol::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
+use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestView;
+use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use protocol::{ErrorCode, View};
+
+use super::coordinator_requests::UNSEEN_TOPICS;
+use crate::broker_apis::call::Call;
+
+pub async fn heartbeat(call: Call) -> RequestResult {
+    let request = call.request::<ConsumerGroupHeartbeatRequestView<'_>>()?.to_message();
+    if !call.serves_consumer_groups() {
+        let error_code = ErrorCode::UnsupportedVersion.code();
+        return call.reply(&ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
+    }
+    let topics = request.subscribed_topic_names.iter().flatten();
+    if let Err(error) = call.check_member(&request.group_id, topics.map(String::as_str)) {
+        return call.reply(&ConsumerGroupHeartbeatResponse { error_code: error.code(), ..Default::default() });
+    }
+    let group_id = request.group_id.clone();
+    let answer = call.ask_group(&group_id, GroupRequest::ConsumerGroupHeartbeat(request)).await;
+    call.reply(&answer.into_consumer_group_heartbeat())
+}
+
+pub async fn describe(call: Call) -> RequestResult {
+    let request = call.request::<ConsumerGroupDescribeRequestView<'_>>()?.to_message();
+    let refused =
+        |error: ErrorCode, group_id| DescribedGroup { error_code: error.code(), group_id, ..Default::default() };
+    let (is_served, described) = (call.serves_consumer_groups(), GroupAnswer::into_consumer_group_describe);
+    let asked =
+        call.describe_each(request.group_ids, is_served, GroupRequest::ConsumerGroupDescribe, described, refused);
+    let mut groups = asked.await;
+    if request.include_authorized_operations {
+        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
+            group.authorized_operations = call.operations(On::Group(&group.group_id));
+        }
+    }
+    for group in &mut groups {
+        let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+        let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+        if let Err(error) = call.check_all_topics(topics.map(|topic| &*topic.topic_name)) {
+            let (error_message, group_id) = (Some(UNSEEN_TOPICS.to_owned()), std::mem::take(&mut group.group_id));
+            *group = DescribedGroup { error_code: error.code(), error_message, group_id, ..Default::default() };
+        }
+    }
+    call.reply(&ConsumerGroupDescribeResponse { groups, ..Default::default() })
+}

@@ -1,0 +1,89 @@
+//! What the handlers of all group types share: authorization of members, and requests to the group coordinator.
+use std::collections::BTreeSet;
+
+use broker::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
+use broker::permissions::On;
+use coordinator::group::{Caller, GroupAnswer, GroupRequest, ShareGroupAnswer, ShareGroupRequest};
+use protocol::ErrorCode;
+
+use crate::broker_apis::call::Call;
+
+/// The error text for a group whose members have topics that the client may not describe.
+pub const UNSEEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
+
+impl Call {
+    pub fn caller(&self) -> Caller {
+        let host = format!("/{}", self.peer.address.ip().to_canonical());
+        Caller { version: self.version, client_id: self.client_id().to_owned(), host, sight: self.sight() }
+    }
+
+    pub async fn ask_group(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
+        self.broker.groups.request(group_id, &self.caller(), request).await
+    }
+
+    /// Like `ask_group`, for a client that must have the right to the group.
+    pub async fn ask_own_group(&self, group_id: &str, request: GroupRequest) -> GroupAnswer {
+        match self.check(On::Group(group_id)) {
+            Ok(()) => self.ask_group(group_id, request).await,
+            Err(error) => request.refused(error),
+        }
+    }
+
+    /// Asks the coordinator of each group to describe it. `refused` answers for a group that nobody is asked about.
+    pub async fn describe_each<D>(
+        &self,
+        group_ids: Vec<String>,
+        is_served: bool,
+        request: impl Fn(Vec<String>) -> GroupRequest,
+        described: impl Fn(GroupAnswer) -> Vec<D>,
+        refused: impl Fn(ErrorCode, String) -> D,
+    ) -> Vec<D> {
+        let mut groups = Vec::with_capacity(group_ids.len());
+        for group_id in group_ids {
+            match () {
+                () if !is_served => groups.push(refused(ErrorCode::UnsupportedVersion, group_id)),
+                () if self.check(On::Group(&group_id)).is_err() => {
+                    groups.push(refused(ErrorCode::GroupAuthorizationFailed, group_id));
+                }
+                () if group_id.is_empty() => groups.push(refused(ErrorCode::InvalidGroupId, group_id)),
+                () => {
+                    let asked = request(vec![group_id.clone()]);
+                    groups.extend(described(self.ask_group(&group_id, asked).await));
+                }
+            }
+        }
+        groups
+    }
+
+    /// Checks the rights of a member that joins a group: it needs one to the group and one to each topic that it names.
+    pub fn check_member<'t>(&self, group_id: &str, topics: impl IntoIterator<Item = &'t str>) -> Result<(), ErrorCode> {
+        self.check(On::Group(group_id))?;
+        self.check_all_topics(topics)
+    }
+
+    pub fn check_all_topics<'t>(&self, topics: impl IntoIterator<Item = &'t str>) -> Result<(), ErrorCode> {
+        if !self.has_authorizer() {
+            return Ok(());
+        }
+        let topics: BTreeSet<&str> = topics.into_iter().collect();
+        topics.into_iter().try_for_each(|topic| self.check(On::Topic(topic)))
+    }
+
+    pub fn serves_consumer_groups(&self) -> bool {
+        let level = self.broker.image().features.level(GROUP_VERSION).unwrap_or(0);
+        level >= 1 && self.broker.groups.serves_consumer_protocol()
+    }
+
+    pub async fn ask_share_group(&self, group_id: &str, request: ShareGroupRequest) -> ShareGroupAnswer {
+        self.ask_group(group_id, GroupRequest::ShareGroup(request)).await.into_share_group()
+    }
+
+    pub fn serves_share_groups(&self) -> bool {
+        self.broker.image().features.level(SHARE_VERSION).unwrap_or(0) >= 1
+    }
+
+    pub fn serves_streams_groups(&self) -> bool {
+        let level = self.broker.image().features.level(STREAMS_VERSION).unwrap_or(0);
+        level >= 1 && self.broker.groups.serves_streams_protocol()
+    }
+}

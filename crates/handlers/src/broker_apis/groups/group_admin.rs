@@ -1,0 +1,118 @@
+//! DescribeGroups, ListGroups and DeleteGroups: an operator's requests, passed on to the coordinators of the groups.
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker::permissions::On;
+use coordinator::group::{GroupRequest, ShareGroupAnswer, ShareGroupRequest};
+use network::connection::RequestResult;
+use protocol::delete_groups_request::DeleteGroupsRequestView;
+use protocol::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
+use protocol::describe_groups_request::DescribeGroupsRequestView;
+use protocol::describe_groups_response::DescribeGroupsResponse;
+use protocol::list_groups_request::ListGroupsRequestView;
+use protocol::list_groups_response::ListGroupsResponse;
+use protocol::{ErrorCode, View};
+
+use crate::broker_apis::call::Call;
+
+pub async fn describe(call: Call) -> RequestResult {
+    let request: DescribeGroupsRequestView<'_> = call.request()?;
+    let (allowed, lacks) = allowed(&call, request.groups);
+    let mut groups = Vec::with_capacity(request.groups.len());
+    for (group_id, error) in lacks {
+        groups.extend(GroupRequest::DescribeGroups(vec![group_id.to_owned()]).refused(error).into_describe_groups());
+    }
+    for asked in by_coordinator(&call, allowed) {
+        let any = asked[0].clone();
+        groups.extend(call.ask_group(&any, GroupRequest::DescribeGroups(asked)).await.into_describe_groups());
+    }
+    if request.include_authorized_operations {
+        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
+            group.authorized_operations = call.operations(On::Group(&group.group_id));
+        }
+    }
+    call.reply(&DescribeGroupsResponse { groups, ..Default::default() })
+}
+
+pub async fn list(call: Call) -> RequestResult {
+    let request = call.request::<ListGroupsRequestView<'_>>()?.to_message();
+    let sees_all = call.may(On::Cluster);
+    let mut all = ListGroupsResponse::default();
+    for answer in call.broker.groups.request_all(&call.caller(), GroupRequest::ListGroups(request)).await {
+        let listed = answer.into_list_groups();
+        if listed.error_code == ErrorCode::NotCoordinator.code() {
+            continue; // It has resigned: another coordinator lists its groups.
+        }
+        if listed.error_code != 0 {
+            return call.reply(&ListGroupsResponse { error_code: listed.error_code, ..Default::default() });
+        }
+        let seen = listed.groups.into_iter().filter(|group| sees_all || call.may(On::Group(&group.group_id)));
+        all.groups.extend(seen);
+    }
+    call.reply(&all)
+}
+
+pub async fn delete(call: Call) -> RequestResult {
+    let request: DeleteGroupsRequestView<'_> = call.request()?;
+    let names: BTreeSet<&str> = request.groups_names.iter().collect();
+    let mut results = Vec::with_capacity(names.len());
+    let (allowed, lacks) = allowed(&call, names);
+    for mut asked in by_coordinator(&call, allowed) {
+        let any = asked[0].clone();
+        let failed = forget_shares(&call, &asked).await;
+        asked.retain(|group_id| !failed.contains_key(group_id));
+        results.extend(failed.into_iter().map(|(group_id, error)| DeletableGroupResult {
+            group_id,
+            error_code: error.code(),
+            ..Default::default()
+        }));
+        if !asked.is_empty() {
+            results.extend(call.ask_group(&any, GroupRequest::DeleteGroups(asked)).await.into_delete_groups());
+        }
+    }
+    results.extend(lacks.into_iter().map(|(group_id, error)| DeletableGroupResult {
+        group_id: group_id.to_owned(),
+        error_code: error.code(),
+        ..Default::default()
+    }));
+    call.reply(&DeleteGroupsResponse { results, ..Default::default() })
+}
+
+/// The groups that the client has the right to, and the others with the error.
+fn allowed<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> (Vec<&'n str>, Vec<(&'n str, ErrorCode)>) {
+    let (mut allowed, mut lacks) = (Vec::new(), Vec::new());
+    for name in names {
+        match call.check(On::Group(name)) {
+            Ok(()) => allowed.push(name),
+            Err(error) => lacks.push((name, error)),
+        }
+    }
+    (allowed, lacks)
+}
+
+/// Lets the share coordinators forget the share groups among these, which all have one coordinator. Returns the groups
+/// that have to stay.
+async fn forget_shares(call: &Call, groups: &[String]) -> BTreeMap<String, ErrorCode> {
+    let begun = match call.ask_share_group(&groups[0], ShareGroupRequest::Delete(groups.to_vec())).await {
+        ShareGroupAnswer::Delete(begun) => begun,
+        ShareGroupAnswer::Refused(error) => return groups.iter().map(|group_id| (group_id.clone(), error)).collect(),
+        other => panic!("a ticket got the answer to another request: {other:?}"),
+    };
+    let mut failed = BTreeMap::new();
+    for (group_id, partitions) in begun {
+        let error = match partitions {
+            Ok(partitions) => call.broker.share_persister.delete_all(&group_id, &partitions).await.into_values().next(),
+            Err(error) => Some(error),
+        };
+        failed.extend(error.map(|error| (group_id, error)));
+    }
+    failed
+}
+
+/// The groups, with those of one coordinator together.
+fn by_coordinator<'n>(call: &Call, names: impl IntoIterator<Item = &'n str>) -> Vec<Vec<String>> {
+    let mut coordinators: BTreeMap<Option<i32>, Vec<String>> = BTreeMap::new();
+    for name in names {
+        coordinators.entry(call.broker.groups.partition_of(name)).or_default().push(name.to_owned());
+    }
+    coordinators.into_values().collect()
+}

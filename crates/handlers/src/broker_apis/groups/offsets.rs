@@ -1,0 +1,272 @@
+//! OffsetCommit, OffsetFetch and OffsetDelete. As in Kafka's `KafkaApis`, this part does what the coordinator cannot:
+//! it refuses topics that do not exist, and maps ids to names and names to ids.
+use broker::permissions::On;
+use coordinator::group::GroupRequest;
+use metadata::Image;
+use network::connection::RequestResult;
+use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitRequestView};
+use protocol::offset_commit_response::{
+    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use protocol::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestView};
+use protocol::offset_delete_response::{
+    OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchRequestView};
+use protocol::offset_fetch_response::{
+    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use protocol::{ErrorCode, Uuid, View};
+use record::TopicId;
+
+use crate::broker_apis::call::Call;
+
+/// From this version on, topics are named by id.
+const IDS_SINCE: i16 = 10;
+
+pub async fn commit(call: Call) -> RequestResult {
+    let mut request = call.request::<OffsetCommitRequestView<'_>>()?.to_message();
+    if let Err(error) = call.check(On::Group(&request.group_id)) {
+        return call.reply(&GroupRequest::OffsetCommit(request).refused(error).into_offset_commit());
+    }
+    let image = call.broker.image();
+    let mut refused = Refused::default();
+    for topic in &mut request.topics {
+        resolve(&call, &image, topic, &mut refused);
+    }
+    request.topics.retain(|topic| !topic.partitions.is_empty());
+    // If nothing is left to commit, no group is created either.
+    let committed = match request.topics.is_empty() {
+        true => OffsetCommitResponse::default(),
+        false => pass_on(&call, request).await,
+    };
+    call.reply(&refused.before(committed))
+}
+
+async fn pass_on(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let group_id = request.group_id.clone();
+    call.ask_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit()
+}
+
+/// Fills in the topic's name or id, whichever the request lacks. Takes out partitions that do not exist, or for which
+/// the client may not commit offsets.
+fn resolve(call: &Call, image: &Image, topic: &mut OffsetCommitRequestTopic, refused: &mut Refused) {
+    let by_id = call.version >= IDS_SINCE;
+    let known = match by_id {
+        true => image.topics.by_id(TopicId(topic.topic_id.0)).ok_or(ErrorCode::UnknownTopicId),
+        false => image.topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition),
+    };
+    if let (true, Ok(known)) = (by_id, &known) {
+        topic.name = known.name.to_string();
+    }
+    let allowed = if by_id && known.is_err() { Ok(()) } else { call.check(On::Topic(&topic.name)) };
+    let known = match allowed.and(known) {
+        Ok(known) => known,
+        Err(error) => {
+            let key = (topic.name.clone(), topic.topic_id);
+            refused.topic(&key); // The answer names it even without partitions.
+            let partitions = std::mem::take(&mut topic.partitions);
+            partitions.iter().for_each(|partition| refused.push(&key, partition.partition_index, error));
+            return;
+        }
+    };
+    topic.topic_id = Uuid(known.id.0);
+    let key = (topic.name.clone(), topic.topic_id);
+    topic.partitions.retain(|partition| {
+        let exists = known.partitions.find(partition.partition_index).is_some();
+        if !exists {
+            refused.push(&key, partition.partition_index, ErrorCode::UnknownTopicOrPartition);
+        }
+        exists
+    });
+}
+
+/// Partitions that are refused before the coordinator is asked.
+#[derive(Default)]
+struct Refused {
+    topics: Vec<OffsetCommitResponseTopic>,
+}
+
+impl Refused {
+    fn push(&mut self, topic: &(String, Uuid), partition_index: i32, error: ErrorCode) {
+        let error_code = error.code();
+        let partition = OffsetCommitResponsePartition { partition_index, error_code, ..Default::default() };
+        self.topic(topic).partitions.push(partition);
+    }
+
+    /// Adds what was committed behind what was refused, as Kafka's `OffsetCommitResponse.Builder.merge`.
+    fn before(mut self, committed: OffsetCommitResponse) -> OffsetCommitResponse {
+        if self.topics.is_empty() {
+            return committed; // A topic that was named twice is then answered twice, too.
+        }
+        for topic in committed.topics {
+            self.topic(&(topic.name, topic.topic_id)).partitions.extend(topic.partitions);
+        }
+        OffsetCommitResponse { topics: self.topics, ..Default::default() }
+    }
+
+    fn topic(&mut self, (name, topic_id): &(String, Uuid)) -> &mut OffsetCommitResponseTopic {
+        let same = |topic: &OffsetCommitResponseTopic| topic.name == *name && topic.topic_id == *topic_id;
+        let index = self.topics.iter().position(same).unwrap_or_else(|| {
+            let (name, topic_id) = (name.clone(), *topic_id);
+            self.topics.push(OffsetCommitResponseTopic { name, topic_id, ..Default::default() });
+            self.topics.len() - 1
+        });
+        &mut self.topics[index]
+    }
+}
+
+pub async fn fetch(call: Call) -> RequestResult {
+    let request = call.request::<OffsetFetchRequestView<'_>>()?.to_message();
+    if call.version >= 8 {
+        let mut groups = Vec::with_capacity(request.groups.len());
+        for group in request.groups {
+            groups.push(fetch_group(&call, group, request.require_stable).await);
+        }
+        return call.reply(&OffsetFetchResponse { groups, ..Default::default() });
+    }
+    let topics = request.topics.map(|topics| {
+        let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
+            name: topic.name,
+            partition_indexes: topic.partition_indexes,
+            ..Default::default()
+        });
+        topics.collect()
+    });
+    let group = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() };
+    let fetched = fetch_group(&call, group, request.require_stable).await;
+    let topics = fetched.topics.into_iter().map(|topic| OffsetFetchResponseTopic {
+        name: topic.name,
+        partitions: topic.partitions.into_iter().map(before_version_8).collect(),
+        ..Default::default()
+    });
+    call.reply(&OffsetFetchResponse { topics: topics.collect(), error_code: fetched.error_code, ..Default::default() })
+}
+
+fn before_version_8(partition: OffsetFetchResponsePartitions) -> OffsetFetchResponsePartition {
+    OffsetFetchResponsePartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.metadata,
+        error_code: partition.error_code,
+        ..Default::default()
+    }
+}
+
+async fn fetch_group(
+    call: &Call,
+    mut group: OffsetFetchRequestGroup,
+    require_stable: bool,
+) -> OffsetFetchResponseGroup {
+    let group_id = group.group_id.clone();
+    if let Err(error) = call.check(On::Group(&group_id)) {
+        return GroupRequest::OffsetFetch { group, require_stable }.refused(error).into_offset_fetch(call.version);
+    }
+    let image = call.broker.image();
+    let mut refused = Vec::new();
+    for topic in group.topics.iter_mut().flatten().filter(|_| call.version >= IDS_SINCE) {
+        let known = image.topics.by_id(TopicId(topic.topic_id.0));
+        topic.name = known.map(|known| known.name.to_string()).unwrap_or_default();
+    }
+    group.topics.iter_mut().for_each(|topics| {
+        topics.retain(|topic| {
+            let is_unknown = call.version >= IDS_SINCE && topic.name.is_empty();
+            let lack =
+                if is_unknown { Some(ErrorCode::UnknownTopicId) } else { call.check(On::Topic(&topic.name)).err() };
+            refused.extend(lack.map(|error| refused_topic(topic, error)));
+            lack.is_none()
+        });
+    });
+    let asks_all = group.topics.is_none();
+    let answer = call.ask_group(&group_id, GroupRequest::OffsetFetch { group, require_stable }).await;
+    let mut fetched = answer.into_offset_fetch(call.version);
+    if asks_all {
+        fetched.topics.retain(|topic| call.may(On::Topic(&topic.name)));
+    }
+    if call.version >= IDS_SINCE {
+        for topic in &mut fetched.topics {
+            topic.topic_id = image.topics.by_name(&topic.name).map_or(Uuid::ZERO, |known| Uuid(known.id.0));
+        }
+        if asks_all {
+            // A topic that is gone has no id to name it by.
+            fetched.topics.retain(|topic| !topic.topic_id.is_zero());
+        }
+    }
+    if fetched.error_code == 0 {
+        fetched.topics.extend(refused);
+    }
+    fetched
+}
+
+fn refused_topic(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+    let partition = |&partition_index: &i32| OffsetFetchResponsePartitions {
+        partition_index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some(String::new()),
+        error_code: error.code(),
+        ..Default::default()
+    };
+    OffsetFetchResponseTopics {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partitions: topic.partition_indexes.iter().map(partition).collect(),
+        ..Default::default()
+    }
+}
+
+pub async fn delete(call: Call) -> RequestResult {
+    let request = call.request::<OffsetDeleteRequestView<'_>>()?.to_message();
+    let group_id = request.group_id.clone();
+    if let Err(error) = call.check(On::Group(&group_id)) {
+        return call.reply(&OffsetDeleteResponse { error_code: error.code(), ..Default::default() });
+    }
+    let image = call.broker.image();
+    let mut known = OffsetDeleteRequest { group_id: group_id.clone(), ..Default::default() };
+    let mut refused = Vec::new();
+    for mut topic in request.topics {
+        let lack = call.check(On::Topic(&topic.name)).err();
+        let exists = image.topics.by_name(&topic.name).filter(|_| lack.is_none());
+        if exists.is_none() {
+            of_topic(&mut refused, &topic.name); // The answer names it even without partitions.
+        }
+        topic.partitions.retain(|partition| {
+            let partition_index = partition.partition_index;
+            let found = exists.is_some_and(|topic| topic.partitions.find(partition_index).is_some());
+            if !found {
+                let error_code = lack.unwrap_or(ErrorCode::UnknownTopicOrPartition).code();
+                let answer = OffsetDeleteResponsePartition { partition_index, error_code, ..Default::default() };
+                of_topic(&mut refused, &topic.name).push(answer);
+            }
+            found
+        });
+        if !topic.partitions.is_empty() {
+            known.topics.push(topic);
+        }
+    }
+    let mut response: OffsetDeleteResponse =
+        call.ask_group(&group_id, GroupRequest::OffsetDelete(known)).await.into_offset_delete();
+    // Partitions that were refused here come first, as in Kafka's `OffsetDeleteResponse.Builder.merge`. If none were, a
+    // topic that was named twice is answered twice.
+    if response.error_code == 0 && !refused.is_empty() {
+        for topic in response.topics {
+            of_topic(&mut refused, &topic.name).extend(topic.partitions);
+        }
+        response.topics = refused;
+    }
+    call.reply(&response)
+}
+
+/// The answers for the partitions of one topic.
+fn of_topic<'t>(
+    topics: &'t mut Vec<OffsetDeleteResponseTopic>,
+    name: &str,
+) -> &'t mut Vec<OffsetDeleteResponsePartition> {
+    let index = topics.iter().position(|topic| topic.name == name).unwrap_or_else(|| {
+        topics.push(OffsetDeleteResponseTopic { name: name.to_owned(), ..Default::default() });
+        topics.len() - 1
+    });
+    &mut topics[index].partitions
+}

@@ -1,0 +1,18 @@
+//! The handlers of broker listeners, like Kafka's `KafkaApis`.
+mod api_versions;
+mod authorization;
+mod auto_topic_creation;
+mod call;
+pub(crate) mod cluster;
+mod current_leader;
+mod dispatch;
+mod find_coordinator;
+mod forwarding;
+mod groups;
+mod partitions;
+pub(crate) mod security;
+mod share;
+mod transactions;
+
+pub use self::call::Served;
+pub use self::dispatch::{Api, FETCH_FOLLOWER, SERVED};

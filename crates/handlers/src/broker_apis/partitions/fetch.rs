@@ -1,0 +1,300 @@
+//! Fetch: a consumer or a follower reads many partitions at once, up to a limit of bytes, and waits for `min_bytes`.
+//! The rules are those of Kafka's `ReplicaManager.fetchMessages` and `DelayedFetch`; `fetch_session` keeps the
+//! sessions.
+mod partition;
+mod reader;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker::fetch_session::{AskedPartition, FetchContext, PartitionKey, PartitionRequest, SessionRequest, TopicKey};
+use broker::permissions::On;
+use env::Instant;
+use network::connection::{Close, RequestResult};
+use network::response_memory::Share;
+use protocol::fetch_request::FetchRequestView;
+use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
+use protocol::{ErrorCode, Uuid};
+use record::Offset;
+use replication::leader::FollowerFetch;
+use replication::partition::Partition;
+use replication::watch::{Registration, Waiting};
+
+use self::partition::Target;
+use self::reader::{Follower, Reader};
+use crate::broker_apis::call::Call;
+
+/// At most so many bytes of an answer are copied into memory, as slow clients keep them for long. The rest comes with
+/// the next fetch.
+const COPIED_BYTES_MAX: usize = 4 << 20;
+/// What a slow disk has not read after this time comes with the next fetch: a client whose request takes longer than
+/// its `request.timeout.ms` would ask for the same again.
+const READ_MAX: Duration = Duration::from_secs(5);
+
+#[expect(clippy::manual_async_fn, reason = "as in Produce: an `async fn` would keep the call twice")]
+pub fn handle(call: Call) -> impl Future<Output = RequestResult> {
+    async move {
+        let (reader, mut context, deadline) = match begin(&call)? {
+            Ok(begun) => begun,
+            Err(error) => return call.reply(&FetchResponse { error_code: error.code(), ..Default::default() }),
+        };
+        let partitions = std::mem::take(&mut context.partitions);
+        // A follower needs one right for all partitions, a consumer one for each topic.
+        let of_follower = reader.follower.map(|_| call.check(On::Cluster));
+        let find = |asked| Target::find(&call, asked, of_follower);
+        let mut targets: Vec<Target> = partitions.into_iter().map(find).collect();
+        read_enough(&call, &reader, &mut targets, deadline).await;
+        let mut share = call.broker.answer_memory.share();
+        while !find_pieces(&call, &mut targets, &mut share).await {
+            // This is rare and therefore boxed: the future of a Fetch stays small.
+            Box::pin(read_later(&call, &reader, &mut targets)).await;
+        }
+        answer(call, &reader, &context, targets, share)
+    }
+}
+
+/// Takes all that is needed from the request, so that nothing of it stays in memory while the Fetch waits.
+fn begin(call: &Call) -> Result<Result<(Reader, FetchContext, Instant), ErrorCode>, Close> {
+    let request: FetchRequestView<'_> = call.request()?;
+    let now = call.broker.env.clock.now();
+    let reader = Reader::of(call, &request);
+    let context = call.broker.fetch_sessions.begin(session_request(call, &request, &reader), now);
+    let deadline = now + Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    Ok(context.map(|context| (reader, context, deadline)))
+}
+
+fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader) -> SessionRequest {
+    let uses_topic_ids = call.version >= 13;
+    let image = call.broker.image();
+    let key = |name: &str, id: Uuid| match uses_topic_ids {
+        true => TopicKey::Id(id),
+        false => TopicKey::Name(image.topics.by_name(name).map_or_else(|| name.into(), |topic| topic.name.clone())),
+    };
+    let mut partitions = Vec::new();
+    for topic in request.topics {
+        let topic_key = key(topic.topic, topic.topic_id);
+        partitions.extend(topic.partitions.iter().map(|partition| {
+            let request = PartitionRequest {
+                fetch_offset: partition.fetch_offset,
+                bytes_max: partition.partition_max_bytes,
+                current_leader_epoch: partition.current_leader_epoch,
+                last_fetched_epoch: partition.last_fetched_epoch,
+                log_start_offset: partition.log_start_offset,
+            };
+            let key = PartitionKey { topic: topic_key.clone(), partition: partition.partition };
+            AskedPartition { key, request, topic: None }
+        }));
+    }
+    once_each(&mut partitions);
+    let mut forgotten = Vec::new();
+    for topic in request.forgotten_topics_data {
+        let topic_key = key(topic.topic, topic.topic_id);
+        let keys = topic.partitions.iter().map(|partition| PartitionKey { topic: topic_key.clone(), partition });
+        forgotten.extend(keys);
+    }
+    SessionRequest {
+        session_id: request.session_id,
+        session_epoch: request.session_epoch,
+        uses_topic_ids,
+        is_follower: reader.follower.is_some(),
+        partitions,
+        forgotten,
+    }
+}
+
+/// If a partition is asked for twice, its last entry counts, in the place of the first (Kafka's `LinkedHashMap`).
+fn once_each(partitions: &mut Vec<AskedPartition>) {
+    if partitions.len() < 2 {
+        return;
+    }
+    let mut places = BTreeMap::new();
+    let mut kept: Vec<AskedPartition> = Vec::with_capacity(partitions.len());
+    for asked in partitions.drain(..) {
+        match places.get(&asked.key) {
+            Some(&place) => kept[place] = asked,
+            None => {
+                places.insert(asked.key.clone(), kept.len());
+                kept.push(asked);
+            }
+        }
+    }
+    *partitions = kept;
+}
+
+/// Reads, and reads again when records have come, until there is enough, or an error, or the deadline is over.
+async fn read_enough(call: &Call, reader: &Reader, targets: &mut [Target], deadline: Instant) {
+    let clock = &*call.broker.env.clock;
+    let arrived = clock.now();
+    let mut is_first = true;
+    loop {
+        read_all(call, reader, targets).await;
+        if let (Some(follower), true) = (reader.follower, std::mem::take(&mut is_first)) {
+            note_follower(call, follower, targets, arrived);
+        }
+        if targets.is_empty() || is_enough(reader, targets) || clock.now() >= deadline {
+            return;
+        }
+        // All was read without an error, or it would be enough.
+        let seen: Vec<(&Arc<Partition>, Offset)> = targets
+            .iter_mut()
+            .filter_map(|target| {
+                let fetched = target.read.as_mut().ok()?;
+                fetched.slices.clear(); // A Fetch that waits must not hold the memory of logs.
+                Some((target.partition.as_ref().ok()?, reader.seen(fetched)))
+            })
+            .collect();
+        let waiting = Waiting::new(1);
+        let watch = |(partition, seen): &(&Arc<Partition>, Offset)| partition.register(reader.more(*seen), &waiting);
+        let _registrations: Vec<Registration> = seen.iter().map(watch).collect();
+        // Records that came between the read and the registration have woken nobody.
+        let stands = |(partition, seen): &(&Arc<Partition>, Offset)| {
+            partition.ends(None).is_ok_and(|ends| reader.end_of(&ends) == *seen)
+        };
+        if seen.iter().all(stands) && !waiting.until(clock, deadline).await {
+            return read_all(call, reader, targets).await;
+        }
+    }
+}
+
+/// The offsets that a follower asks for say what it has. That counts from the moment at which it asked, and only if its
+/// log matches.
+fn note_follower(call: &Call, follower: Follower, targets: &mut [Target], at: Instant) {
+    let replicas = &call.broker.replicas;
+    for target in targets {
+        let (Ok(partition), Ok(fetched)) = (&target.partition, &target.read) else { continue };
+        if !replicas.is_present(follower.id, follower.broker_epoch) {
+            target.read = Err(ErrorCode::NotLeaderOrFollower); // The process that asked is gone.
+            continue;
+        }
+        if fetched.diverging.is_none() {
+            let Follower { id: follower, broker_epoch } = follower;
+            let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
+            let fetch = FollowerFetch { follower, broker_epoch, from, log_start, log_end, at };
+            replicas.follower_fetched(partition, &fetch);
+        }
+    }
+}
+
+async fn read_all(call: &Call, reader: &Reader, targets: &mut [Target]) {
+    let is_late = patience(call, targets);
+    let mut bytes_left = reader.bytes_max;
+    // The first batch of an answer comes whatever its size, or a consumer would be stuck for ever (KIP-74).
+    let mut minimum_one = true;
+    for target in targets {
+        if !minimum_one && is_late() {
+            bytes_left = 0;
+        }
+        target.read = target.fetch(reader, bytes_left, minimum_one).await;
+        if let Ok(fetched) = &target.read {
+            bytes_left = bytes_left.saturating_sub(fetched.size_bytes);
+            minimum_one &= fetched.size_bytes == 0;
+        }
+    }
+}
+
+/// Finds the bytes of what was read, which may take reading a file from the disk. Returns false if there are records,
+/// but no memory for any of them.
+async fn find_pieces(call: &Call, targets: &mut [Target], share: &mut Share) -> bool {
+    let is_late = patience(call, targets);
+    let (mut has_any, mut lacks_memory, mut copied_bytes) = (false, false, 0);
+    for target in &mut *targets {
+        if has_any && target.is_in_file() && (copied_bytes >= COPIED_BYTES_MAX || is_late()) {
+            target.leave_for_later();
+        }
+        let tail_bytes = target.tail_bytes();
+        if tail_bytes > 0 && !share.take(tail_bytes) {
+            target.leave_for_later();
+            lacks_memory = true;
+        }
+        copied_bytes += target.find_pieces(share).await;
+        has_any |= !target.pieces.is_empty();
+    }
+    let says_nothing = |target: &Target| target.read.as_ref().is_ok_and(|fetched| fetched.diverging.is_none());
+    !lacks_memory || has_any || !targets.iter().all(says_nothing)
+}
+
+/// Waits for memory and reads again. New records may be in their file by then, which needs none.
+async fn read_later(call: &Call, reader: &Reader, targets: &mut [Target]) {
+    call.broker.answer_memory.wait(&*call.broker.env.clock).await;
+    read_all(call, reader, targets).await;
+}
+
+/// Returns a check whether reading has gone on for long enough.
+fn patience<'c>(call: &'c Call, targets: &[Target]) -> impl Fn() -> bool + use<'c> {
+    let clock = &*call.broker.env.clock;
+    // A single partition is read however long it takes.
+    let ends = (targets.len() > 1).then(|| clock.now() + READ_MAX);
+    move || ends.is_some_and(|ends| clock.now() >= ends)
+}
+
+fn is_enough(reader: &Reader, targets: &[Target]) -> bool {
+    let mut bytes = 0;
+    for target in targets {
+        match &target.read {
+            Ok(fetched) if fetched.diverging.is_some() => return true,
+            Ok(fetched) => bytes += fetched.size_bytes,
+            Err(_) => return true,
+        }
+    }
+    bytes >= reader.bytes_min
+}
+
+fn answer(
+    call: Call,
+    reader: &Reader,
+    context: &FetchContext,
+    mut targets: Vec<Target>,
+    share: Share,
+) -> RequestResult {
+    let broker = &call.broker;
+    let is_follower = reader.follower.is_some();
+    call.peer.is_follower.store(is_follower, Ordering::Relaxed);
+    if !is_follower {
+        let silence = call.fetch_silence(|| response_bytes(&targets));
+        if !silence.is_zero() {
+            let session = broker.fetch_sessions.hold_back(context);
+            let (error_code, session_id) = (session.error.code(), session.session_id);
+            return call.reply_after(&FetchResponse { error_code, session_id, ..Default::default() }, silence);
+        }
+    }
+    let answers = targets.iter_mut().map(Target::for_session);
+    let session = broker.fetch_sessions.finish(context, answers, broker.env.clock.now(), &*broker.env.rng);
+    let mut response =
+        FetchResponse { error_code: session.error.code(), session_id: session.session_id, ..Default::default() };
+    for target in &targets {
+        target.count(is_follower);
+        if target.is_told {
+            let data = target.data(&call, &mut response.node_endpoints);
+            add(&mut response.responses, &target.key.topic, data);
+        }
+    }
+    let told = targets.into_iter().filter(|target| target.is_told && !target.pieces.is_empty());
+    call.reply_with_records(&response, told.map(|target| target.pieces), share)
+}
+
+/// About the size of a partition's fields, which count as well.
+const PARTITION_BYTES: u64 = 64;
+
+/// The bytes that count for a quota.
+fn response_bytes(targets: &[Target]) -> u64 {
+    targets.iter().map(|target| PARTITION_BYTES + target.size_bytes()).sum()
+}
+
+/// Neighbours of one topic share an entry, as in `FetchResponse.of`.
+fn add(topics: &mut Vec<FetchableTopicResponse>, topic: &TopicKey, data: PartitionData) {
+    let (name, id) = match topic {
+        TopicKey::Id(id) => ("", *id),
+        TopicKey::Name(name) => (&**name, Uuid::ZERO),
+    };
+    match topics.last_mut() {
+        Some(last) if last.topic == name && last.topic_id == id => last.partitions.push(data),
+        _ => topics.push(FetchableTopicResponse {
+            topic: name.to_owned(),
+            topic_id: id,
+            partitions: vec![data],
+            ..Default::default()
+        }),
+    }
+}

@@ -1,0 +1,282 @@
+//! One partition of a Fetch: where it is, what was read of it, and what the answer says about it.
+use std::sync::Arc;
+
+use broker::fetch_session::{Answered, AskedPartition, PartitionAnswer, PartitionKey, PartitionRequest, TopicKey};
+use broker::permissions::On;
+use broker::{NodeAddress, error_codes};
+use metadata::Topics;
+use network::reply::{Piece, Pieces};
+use network::response_memory::Share;
+use protocol::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
+use protocol::{ErrorCode, Records};
+use record::{LeaderEpoch, Offset, TopicId};
+use replication::partition::{Fetch, Fetched, Partition, ReadError};
+use storage::{FileSlice, Slice};
+
+use super::reader::Reader;
+use crate::broker_apis::call::Call;
+
+/// From this size on, a warm range of a file is sent with `sendfile`. Below it, a copy and one `writev` are cheaper.
+const SEND_FILE_BYTES_MIN: usize = 64 * 1024;
+/// An answer with an error has this in the place of its offsets.
+const UNKNOWN: i64 = -1;
+
+/// A partition of the request, and its result.
+pub struct Target {
+    pub key: PartitionKey,
+    request: PartitionRequest,
+    /// The name of the key's topic. A session keeps the name from when the topic was first asked for.
+    topic: Option<Arc<str>>,
+    /// The partition, or why it is not read.
+    pub partition: Result<Arc<Partition>, ErrorCode>,
+    pub read: Result<Fetched, ErrorCode>,
+    /// Where the bytes of what was read are, when they go to the socket.
+    pub pieces: Pieces,
+    pub is_told: bool,
+}
+
+impl Target {
+    /// `of_follower` is a follower's check, for all partitions. A consumer is checked for each topic.
+    pub fn find(call: &Call, asked: AskedPartition, of_follower: Option<Result<(), ErrorCode>>) -> Self {
+        let AskedPartition { key, request, topic: was_called } = asked;
+        let image = call.broker.image();
+        let found = match &key.topic {
+            TopicKey::Id(id) => {
+                let found = image.topics.by_id(TopicId(id.0));
+                found.ok_or_else(|| of_gone(&image.topics, was_called.as_deref(), key.partition))
+            }
+            TopicKey::Name(name) => image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
+        };
+        let topic = match (&key.topic, &found) {
+            (TopicKey::Id(_), Ok(topic)) => was_called.or_else(|| Some(topic.name.clone())),
+            _ => was_called,
+        };
+        let name = match &key.topic {
+            TopicKey::Id(_) => topic.as_deref(),
+            TopicKey::Name(name) => Some(&**name),
+        };
+        // The client needs the right before it hears whether there is such a topic. Nobody can guess an unknown id.
+        let allowed = of_follower.unwrap_or_else(|| name.map_or(Ok(()), |name| call.check(On::Topic(name))));
+        let partition = allowed.and(found).and_then(|topic| call.broker.partition_of(topic, key.partition));
+        let read = Err(partition.as_ref().err().copied().unwrap_or(ErrorCode::None));
+        Self { key, request, topic, partition, read, pieces: Pieces::new(), is_told: false }
+    }
+
+    pub fn from(&self) -> Offset {
+        Offset(self.request.fetch_offset)
+    }
+
+    /// Where the log of the asking follower begins.
+    pub fn log_start(&self) -> Offset {
+        Offset(self.request.log_start_offset)
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.pieces.iter().map(Piece::len).sum()
+    }
+
+    pub async fn fetch(&self, reader: &Reader, bytes_left: usize, minimum_one: bool) -> Result<Fetched, ErrorCode> {
+        let partition = self.partition.as_ref().map_err(|&error| error)?;
+        let known = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
+        let fetch = Fetch {
+            from: Offset(self.request.fetch_offset),
+            bytes_max: (self.request.bytes_max.max(0) as usize).min(bytes_left),
+            minimum_one,
+            visibility: reader.visibility,
+            leader_epoch: known(self.request.current_leader_epoch),
+            last_fetched_epoch: known(self.request.last_fetched_epoch),
+        };
+        partition.read(&fetch).await.map_err(|error| {
+            // Known damage (`Faulty`) was logged when it was found.
+            if let ReadError::Log(error @ (storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))) = &error {
+                tracing::error!(partition = %partition.name(), %error, "records cannot be read");
+            }
+            error_codes::of_read(&error)
+        })
+    }
+
+    /// Counts an answer that is sent in the traffic of its topic.
+    pub fn count(&self, is_follower: bool) {
+        let Ok(partition) = &self.partition else { return };
+        let traffic = partition.traffic();
+        traffic.fetch_requests.add(1);
+        match &self.read {
+            Ok(_) if is_follower => traffic.replication_bytes_out.add(self.size_bytes()),
+            Ok(_) => traffic.bytes_out.add(self.size_bytes()),
+            Err(error) => traffic.failed_fetch_requests.add(error_codes::is_failed_fetch(*error).into()),
+        }
+    }
+
+    pub fn for_session(&mut self) -> Answered<'_> {
+        let has_records = self.size_bytes() > 0;
+        let answer = match &self.read {
+            Ok(fetched) => PartitionAnswer {
+                has_records,
+                high_watermark: fetched.high_watermark.0,
+                log_start_offset: fetched.log_start.0,
+                error: false,
+                must_be_told: fetched.diverging.is_some(),
+            },
+            Err(_) => PartitionAnswer {
+                has_records,
+                high_watermark: UNKNOWN,
+                log_start_offset: UNKNOWN,
+                error: true,
+                must_be_told: false,
+            },
+        };
+        Answered {
+            key: &self.key,
+            request: &self.request,
+            topic: self.topic.as_ref(),
+            answer,
+            is_told: &mut self.is_told,
+        }
+    }
+
+    pub fn data(&self, call: &Call, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+        match &self.read {
+            Ok(fetched) => self.of_fetched(fetched),
+            Err(error) => self.of_error(call, *error, endpoints),
+        }
+    }
+
+    fn of_fetched(&self, fetched: &Fetched) -> PartitionData {
+        let records = match self.size_bytes() {
+            0 => Records::default(),
+            size_bytes => Records::Elsewhere(size_bytes as usize),
+        };
+        let diverging = fetched.diverging.map(|(epoch, end_offset)| EpochEndOffset {
+            epoch: epoch.0,
+            end_offset: end_offset.0,
+            ..Default::default()
+        });
+        PartitionData {
+            partition_index: self.key.partition,
+            high_watermark: fetched.high_watermark.0,
+            last_stable_offset: fetched.last_stable_offset.0,
+            log_start_offset: fetched.log_start.0,
+            diverging_epoch: diverging.unwrap_or_default(),
+            aborted_transactions: fetched.aborted.as_ref().map(|all| all.iter().map(aborted).collect()),
+            records: Some(records),
+            ..Default::default()
+        }
+    }
+
+    fn of_error(&self, call: &Call, error: ErrorCode, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+        let mut data = PartitionData {
+            partition_index: self.key.partition,
+            error_code: error.code(),
+            high_watermark: UNKNOWN,
+            last_stable_offset: UNKNOWN,
+            log_start_offset: UNKNOWN,
+            // As in Kafka, this is null if the error came from the log, and otherwise empty.
+            aborted_transactions: (self.partition.is_err() && error != ErrorCode::InconsistentTopicId).then(Vec::new),
+            records: Some(Records::default()),
+            ..Default::default()
+        };
+        let wrong_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+        if let (true, 16.., Ok(partition)) = (wrong_leader, call.version, &self.partition) {
+            let (leader_id, leader_epoch) = call.leader_by_replica(partition);
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            let named = endpoints.iter().map(|endpoint| endpoint.node_id);
+            if let Some(NodeAddress { host, port, rack }) = call.address_of_leader(leader_id, named) {
+                endpoints.push(NodeEndpoint { node_id: leader_id, host, port, rack, ..Default::default() });
+            }
+        }
+        data
+    }
+
+    pub fn is_in_file(&self) -> bool {
+        self.read.as_ref().is_ok_and(|fetched| fetched.slices.iter().any(|slice| matches!(slice, Slice::File(_))))
+    }
+
+    /// How much of its log's memory this partition holds.
+    pub fn tail_bytes(&self) -> usize {
+        let in_memory = |slice: &Slice| if let Slice::Memory(bytes) = slice { bytes.len() } else { 0 };
+        self.read.as_ref().map_or(0, |fetched| fetched.slices.iter().map(in_memory).sum())
+    }
+
+    /// Lets the answer look as if no records had been read.
+    pub fn leave_for_later(&mut self) {
+        if let Ok(fetched) = &mut self.read {
+            fetched.slices.clear();
+            fetched.size_bytes = 0;
+        }
+    }
+
+    /// Finds the bytes to send. Returns how many were read from files into memory; `share` already counts those of
+    /// tails.
+    pub async fn find_pieces(&mut self, share: &mut Share) -> usize {
+        let Ok(fetched) = &mut self.read else { return 0 };
+        let mut copied_bytes = 0;
+        for slice in std::mem::take(&mut fetched.slices) {
+            let piece = match slice {
+                Slice::Memory(bytes) => Ok(Piece::Memory(bytes)),
+                Slice::File(slice) => {
+                    let piece = from_file(&self.partition, slice, share).await;
+                    copied_bytes += piece.as_ref().map_or(0, Piece::memory_bytes);
+                    piece
+                }
+            };
+            match piece {
+                Ok(piece) => self.pieces.push(piece),
+                Err(error) => {
+                    self.pieces.clear();
+                    self.read = Err(error);
+                    return 0;
+                }
+            }
+        }
+        copied_bytes
+    }
+}
+
+fn aborted(transaction: &storage::producer_state::AbortedTransaction) -> AbortedTransaction {
+    let (producer_id, first_offset) = (transaction.producer_id.0, transaction.first_offset.0);
+    AbortedTransaction { producer_id, first_offset, ..Default::default() }
+}
+
+/// The error for an id that no topic has any more. Kafka's session looks for the topic by its old name, and only the
+/// log notices that it is another one.
+fn of_gone(topics: &Topics, was_called: Option<&str>, partition: i32) -> ErrorCode {
+    let Some(name) = was_called else { return ErrorCode::UnknownTopicId };
+    match topics.by_name(name) {
+        Some(topic) if topic.partitions.find(partition).is_some() => ErrorCode::InconsistentTopicId,
+        _ => ErrorCode::UnknownTopicOrPartition,
+    }
+}
+
+/// A large range that is known to be sound and warm is sent as it is, and a small warm one is checked and copied right
+/// here. Everything else is read and checked on a reader thread.
+async fn from_file(
+    partition: &Result<Arc<Partition>, ErrorCode>,
+    slice: FileSlice,
+    share: &mut Share,
+) -> Result<Piece, ErrorCode> {
+    let is_large = slice.size_bytes >= SEND_FILE_BYTES_MIN;
+    if is_large && (slice.is_checked || slice.may_be_sent()) {
+        return Ok(as_it_is(slice));
+    }
+    if !is_large && let Ok(Some(bytes)) = slice.read_cached() {
+        return Ok(if share.take(bytes.len()) { Piece::Memory(bytes) } else { as_it_is(slice) });
+    }
+    if slice.is_checked {
+        return Ok(as_it_is(slice)); // Some file systems, such as overlayfs, cannot say what is in the page cache.
+    }
+    let partition = partition.as_ref().map_err(|&error| error)?;
+    let read = partition.read_cold(slice.clone()).await.map_err(|error| {
+        if !matches!(error, storage::ReadError::Faulty { .. }) {
+            tracing::error!(partition = %partition.name(), %error, "a segment cannot be read");
+        }
+        error_codes::of_log_read(&error)
+    })?;
+    // The range is sound and warm now. Memory would be held for as long as the client is slow, so the file is sent. Of
+    // a damaged range, only the sound part was read.
+    let is_whole = read.len() == slice.size_bytes;
+    Ok(if is_whole && (is_large || !share.take(read.len())) { as_it_is(slice) } else { Piece::Memory(read) })
+}
+
+fn as_it_is(slice: FileSlice) -> Piece {
+    Piece::File { file: slice.file, at: slice.position, len: slice.size_bytes as u64 }
+}

@@ -1,0 +1,60 @@
+//! The sender of a Fetch, a consumer or a follower, and how far and how much it may read.
+use protocol::fetch_request::FetchRequestView;
+use record::{BrokerId, Offset};
+use replication::partition::{Fetched, LeaderEnds, Visibility};
+use replication::watch::Until;
+
+use crate::broker_apis::call::Call;
+
+/// The replica id of Kafka's debugging consumer, which reads up to the log end.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
+/// A broker that follows partitions of this one.
+#[derive(Clone, Copy, Debug)]
+pub struct Follower {
+    pub id: BrokerId,
+    /// The epoch of its registration; -1 before version 15.
+    pub broker_epoch: i64,
+}
+
+/// Who reads, and how much.
+pub struct Reader {
+    pub visibility: Visibility,
+    pub follower: Option<Follower>,
+    pub bytes_min: usize,
+    pub bytes_max: usize,
+}
+
+impl Reader {
+    pub fn of(call: &Call, request: &FetchRequestView<'_>) -> Self {
+        let (replica_id, broker_epoch) = match call.version {
+            15.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
+            _ => (request.replica_id, -1),
+        };
+        let visibility = match replica_id {
+            DEBUGGING_REPLICA_ID => Visibility::Debugging,
+            follower @ 0.. => Visibility::Replica(BrokerId(follower)),
+            _ if request.isolation_level == 1 => Visibility::Committed,
+            _ => Visibility::Uncommitted,
+        };
+        let follower = (replica_id >= 0).then_some(Follower { id: BrokerId(replica_id), broker_epoch });
+        let quota_bytes_max = if follower.is_some() { usize::MAX } else { call.fetch_bytes_max() };
+        let settings = &call.broker.settings;
+        let bytes_max = (request.max_bytes.max(0) as usize).min(settings.fetch_bytes_max).min(quota_bytes_max);
+        Self { visibility, follower, bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max), bytes_max }
+    }
+
+    /// How far this reader has seen the partition: a follower waits for appended records, all others for committed
+    /// ones.
+    pub fn seen(&self, fetched: &Fetched) -> Offset {
+        if self.follower.is_some() { fetched.log_end } else { fetched.high_watermark }
+    }
+
+    pub fn end_of(&self, ends: &LeaderEnds) -> Offset {
+        if self.follower.is_some() { ends.log_end } else { ends.high_watermark }
+    }
+
+    pub fn more(&self, seen: Offset) -> Until {
+        if self.follower.is_some() { Until::Appended(seen.next()) } else { Until::Committed(seen.next()) }
+    }
+}

@@ -1,0 +1,285 @@
+//! Produce appends one batch per partition, and answers when they are as safe as `acks` asks. The appends come first
+//! and in order; a later Produce of the connection may run while this one waits.
+mod topic_lookup;
+mod transaction_verification;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::{NodeAddress, error_codes};
+use bytes::Bytes;
+use metadata::Topic;
+use network::connection::{Close, Handled, RequestResult};
+use protocol::ErrorCode;
+use protocol::produce_request::{ProduceRequestView, TopicProduceDataView};
+use protocol::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
+    TopicProduceResponse,
+};
+use record::{BatchView, Decompressor, Timestamp};
+use replication::acknowledged::{Outcome as Acknowledgement, PendingAppend, acknowledged};
+use replication::partition::{Acks, AppendError, Partition};
+use smallvec::SmallVec;
+use storage::validate::ValidateError;
+
+use self::topic_lookup::find_topic;
+use self::transaction_verification::Verified;
+use crate::broker_apis::call::Call;
+
+/// Every Produce may take this long. The client's timeout is meant for replicas, not for this broker's own disk, and
+/// Kafka waits for no disk. A disk that takes longer is faulty.
+const OWN_COMMIT_MAX: Duration = Duration::from_secs(10);
+
+/// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// The appends come first and in order: a later Produce may begin once this one has said that they are done.
+#[expect(clippy::manual_async_fn, reason = "an `async fn` would keep the call twice on its heap")]
+pub fn handle(mut call: Call) -> impl Future<Output = RequestResult> {
+    async move {
+        let request = call.request()?;
+        let mut produced = Produced::new(&request);
+        append(&call, &request, &mut produced).await;
+        if produced.acks == Ok(Acks::None) {
+            return silent(&call, &produced.response);
+        }
+        if !produced.waits.is_empty() {
+            call.say_in_place().await;
+            acknowledge(&call, &mut produced).await;
+        }
+        let silence = call.produce_silence().max(call.request_silence());
+        call.reply_after(&produced.response, silence)
+    }
+}
+
+/// The response to a Produce, and the batches that wait to be acknowledged.
+struct Produced {
+    acks: Result<Acks, ErrorCode>,
+    timeout: Duration,
+    response: ProduceResponse,
+    /// The appended batches, in the order of `places`.
+    waits: SmallVec<[PendingAppend; 1]>,
+    /// Where the response answers each of `waits`: the indexes of its topic and partition.
+    places: SmallVec<[(usize, usize); 1]>,
+}
+
+impl Produced {
+    fn new(request: &ProduceRequestView<'_>) -> Self {
+        let acks = match request.acks {
+            -1 => Ok(Acks::All),
+            0 => Ok(Acks::None),
+            1 => Ok(Acks::Leader),
+            _ => Err(ErrorCode::InvalidRequiredAcks),
+        };
+        let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64).max(OWN_COMMIT_MAX);
+        let responses = Vec::with_capacity(request.topic_data.len());
+        let response = ProduceResponse { responses, ..Default::default() };
+        Self { acks, timeout, response, waits: SmallVec::new(), places: SmallVec::new() }
+    }
+}
+
+async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Produced) {
+    let topics: SmallVec<[TopicProduceDataView<'_>; 1]> = request.topic_data.iter().collect();
+    let verified = match topics.iter().any(transaction_verification::is_of_transaction) {
+        // This is boxed, as most requests have no transaction: the future of an append stays small.
+        true => Box::pin(transaction_verification::verify(call, request, &topics)).await,
+        false => Ok(Verified::default()),
+    };
+    let mut appender = Appender { call, acks: produced.acks, verified, decompressor: Decompressor::default() };
+    for topic in topics.iter().filter(|topic| !topic.partition_data.is_empty()) {
+        let known = find_topic(call, topic.name, topic.topic_id);
+        let mut responses = Vec::with_capacity(topic.partition_data.len());
+        for (place, partition) in topic.partition_data.into_iter().enumerate() {
+            let index = partition.index;
+            let records = partition.records.map(|records| call.share(records)).unwrap_or_default();
+            let appended = appender.append(&known, index, &records).await;
+            responses.push(PartitionProduceResponse { index, ..failed(ErrorCode::None) });
+            let response = &mut responses[place];
+            match appended {
+                Ok((partition, appended)) => {
+                    response.base_offset = appended.base_offset.0;
+                    response.log_append_time_ms = appended.log_append_time.unwrap_or(Timestamp::NONE).0;
+                    response.log_start_offset = appended.log_start.0;
+                    produced.places.push((produced.response.responses.len(), place));
+                    let (end, epoch) = (appended.end, partition.epoch_before(appended.end));
+                    produced.waits.push(PendingAppend { partition, end, epoch, outcome: Acknowledgement::Waits });
+                }
+                Err(refused) => refused.fill(call, response, &mut produced.response.node_endpoints),
+            }
+        }
+        produced.response.responses.push(TopicProduceResponse {
+            name: topic.name.to_owned(),
+            topic_id: topic.topic_id,
+            partition_responses: responses,
+            ..Default::default()
+        });
+    }
+}
+
+/// What the appends of one request share.
+struct Appender<'c> {
+    call: &'c Call,
+    acks: Result<Acks, ErrorCode>,
+    /// An error is one for the whole request.
+    verified: Result<Verified, ErrorCode>,
+    decompressor: Decompressor,
+}
+
+impl Appender<'_> {
+    async fn append(
+        &mut self,
+        topic: &Result<Arc<Topic>, ErrorCode>,
+        index: i32,
+        records: &Bytes,
+    ) -> Result<(Arc<Partition>, storage::AppendedBatch), Refused> {
+        let broker = &self.call.broker;
+        let verified = self.verified.as_ref().map_err(|&error| Refused::Code(error))?;
+        let topic = topic.as_ref().map_err(|&error| Refused::Code(error))?;
+        if topic.partitions.find(index).is_none() {
+            return Err(Refused::Code(ErrorCode::UnknownTopicOrPartition));
+        }
+        let acks = match self.acks {
+            Err(error) if BatchView::parse(records).is_ok() => return Err(Refused::Code(error)),
+            // As in Kafka, wrong acks only count if there is a batch. Anything else is refused below, and never
+            // appended.
+            acks => acks.unwrap_or(Acks::Leader),
+        };
+        if topic.is_internal() && self.call.client_id() != ADMIN_CLIENT_ID {
+            return Err(Refused::Code(ErrorCode::InvalidTopicException));
+        }
+        let partition = broker.replica(&topic.name, index).map_err(Refused::Code)?;
+        if !records.is_empty() {
+            partition
+                .room_to_produce(records.len())
+                .await
+                .map_err(|error| Refused::Append(partition.clone(), error))?;
+        }
+        let origin = verified.origin(&topic.name, index, self.call.version).map_err(Refused::Code)?;
+        let now = Timestamp(broker.env.clock.wall_ms());
+        match partition.append_when_open(records, origin, acks, now, &mut self.decompressor).await {
+            Ok(appended) => Ok((partition, appended)),
+            Err(error) => Err(Refused::Append(partition, error)),
+        }
+    }
+}
+
+/// Why a partition of a Produce was not appended to.
+enum Refused {
+    Append(Arc<Partition>, AppendError),
+    Code(ErrorCode),
+}
+
+impl Refused {
+    fn fill(&self, call: &Call, response: &mut PartitionProduceResponse, endpoints: &mut Vec<NodeEndpoint>) {
+        match self {
+            Self::Append(partition, error) => {
+                if error_codes::is_failed_produce(error_codes::of_append(error)) {
+                    partition.traffic().failed_produce_requests.add(1);
+                }
+                *response = PartitionProduceResponse { index: response.index, ..failed(error_codes::of_append(error)) };
+                tell_more(response, partition, error);
+                tell_leader(call, response, partition, endpoints);
+            }
+            Self::Code(error) => {
+                response.error_code = error.code();
+                if *error == ErrorCode::InvalidTxnState {
+                    response.error_message = Some("Partition was not added to the transaction".to_owned());
+                }
+            }
+        }
+    }
+}
+
+fn failed(error: ErrorCode) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        error_code: error.code(),
+        base_offset: -1,
+        log_append_time_ms: -1,
+        log_start_offset: -1,
+        ..Default::default()
+    }
+}
+
+/// Tells the faulty records and the log's start where Kafka does (`ReplicaManager.appendRecordsToLocalLog`).
+fn tell_more(response: &mut PartitionProduceResponse, partition: &Partition, error: &AppendError) {
+    if let AppendError::Invalid(error) = error {
+        response.error_message = error.response_message(partition.name());
+    }
+    if let AppendError::Invalid(ValidateError::Records(faults)) = error {
+        let faults = faults.record_errors(partition.name()).map(|(index, message)| BatchIndexAndErrorMessage {
+            batch_index: index,
+            batch_index_error_message: Some(message),
+            ..Default::default()
+        });
+        response.record_errors = faults.collect();
+    }
+    if matches!(error, AppendError::Invalid(error) if error.is_of_request()) {
+        return; // Kafka finds these errors before it asks the log.
+    }
+    let without_start = [
+        ErrorCode::CorruptMessage,
+        ErrorCode::KafkaStorageError,
+        ErrorCode::MessageTooLarge,
+        ErrorCode::NotLeaderOrFollower,
+        ErrorCode::RecordListTooLarge,
+    ];
+    if !without_start.iter().any(|code| code.code() == response.error_code) {
+        response.log_start_offset = partition.log().ends().log_start.0;
+    }
+}
+
+/// Tells a client that asked the wrong node where the leader is (KIP-951).
+fn tell_leader(
+    call: &Call,
+    response: &mut PartitionProduceResponse,
+    partition: &Partition,
+    endpoints: &mut Vec<NodeEndpoint>,
+) {
+    if call.version < 10 || response.error_code != ErrorCode::NotLeaderOrFollower.code() {
+        return;
+    }
+    let (leader_id, leader_epoch) = call.leader_by_replica(partition);
+    response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+    let named = endpoints.iter().map(|endpoint| endpoint.node_id);
+    if let Some(NodeAddress { host, port, rack }) = call.address_of_leader(leader_id, named) {
+        endpoints.push(NodeEndpoint { node_id: leader_id, host, port, rack, ..Default::default() });
+    }
+}
+
+/// A Produce with acks=0 has no response, so an error closes the connection (`KafkaApis.handleProduceRequest`).
+fn silent(call: &Call, response: &ProduceResponse) -> RequestResult {
+    let failed = response
+        .responses
+        .iter()
+        .flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)))
+        .find(|(_, partition)| partition.error_code != 0);
+    match failed {
+        Some((topic, partition)) => {
+            call.count_errors(response, call.version);
+            let error = ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            Err(Close(format!("{}-{}: a produce with acks=0 failed: {error}", topic.name, partition.index)))
+        }
+        None => match call.produce_silence() {
+            Duration::ZERO => Ok(Handled::Silent),
+            silence => Ok(Handled::Throttled { reply: None, silence }),
+        },
+    }
+}
+
+/// Waits until all batches are as safe as `acks` asks, and writes the errors of the others into the response.
+async fn acknowledge(call: &Call, produced: &mut Produced) {
+    let clock = &*call.broker.env.clock;
+    let acks = produced.acks.expect("with wrong acks nothing is appended");
+    acknowledged(&mut produced.waits, acks, clock, clock.now() + produced.timeout).await;
+    for (&(topic, partition), appended) in produced.places.iter().zip(&produced.waits) {
+        let response = &mut produced.response.responses[topic].partition_responses[partition];
+        match &appended.outcome {
+            Acknowledgement::Acknowledged => {}
+            Acknowledgement::Failed(error) => {
+                response.error_code = error_codes::of_append(error).code();
+                tell_leader(call, response, &appended.partition, &mut produced.response.node_endpoints);
+            }
+            Acknowledgement::Waits => response.error_code = ErrorCode::RequestTimedOut.code(),
+        }
+    }
+}

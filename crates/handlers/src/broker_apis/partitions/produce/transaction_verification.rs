@@ -1,0 +1,136 @@
+//! Batches of transactions. Before the first of them is appended, the coordinator is asked once whether all their
+//! partitions belong to the producer's transaction (KIP-890).
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker::error_codes;
+use broker::permissions::On;
+use coordinator::transaction::{Partitions, Producer};
+use protocol::ErrorCode;
+use protocol::produce_request::{ProduceRequestView, TopicProduceDataView};
+use record::BatchView;
+use storage::Guard;
+use storage::producer_state::ProducerBatch;
+use storage::validate::Origin;
+
+use super::topic_lookup::find_topic;
+use crate::broker_apis::call::Call;
+
+/// From this version on, the broker adds partitions to the transaction; before, the producer has done that.
+const ADDS_SINCE: i16 = 12;
+/// From this version on, clients know the error that says that a transaction can only be aborted.
+const SAYS_ABORTABLE_SINCE: i16 = 11;
+
+/// The partitions that a transaction may append to. Without a transaction, there is no limit.
+#[derive(Default)]
+pub struct Verified {
+    partitions: Option<BTreeMap<(String, i32), Result<Guard, ErrorCode>>>,
+}
+
+impl Verified {
+    /// The origin for appends to a partition, or why there may be none.
+    pub fn origin(&self, topic: &str, index: i32, produce_version: i16) -> Result<Origin, ErrorCode> {
+        let Some(partitions) = &self.partitions else { return Ok(Origin::Client { produce_version }) };
+        // A partition that was not led here when the coordinator was asked has no guard.
+        let guard = partitions.get(&(topic.to_owned(), index)).copied().unwrap_or(Ok(Guard::NONE))?;
+        Ok(Origin::Verified { produce_version: Some(produce_version), guard })
+    }
+}
+
+pub fn is_of_transaction(topic: &TopicProduceDataView<'_>) -> bool {
+    let is_transactional = |records: &[u8]| BatchView::parse(records).is_ok_and(|batch| batch.is_transactional());
+    topic.partition_data.iter().any(|partition| partition.records.is_some_and(is_transactional))
+}
+
+fn producer_of(records: &[u8]) -> Option<ProducerBatch> {
+    BatchView::parse(records).ok().and_then(|batch| ProducerBatch::of(&batch)).filter(|batch| batch.transactional)
+}
+
+/// Asks the coordinator about transactional batches. An error is one for the whole request.
+pub async fn verify(
+    call: &Call,
+    request: &ProduceRequestView<'_>,
+    topics: &[TopicProduceDataView<'_>],
+) -> Result<Verified, ErrorCode> {
+    let transactional_id = request.transactional_id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    call.check(On::TransactionalId(transactional_id))?;
+    let adds = call.version >= ADDS_SINCE;
+    let mut verified = BTreeMap::new();
+    let mut asked: Option<Producer> = None;
+    let mut partitions = Partitions::new();
+    for topic in topics {
+        let Ok(known) = find_topic(call, topic.name, topic.topic_id) else { continue };
+        for partition in topic.partition_data {
+            let Some(batch) = partition.records.and_then(producer_of) else { continue };
+            let producer = Producer { id: batch.id, epoch: batch.epoch };
+            if asked.is_some_and(|other| other != producer) {
+                return Err(ErrorCode::InvalidProducerIdMapping);
+            }
+            asked = Some(producer);
+            // If this broker does not lead the partition, the append refuses it.
+            let replica = call.broker.replica(&known.name, partition.index);
+            let Some(replica) = replica.ok().filter(|replica| replica.is_leader()) else { continue };
+            let guard = match replica.log().begin_verification(&batch, adds) {
+                Ok(Some(guard)) => {
+                    partitions.entry(known.name.to_string()).or_default().insert(partition.index);
+                    Ok(guard)
+                }
+                Ok(None) => Ok(Guard::NONE),
+                Err(error) => Err(error_codes::of_producer(&error)),
+            };
+            verified.insert((known.name.to_string(), partition.index), guard);
+        }
+    }
+    if let Some(producer) = asked.filter(|_| !partitions.is_empty()) {
+        for (partition, error) in ask(call, transactional_id, producer, partitions, adds).await {
+            if error != ErrorCode::None {
+                verified.insert(partition, Err(error));
+            }
+        }
+    }
+    Ok(Verified { partitions: Some(verified) })
+}
+
+/// The end of a transaction takes two or three writes to the disk. A fixed pause of 20 ms, Kafka's default, would be most of the time of a
+/// short transaction.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+
+async fn ask(
+    call: &Call,
+    transactional_id: &str,
+    producer: Producer,
+    partitions: Partitions,
+    adds: bool,
+) -> Vec<((String, i32), ErrorCode)> {
+    let broker = &call.broker;
+    let clock = &*broker.env.clock;
+    let give_up_at = clock.now() + broker.settings.add_partitions_retry_max;
+    let pause_max: Duration = broker.settings.add_partitions_retry_backoff;
+    let mut pause = FIRST_PAUSE.min(pause_max);
+    let verdicts = loop {
+        let verdicts = broker.transactions.verify(transactional_id, producer, partitions.clone(), adds).await;
+        // The previous transaction is about to end. Waiting here is quicker than a retry of the client.
+        let is_busy = verdicts.values().any(|error| *error == ErrorCode::ConcurrentTransactions);
+        if !(adds && is_busy) || clock.now() >= give_up_at {
+            break verdicts;
+        }
+        clock.sleep_until(clock.now() + pause).await;
+        pause = (pause * 2).min(pause_max);
+    };
+    verdicts.into_iter().map(|(partition, error)| (partition, told(error, call.version))).collect()
+}
+
+/// What the client is told, as in Kafka's `AddPartitionsToTxnManager` and `ReplicaManager`.
+fn told(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        ErrorCode::ConcurrentTransactions if version >= ADDS_SINCE => error,
+        ErrorCode::ConcurrentTransactions
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NetworkException
+        | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        ErrorCode::TransactionAbortable if version < SAYS_ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
+        error => error,
+    }
+}

@@ -1,0 +1,177 @@
+//! What ShareFetch and ShareAcknowledge have in common (KIP-932): who may call, what a member says of its records, and
+//! what happens at the end of a session. The rules are those of `KafkaApis`.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker::Broker;
+use broker::peer::Peer;
+use broker::permissions::On;
+use broker::share::partitions::{Acknowledged, SharePartitionKey};
+use broker::share::sessions::{SessionKey, SharePartitionId};
+use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
+use protocol::{Array, ErrorCode, Uuid};
+use record::{Offset, TopicId};
+
+use crate::broker_apis::call::Call;
+
+/// The length of a UUID in its usual form, in UTF-16 code units as in Java.
+const MEMBER_ID_MAX: usize = 36;
+
+/// Whether a member of a share group may have this id (`KafkaApis.isMemberIdValid`).
+pub fn is_member_id(id: &str) -> bool {
+    (1..=MEMBER_ID_MAX).contains(&id.encode_utf16().count())
+}
+
+impl Call {
+    /// The session of a request, if share groups are served, the client has the right, and both names are valid.
+    pub fn share_member(&self, group_id: Option<&str>, member_id: Option<&str>) -> Result<SessionKey, ErrorCode> {
+        if !self.serves_share_groups() {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
+        self.check(On::Group(group_id))?;
+        let member = member_id.filter(|id| is_member_id(id)).ok_or(ErrorCode::InvalidRequest)?;
+        Ok(SessionKey { group_id: group_id.into(), member: member.into() })
+    }
+
+    /// Acknowledgements of one partition are accepted together or not at all.
+    pub fn acknowledge(&self, session: &SessionKey, said: Said) -> BTreeMap<SharePartitionId, Acknowledged> {
+        let image = self.broker.image();
+        let check = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
+            let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UnknownTopicId);
+            let said = topic.and_then(|topic| {
+                let said = said?;
+                self.check(On::Topic(&topic.name))?;
+                topic.partitions.find(id.partition).map(|_| said).ok_or(ErrorCode::UnknownTopicOrPartition)
+            });
+            (id, said)
+        };
+        let said: Vec<_> = said.partitions.into_iter().map(check).collect();
+        let is_nothing_said = |said: &Result<Vec<Acknowledgement>, ErrorCode>| said.as_ref().is_ok_and(Vec::is_empty);
+        // Kafka names partitions without acknowledgements only if others have some.
+        let are_all_named = said.iter().any(|(_, said)| said.is_ok() && !is_nothing_said(said));
+        let named = said.into_iter().filter(|(_, said)| are_all_named || !is_nothing_said(said));
+        let acknowledge = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
+            let outcome = match said {
+                Ok(said) if !said.is_empty() => {
+                    let key = SharePartitionKey {
+                        group_id: session.group_id.clone(),
+                        topic: id.topic,
+                        partition: id.partition,
+                    };
+                    self.broker.share_partitions.acknowledge(&key, &session.member, &said)
+                }
+                said => Acknowledged::Now(said.map(drop)),
+            };
+            (id, outcome)
+        };
+        named.map(acknowledge).collect()
+    }
+}
+
+/// The acknowledgements in a request, by partition; `Err` if they make no sense.
+#[derive(Default)]
+pub struct Said {
+    partitions: BTreeMap<SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>>,
+    /// How many partitions of the request have acknowledgements, valid or not.
+    count: usize,
+}
+
+/// A batch of acknowledgements as it stands in a request.
+pub struct Batch<'a> {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub kinds: Array<'a, i8>,
+}
+
+impl Said {
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// `renews` says that the request may renew locks.
+    pub fn add<'a>(
+        &mut self,
+        (topic, partition): (Uuid, i32),
+        batches: impl Iterator<Item = Batch<'a>>,
+        version: i16,
+        renews: bool,
+    ) {
+        let (mut said, mut end_before, mut has_any) = (Ok(Vec::new()), -1, false);
+        for batch in batches {
+            has_any = true;
+            if let Ok(so_far) = &mut said {
+                match batch.read(end_before, version, renews) {
+                    Some(acknowledgement) => so_far.push(acknowledgement),
+                    None => said = Err(ErrorCode::InvalidRequest),
+                }
+            }
+            end_before = batch.last_offset;
+        }
+        self.count += usize::from(has_any);
+        self.partitions.insert(SharePartitionId { topic: TopicId(topic.0), partition }, said);
+    }
+}
+
+impl Batch<'_> {
+    fn read(&self, end_before: i64, version: i16, renews: bool) -> Option<Acknowledgement> {
+        let records = self.last_offset.checked_sub(self.first_offset)?.checked_add(1)?;
+        let is_in_order = records > 0 && self.first_offset >= end_before;
+        let is_complete = self.kinds.len() == 1 || self.kinds.len() as i64 == records;
+        if !is_in_order || !is_complete {
+            return None;
+        }
+        let offsets = Offset(self.first_offset)..Offset(self.last_offset.checked_add(1)?);
+        let is_known = |kind: &AcknowledgeType| *kind != AcknowledgeType::Renew || (version >= 2 && renews);
+        let kinds: Option<Vec<AcknowledgeType>> =
+            self.kinds.iter().map(|code| AcknowledgeType::of_code(code).filter(is_known)).collect();
+        Some(Acknowledgement { offsets, kinds: kinds? })
+    }
+}
+
+/// Ends the sessions that began on a connection, as it has ended. If a group has no session here any more, nothing is kept for it: its
+/// offsets may be altered now. A member that ends its session and begins another one on the same connection finds all as it was.
+pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
+    let mut groups: BTreeSet<Arc<str>> = broker.share_sessions.take_group_of(peer).into_iter().collect();
+    let mut released = Vec::new();
+    for (session, partitions) in broker.share_sessions.end_all_of(peer) {
+        released.extend(session_ended(broker, &session, partitions));
+        groups.insert(session.group_id);
+    }
+    if groups.is_empty() {
+        return;
+    }
+    let (env, broker) = (broker.env.clone(), broker.clone());
+    let leave = async move {
+        for released in released {
+            let _ = released.outcome().await; // Whoever loads the state next must find the release in it.
+        }
+        for group_id in groups.iter().filter(|group_id| !broker.share_sessions.has_group(group_id)) {
+            broker.share_partitions.group_left(group_id);
+        }
+    };
+    env.spawn.task("end of a connection with share sessions", Box::pin(leave));
+}
+
+/// Releases what the member has acquired in the partitions of its session. It is written whether anybody waits for that or not.
+pub fn session_ended(broker: &Broker, session: &SessionKey, partitions: Vec<SharePartitionId>) -> Vec<Acknowledged> {
+    let release = |SharePartitionId { topic, partition }| {
+        broker
+            .share_partitions
+            .release(&SharePartitionKey { group_id: session.group_id.clone(), topic, partition }, &session.member)
+    };
+    partitions.into_iter().map(release).collect()
+}
+
+/// Tells people why an acknowledgement was refused.
+pub fn message(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::CoordinatorNotAvailable => "The share coordinator could not be reached.",
+        ErrorCode::InvalidRecordState => "The member does not have these records, or has acknowledged them already.",
+        ErrorCode::InvalidRequest => "The acknowledgements are not in order, or reach beyond what was acquired.",
+        ErrorCode::NotLeaderOrFollower => "Another broker leads the partition.",
+        ErrorCode::UnknownTopicId => "There is no topic with this id.",
+        ErrorCode::UnknownTopicOrPartition => "Nothing of this partition is acquired here.",
+        _ => "The acknowledgement could not be written.",
+    }
+}

@@ -1,0 +1,231 @@
+//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
+//! ReadShareGroupStateSummary (KIP-932): what other brokers ask this one's share coordinators. As in Kafka, the answer
+//! is empty if no group, topic or partition is named.
+use std::collections::BTreeMap;
+
+use broker::futures::{Waits, together};
+use broker::permissions::On;
+use broker::share::persister::is_known;
+use coordinator::share_state::{
+    Operation, ShareKey, ShareStateAnswer, ShareStateError, ShareStateRequest, StateBatch, WriteState,
+};
+use network::connection::RequestResult;
+use protocol::delete_share_group_state_request::DeleteShareGroupStateRequestView;
+use protocol::delete_share_group_state_response::{self, DeleteShareGroupStateResponse, DeleteStateResult};
+use protocol::initialize_share_group_state_request::InitializeShareGroupStateRequestView;
+use protocol::initialize_share_group_state_response::{self, InitializeShareGroupStateResponse, InitializeStateResult};
+use protocol::read_share_group_state_request::ReadShareGroupStateRequestView;
+use protocol::read_share_group_state_response::{self, ReadShareGroupStateResponse, ReadStateResult};
+use protocol::read_share_group_state_summary_request::ReadShareGroupStateSummaryRequestView;
+use protocol::read_share_group_state_summary_response::{
+    self, ReadShareGroupStateSummaryResponse, ReadStateSummaryResult,
+};
+use protocol::write_share_group_state_request::WriteShareGroupStateRequestView;
+use protocol::write_share_group_state_response::{self, WriteShareGroupStateResponse, WriteStateResult};
+use protocol::{Uuid, View};
+use record::Offset;
+
+use crate::broker_apis::call::Call;
+
+/// Serves one of the five requests. They have the same shape in types of their own: partitions by topic, there and
+/// back.
+macro_rules! serve {
+    ($call:ident, $view:ident, $is_empty:expr, |$partition:ident| $operation:expr,
+     $response:ident, $topic:ident, |$index:ident, $state:ident| $result:expr) => {{
+        let request = $call.request::<$view<'_>>()?.to_message();
+        let mut asked = BTreeMap::new();
+        if !request.group_id.is_empty() && !$is_empty(request.topics.iter().map(|topic| topic.partitions.len())) {
+            for topic in request.topics {
+                for $partition in topic.partitions {
+                    // If a partition is named twice, its last entry counts, as in Kafka's map.
+                    asked.insert((topic.topic_id, $partition.partition), $operation);
+                }
+            }
+        }
+        let mut results: Vec<$topic> = Vec::new();
+        for ((topic_id, $index), $state) in ask(&$call, &request.group_id, asked).await {
+            let partition = $result;
+            match results.last_mut() {
+                Some(last) if last.topic_id == topic_id => last.partitions.push(partition),
+                _ => results.push($topic { topic_id, partitions: vec![partition], ..Default::default() }),
+            }
+        }
+        $call.reply(&$response { results, ..Default::default() })
+    }};
+}
+
+async fn ask(
+    call: &Call,
+    group_id: &str,
+    asked: BTreeMap<(Uuid, i32), Operation>,
+) -> impl Iterator<Item = ((Uuid, i32), ShareStateAnswer)> {
+    let image = call.broker.image();
+    let request = |((topic_id, partition), operation): ((Uuid, i32), Operation)| {
+        let share = ShareKey { group_id: group_id.into(), topic_id, partition };
+        ShareStateRequest { is_known: is_known(&image, &share), share, operation }
+    };
+    let requests: Vec<ShareStateRequest> = asked.into_iter().map(request).collect();
+    let states = &call.broker.share_states;
+    let answers = match call.check(On::Cluster) {
+        Ok(()) => {
+            let answers =
+                requests.iter().map(|request| -> Waits<'_, ShareStateAnswer> { Box::pin(states.request(request)) });
+            together(answers.collect()).await
+        }
+        Err(error) => requests.iter().map(|request| request.refused(ShareStateError::Unserved(error))).collect(),
+    };
+    requests.into_iter().map(|request| (request.share.topic_id, request.share.partition)).zip(answers)
+}
+
+/// Whether the request names no topic, or one without partitions.
+fn names_nothing(mut partitions: impl ExactSizeIterator<Item = usize>) -> bool {
+    partitions.len() == 0 || partitions.any(|count| count == 0)
+}
+
+fn names_no_topic(partitions: impl ExactSizeIterator<Item = usize>) -> bool {
+    partitions.len() == 0
+}
+
+/// The code and message of a partition's result.
+fn said(error: Option<ShareStateError>) -> (i16, Option<String>) {
+    error.map_or((0, None), |error| (error.error_code().code(), Some(error.message().to_owned())))
+}
+
+pub async fn initialize(call: Call) -> RequestResult {
+    serve!(
+        call,
+        InitializeShareGroupStateRequestView,
+        names_no_topic,
+        |partition| Operation::Initialize {
+            state_epoch: partition.state_epoch,
+            start_offset: Some(Offset(partition.start_offset)),
+        },
+        InitializeShareGroupStateResponse,
+        InitializeStateResult,
+        |partition, state| {
+            let (error_code, error_message) = said(state.into_done().err());
+            initialize_share_group_state_response::PartitionResult {
+                partition,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        }
+    )
+}
+
+pub async fn read(call: Call) -> RequestResult {
+    serve!(
+        call,
+        ReadShareGroupStateRequestView,
+        names_nothing,
+        |partition| Operation::Read { leader_epoch: partition.leader_epoch },
+        ReadShareGroupStateResponse,
+        ReadStateResult,
+        |partition, state| {
+            let state = state.into_read();
+            let (error_code, error_message) = said(state.as_ref().err().copied());
+            let mut result = read_share_group_state_response::PartitionResult {
+                partition,
+                error_code,
+                error_message,
+                ..Default::default()
+            };
+            if let Ok(state) = state {
+                result.state_epoch = state.state_epoch;
+                result.start_offset = state.start_offset.unwrap_or(Offset::NONE).0;
+                let batch = |batch: StateBatch| read_share_group_state_response::StateBatch {
+                    first_offset: batch.first_offset.0,
+                    last_offset: batch.last_offset.0,
+                    delivery_state: batch.delivery_state,
+                    delivery_count: batch.delivery_count,
+                    ..Default::default()
+                };
+                result.state_batches = state.batches.into_iter().map(batch).collect();
+            }
+            result
+        }
+    )
+}
+
+pub async fn write(call: Call) -> RequestResult {
+    serve!(
+        call,
+        WriteShareGroupStateRequestView,
+        names_nothing,
+        |partition| {
+            let batches = partition.state_batches.iter().map(|batch| StateBatch {
+                first_offset: Offset(batch.first_offset),
+                last_offset: Offset(batch.last_offset),
+                delivery_state: batch.delivery_state,
+                delivery_count: batch.delivery_count,
+            });
+            Operation::Write(WriteState {
+                state_epoch: partition.state_epoch,
+                leader_epoch: partition.leader_epoch,
+                start_offset: Offset(partition.start_offset),
+                delivery_complete_count: partition.delivery_complete_count,
+                batches: batches.collect(),
+            })
+        },
+        WriteShareGroupStateResponse,
+        WriteStateResult,
+        |partition, state| {
+            let (error_code, error_message) = said(state.into_done().err());
+            write_share_group_state_response::PartitionResult {
+                partition,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        }
+    )
+}
+
+pub async fn delete(call: Call) -> RequestResult {
+    serve!(
+        call,
+        DeleteShareGroupStateRequestView,
+        names_nothing,
+        |partition| Operation::Delete,
+        DeleteShareGroupStateResponse,
+        DeleteStateResult,
+        |partition, state| {
+            let (error_code, error_message) = said(state.into_done().err());
+            delete_share_group_state_response::PartitionResult {
+                partition,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        }
+    )
+}
+
+pub async fn read_summary(call: Call) -> RequestResult {
+    serve!(
+        call,
+        ReadShareGroupStateSummaryRequestView,
+        names_nothing,
+        |partition| Operation::ReadSummary,
+        ReadShareGroupStateSummaryResponse,
+        ReadStateSummaryResult,
+        |partition, state| {
+            let state = state.into_summary();
+            let (error_code, error_message) = said(state.as_ref().err().copied());
+            let mut result = read_share_group_state_summary_response::PartitionResult {
+                partition,
+                error_code,
+                error_message,
+                ..Default::default()
+            };
+            if let Ok(state) = state {
+                result.state_epoch = state.state_epoch;
+                result.leader_epoch = state.leader_epoch;
+                result.start_offset = state.start_offset.unwrap_or(Offset::NONE).0;
+                result.delivery_complete_count = state.delivery_complete_count;
+            }
+            result
+        }
+    )
+}

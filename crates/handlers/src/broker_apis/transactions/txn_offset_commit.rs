@@ -1,0 +1,144 @@
+//! TxnOffsetCommit: offsets that count once their transaction is committed. The transaction's coordinator is first
+//! asked whether it has them; the group's coordinator does the rest.
+use broker::error_codes;
+use broker::group_coordinator::OFFSETS_TOPIC;
+use broker::permissions::On;
+use coordinator::group::GroupRequest;
+use coordinator::transaction::{Partitions, Producer};
+use metadata::Image;
+use network::connection::RequestResult;
+use protocol::txn_offset_commit_request::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitRequestView,
+};
+use protocol::txn_offset_commit_response::{
+    TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use protocol::{ErrorCode, Uuid, View};
+use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
+use storage::Guard;
+use storage::producer_state::ProducerBatch;
+
+use crate::broker_apis::call::Call;
+
+/// From this version on, topics are named by id.
+const IDS_SINCE: i16 = 6;
+/// From this version on, the broker adds the offsets to the transaction; before, the producer has done that.
+const ADDS_SINCE: i16 = 5;
+/// From this version on, clients know the error that says that a transaction can only be aborted.
+const SAYS_ABORTABLE_SINCE: i16 = 4;
+/// Before this version, a coordinator that is loading is not available.
+const SAYS_LOADING_SINCE: i16 = 2;
+
+pub async fn handle(call: Call) -> RequestResult {
+    let mut request = call.request::<TxnOffsetCommitRequestView<'_>>()?.to_message();
+    let allowed = call.check(On::TransactionalId(&request.transactional_id));
+    if let Err(error) = allowed.and_then(|()| call.check(On::Group(&request.group_id))) {
+        let asked = GroupRequest::TxnOffsetCommit { request, guard: Guard::NONE.0 };
+        return call.reply(&asked.refused(error).into_txn_offset_commit());
+    }
+    let image = call.broker.image();
+    let mut topics = Vec::new();
+    for topic in &mut request.topics {
+        resolve(&call, &image, topic, &mut topics);
+    }
+    request.topics.retain(|topic| !topic.partitions.is_empty());
+    if !request.topics.is_empty() {
+        let committed = commit(&call, request).await;
+        for topic in committed.topics {
+            add(&mut topics, topic);
+        }
+    }
+    call.reply(&TxnOffsetCommitResponse { topics, ..Default::default() })
+}
+
+/// Adds a topic's answers to those that it has. What was refused here comes first.
+fn add(topics: &mut Vec<TxnOffsetCommitResponseTopic>, topic: TxnOffsetCommitResponseTopic) {
+    match topics.iter_mut().find(|known| known.name == topic.name && known.topic_id == topic.topic_id) {
+        Some(known) => known.partitions.extend(topic.partitions),
+        None => topics.push(topic),
+    }
+}
+
+/// Fills in the topic's name or id, whichever the request lacks. Takes out partitions that do not exist, or for which
+/// the client may not commit offsets.
+fn resolve(
+    call: &Call,
+    image: &Image,
+    topic: &mut TxnOffsetCommitRequestTopic,
+    refused: &mut Vec<TxnOffsetCommitResponseTopic>,
+) {
+    let (known, error) = match call.version >= IDS_SINCE {
+        true => (image.topics.by_id(TopicId(topic.topic_id.0)), ErrorCode::UnknownTopicId),
+        false => (image.topics.by_name(&topic.name), ErrorCode::UnknownTopicOrPartition),
+    };
+    if let Some(known) = known {
+        (topic.name, topic.topic_id) = (known.name.to_string(), Uuid(known.id.0));
+    }
+    let is_unknown_id = call.version >= IDS_SINCE && known.is_none();
+    let lack = if is_unknown_id { None } else { call.check(On::Topic(&topic.name)).err() };
+    let known = known.filter(|_| lack.is_none());
+    let exists = |index: i32| known.is_some_and(|known| known.partitions.find(index).is_some());
+    let error = lack.unwrap_or(if known.is_some() { ErrorCode::UnknownTopicOrPartition } else { error });
+    let missing = topic.partitions.iter().filter(|partition| !exists(partition.partition_index));
+    let partitions: Vec<_> = missing.map(|partition| answer(partition.partition_index, error)).collect();
+    if !partitions.is_empty() {
+        let (name, topic_id) = (topic.name.clone(), topic.topic_id);
+        add(refused, TxnOffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() });
+    }
+    topic.partitions.retain(|partition| exists(partition.partition_index));
+}
+
+fn answer(partition_index: i32, error: ErrorCode) -> TxnOffsetCommitResponsePartition {
+    TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() }
+}
+
+async fn commit(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    let group_id = request.group_id.clone();
+    match verify(call, &request).await {
+        Ok(guard) => {
+            let asked = GroupRequest::TxnOffsetCommit { request, guard: guard.0 };
+            call.ask_group(&group_id, asked).await.into_txn_offset_commit()
+        }
+        Err(error) => {
+            let error = match error {
+                ErrorCode::CoordinatorLoadInProgress if call.version < SAYS_LOADING_SINCE => {
+                    ErrorCode::CoordinatorNotAvailable
+                }
+                error => error,
+            };
+            let asked = GroupRequest::TxnOffsetCommit { request, guard: Guard::NONE.0 };
+            asked.refused(error).into_txn_offset_commit()
+        }
+    }
+}
+
+/// Returns the guard that the log wants to see with a transaction's first offsets.
+async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Guard, ErrorCode> {
+    let broker = &call.broker;
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    let index = broker.groups.partition_of(&request.group_id).ok_or(ErrorCode::NotCoordinator)?;
+    let partition = broker.replica(OFFSETS_TOPIC, index).ok().filter(|partition| partition.is_leader());
+    let partition = partition.ok_or(ErrorCode::NotCoordinator)?;
+    let producer = Producer { id: ProducerId(request.producer_id), epoch: ProducerEpoch(request.producer_epoch) };
+    let batch = ProducerBatch {
+        id: producer.id,
+        epoch: producer.epoch,
+        first_sequence: Sequence::NONE,
+        last_sequence: Sequence::NONE,
+        transactional: true,
+    };
+    let adds = call.version >= ADDS_SINCE;
+    let begun = partition.log().begin_verification(&batch, adds);
+    let Some(guard) = begun.map_err(|error| error_codes::of_producer(&error))? else { return Ok(Guard::NONE) };
+    let partitions = Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]);
+    let verdicts = broker.transactions.verify(&request.transactional_id, producer, partitions, adds).await;
+    match verdicts.into_values().next().unwrap_or(ErrorCode::None) {
+        ErrorCode::None => Ok(guard),
+        ErrorCode::NetworkException => Err(ErrorCode::CoordinatorLoadInProgress),
+        ErrorCode::ProducerFenced => Err(ErrorCode::InvalidProducerEpoch),
+        ErrorCode::TransactionAbortable if call.version < SAYS_ABORTABLE_SINCE => Err(ErrorCode::InvalidTxnState),
+        error => Err(error),
+    }
+}

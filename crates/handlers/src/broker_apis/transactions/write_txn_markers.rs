@@ -1,0 +1,60 @@
+//! WriteTxnMarkers: the coordinator of a transaction tells the partitions that are led here how it ended. Kafka's tool
+//! also ends hanging transactions with it.
+use broker::futures::{Waits, together};
+use broker::permissions::On;
+use broker::transaction_marker::Marker;
+use broker::transactions::same_for_all;
+use coordinator::transaction::{Partitions, Producer};
+use metadata::Operation;
+use network::connection::RequestResult;
+use protocol::ErrorCode;
+use protocol::write_txn_markers_request::{WritableTxnMarkerView, WriteTxnMarkersRequestView};
+use protocol::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
+};
+use record::{ProducerEpoch, ProducerId};
+
+use crate::broker_apis::call::Call;
+
+pub async fn handle(call: Call) -> RequestResult {
+    let request: WriteTxnMarkersRequestView<'_> = call.request()?;
+    let allowed = match call.may_to(Operation::Alter, On::Cluster) {
+        true => Ok(()),
+        false => call.check_to(Operation::ClusterAction, On::Cluster),
+    };
+    let written = request.markers.into_iter().map(|asked| -> Waits<'_, _> { Box::pin(write(&call, asked, allowed)) });
+    let markers = together(written.collect()).await;
+    // No quota holds back the end of a transaction.
+    call.reply_at(&WriteTxnMarkersResponse { markers, ..Default::default() }, call.version)
+}
+
+async fn write(
+    call: &Call,
+    asked: WritableTxnMarkerView<'_>,
+    allowed: Result<(), ErrorCode>,
+) -> WritableTxnMarkerResult {
+    let marker = Marker {
+        producer: Producer { id: ProducerId(asked.producer_id), epoch: ProducerEpoch(asked.producer_epoch) },
+        commits: asked.transaction_result,
+        coordinator_epoch: asked.coordinator_epoch,
+        version: asked.transaction_version.into(),
+    };
+    let mut partitions = Partitions::new();
+    for topic in asked.topics {
+        partitions.entry(topic.name.to_owned()).or_default().extend(topic.partition_indexes.iter());
+    }
+    let mut topics: Vec<WritableTxnMarkerTopicResult> = Vec::new();
+    let written = match allowed {
+        Ok(()) => call.broker.marker_writer.write(&marker, &partitions).await,
+        Err(error) => same_for_all(&partitions, error),
+    };
+    for ((name, partition_index), error) in written {
+        let result =
+            WritableTxnMarkerPartitionResult { partition_index, error_code: error.code(), ..Default::default() };
+        match topics.last_mut() {
+            Some(last) if last.name == name => last.partitions.push(result),
+            _ => topics.push(WritableTxnMarkerTopicResult { name, partitions: vec![result], ..Default::default() }),
+        }
+    }
+    WritableTxnMarkerResult { producer_id: asked.producer_id, topics, ..Default::default() }
+}

@@ -1,0 +1,36 @@
+//! DescribeAcls, CreateAcls and DeleteAcls, as a controller answers them.
+use broker::channels::local_controller::ControllerAnswer;
+use broker::permissions::{self, On};
+use protocol::ErrorCode;
+use protocol::create_acls_request::CreateAclsRequest;
+use protocol::delete_acls_request::DeleteAclsRequest;
+use protocol::describe_acls_request::DescribeAclsRequestView;
+
+use super::call::ControllerCall;
+use crate::broker_apis::security::acls::{described, refused};
+
+pub async fn describe(call: ControllerCall) -> ControllerAnswer {
+    let request: DescribeAclsRequestView<'_> = call.request()?;
+    call.reply(&match call.check(On::Cluster) {
+        Ok(()) => described(call.node.authorizer.is_some().then(|| call.node.image()).as_deref(), &request),
+        Err(error) => refused(error, permissions::message(error)),
+    })
+}
+
+pub async fn create(call: ControllerCall) -> ControllerAnswer {
+    let request: CreateAclsRequest = call.message()?;
+    call.reply(&acl_controller(&call).create_acls(request).await)
+}
+
+pub async fn delete(call: ControllerCall) -> ControllerAnswer {
+    let request: DeleteAclsRequest = call.message()?;
+    call.reply(&acl_controller(&call).delete_acls(request).await)
+}
+
+/// Without an authorizer, no ACLs are changed.
+fn acl_controller(call: &ControllerCall) -> controller::Handle {
+    match call.node.authorizer {
+        Some(_) => call.controller(),
+        None => call.node.controller.refusing(ErrorCode::SecurityDisabled),
+    }
+}

@@ -1,0 +1,37 @@
+//! ApiVersions: the APIs that a controller serves. It is answered at every version, even an unknown one (KIP-511).
+use broker::channels::local_controller::ControllerAnswer;
+use broker::features;
+use protocol::ErrorCode;
+use protocol::api_versions_request::ApiVersionsRequestView;
+use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
+
+use super::call::{ControllerCall, Served};
+use crate::clock_report;
+
+pub async fn handle(call: ControllerCall, apis: &[Served]) -> ControllerAnswer {
+    let request: ApiVersionsRequestView<'_> = call.request()?;
+    let image = call.node.image();
+    call.reply(&ApiVersionsResponse {
+        api_keys: apis.iter().map(advertised).collect(),
+        supported_features: features::supported(call.version),
+        finalized_features_epoch: image.position.offset.0 - 1,
+        finalized_features: features::finalized(&image, call.node.quorum.kraft_version()),
+        unknown_tagged_fields: clock_report::fields_for(&request, call.node.node_id, &*call.node.env.clock),
+        ..Default::default()
+    })
+}
+
+/// The answer to a version that is not served. It has the form of version 0 and names only ApiVersions.
+pub fn unsupported_version(call: &ControllerCall, served: &Served) -> ControllerAnswer {
+    let response = ApiVersionsResponse {
+        error_code: ErrorCode::UnsupportedVersion.code(),
+        api_keys: vec![advertised(served)],
+        ..Default::default()
+    };
+    call.reply_at(&response, 0)
+}
+
+fn advertised(served: &Served) -> ApiVersion {
+    let (min_version, max_version) = (*served.versions.start(), *served.versions.end());
+    ApiVersion { api_key: served.key.code(), min_version, max_version, ..Default::default() }
+}

@@ -1,0 +1,99 @@
+//! One request on a controller listener, as its handler sees it, and the node that handles it.
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::authorizer::Authorizer;
+use broker::channels::local_controller::{Answered, ControllerAnswer};
+use broker::loggers::Loggers;
+use broker::peer::Asker;
+use bytes::Bytes;
+use controller::Handle;
+use env::{BoxFuture, Env};
+use metadata::Image;
+use network::audit::Audit;
+use network::connection::Close;
+use network::quotas::Quotas;
+use protocol::{ApiKey, EncodeError, Message, RequestFrame, View};
+use quorum::kraft::Quorum;
+use record::BrokerId;
+
+/// A node that can be the active controller.
+pub struct ControllerNode {
+    pub env: Env,
+    pub node_id: BrokerId,
+    pub controller: Handle,
+    pub quorum: Quorum,
+    /// `None` means that everybody may do everything.
+    pub authorizer: Option<Arc<Authorizer>>,
+    pub audit: Option<Arc<dyn Audit>>,
+    /// The quotas for changes of topics, which count where the change is decided.
+    pub quotas: Arc<Quotas>,
+    pub loggers: Arc<Loggers>,
+}
+
+impl ControllerNode {
+    pub fn image(&self) -> Arc<Image> {
+        self.controller.image()
+    }
+}
+
+pub struct Served {
+    pub key: ApiKey,
+    pub versions: RangeInclusive<i16>,
+    pub begin: fn(ControllerCall) -> BoxFuture<ControllerAnswer>,
+}
+
+/// One request, with its header parsed.
+pub struct ControllerCall {
+    pub node: Arc<ControllerNode>,
+    pub asker: Asker,
+    pub api_key: ApiKey,
+    pub version: i16,
+    pub(super) correlation_id: i32,
+    pub(super) frame: Bytes,
+    /// Where in the frame the body begins.
+    pub(super) body_at: usize,
+}
+
+impl ControllerCall {
+    /// Parses the body. If it cannot be read, the connection ends.
+    pub fn request<'a, V: View<'a>>(&'a self) -> Result<V, Close> {
+        V::decode(self.version, &self.frame[self.body_at..])
+            .map_err(|error| Close(format!("{:?} version {} cannot be read: {error}", self.api_key, self.version)))
+    }
+
+    /// Like `request`, as an owned message.
+    pub fn message<M: Message>(&self) -> Result<M, Close> {
+        Ok(self.request::<M::View<'_>>()?.to_message())
+    }
+
+    pub fn client_id(&self) -> &str {
+        RequestFrame::parse(&self.frame).ok().and_then(|frame| frame.client_id).unwrap_or("")
+    }
+
+    pub fn reply<M: Message>(&self, response: &M) -> ControllerAnswer {
+        self.reply_at(response, self.version)
+    }
+
+    /// Tells the client its throttle time.
+    pub fn reply_after<M: Message>(&self, response: &M, silence: Duration) -> ControllerAnswer {
+        if silence.is_zero() {
+            return self.reply(response);
+        }
+        let mut told = response.clone();
+        told.set_throttle_time_ms(i32::try_from(silence.as_millis()).unwrap_or(i32::MAX));
+        Ok(Answered { silence, ..self.reply(&told)? })
+    }
+
+    pub fn reply_at<M: Message>(&self, response: &M, version: i16) -> ControllerAnswer {
+        let frame = protocol::encode_response(response, self.api_key, version, self.correlation_id);
+        let unwritten = |error: EncodeError| {
+            tracing::error!(api = ?self.api_key, version, %error, "a response cannot be written");
+            Close(format!("the response to {:?} version {version} cannot be written: {error}", self.api_key))
+        };
+        let mut errors = Vec::new();
+        response.each_error_code(version, &mut |code| errors.push(code));
+        Ok(Answered { frame: frame.map_err(unwritten)?, silence: Duration::ZERO, errors })
+    }
+}

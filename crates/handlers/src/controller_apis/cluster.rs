@@ -1,0 +1,71 @@
+//! The cluster as a whole: the finalized levels of its features, and its controllers.
+use broker::channels::local_controller::ControllerAnswer;
+use broker::permissions::{self, On};
+use metadata::Image;
+use protocol::ErrorCode;
+use protocol::controller_registration_request::ControllerRegistrationRequest;
+use protocol::describe_cluster_request::DescribeClusterRequestView;
+use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use protocol::unregister_controller_request::UnregisterControllerRequest;
+use protocol::update_features_request::UpdateFeaturesRequest;
+
+use super::call::ControllerCall;
+
+/// `DescribeClusterRequest.EndpointType`: a controller describes controllers, and brokers describe brokers.
+const CONTROLLERS: i8 = 2;
+
+pub async fn update_features(call: ControllerCall) -> ControllerAnswer {
+    let request: UpdateFeaturesRequest = call.message()?;
+    call.reply(&call.controller().update_features(request, call.version).await)
+}
+
+pub async fn register_controller(call: ControllerCall) -> ControllerAnswer {
+    let request: ControllerRegistrationRequest = call.message()?;
+    call.reply(&call.controller().register_controller(request).await)
+}
+
+pub async fn unregister_controller(call: ControllerCall) -> ControllerAnswer {
+    let request: UnregisterControllerRequest = call.message()?;
+    call.reply(&call.controller().unregister_controller(request).await)
+}
+
+/// Describes the controllers, with their addresses on the request's listener (KIP-919).
+pub async fn describe(call: ControllerCall) -> ControllerAnswer {
+    let request: DescribeClusterRequestView<'_> = call.request()?;
+    if let Err(error) = call.check(On::Cluster) {
+        return call.reply(&DescribeClusterResponse {
+            error_code: error.code(),
+            error_message: Some(permissions::message(error).to_owned()),
+            ..Default::default()
+        });
+    }
+    if request.endpoint_type != CONTROLLERS {
+        return call.reply(&DescribeClusterResponse {
+            error_code: ErrorCode::MismatchedEndpointType.code(),
+            error_message: Some("The request was sent to an endpoint of the wrong type.".to_owned()),
+            endpoint_type: request.endpoint_type,
+            ..Default::default()
+        });
+    }
+    let brokers = controllers(&call.node.image(), &call.asker.listener);
+    // As in Kafka, an active controller that is not listed is not named.
+    let active = call.node.quorum.role().leader_id.filter(|id| brokers.iter().any(|listed| listed.broker_id == id.0));
+    call.reply(&DescribeClusterResponse {
+        endpoint_type: CONTROLLERS,
+        cluster_id: call.node.quorum.cluster_id().unwrap_or_default(),
+        controller_id: active.map_or(-1, |id| id.0),
+        brokers,
+        cluster_authorized_operations: call.cluster_operations(request.include_cluster_authorized_operations),
+        ..Default::default()
+    })
+}
+
+fn controllers(image: &Image, listener: &str) -> Vec<DescribeClusterBroker> {
+    let controller = |(id, controller): (record::BrokerId, &std::sync::Arc<_>)| {
+        let controller: &protocol::register_controller_record::RegisterControllerRecord = controller;
+        let endpoint = controller.end_points.iter().find(|endpoint| endpoint.name == listener)?;
+        let (host, port) = (endpoint.host.clone(), endpoint.port.into());
+        Some(DescribeClusterBroker { broker_id: id.0, host, port, ..Default::default() })
+    };
+    image.controllers.iter().filter_map(controller).collect()
+}

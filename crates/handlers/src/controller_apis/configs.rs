@@ -1,0 +1,86 @@
+//! AlterConfigs and IncrementalAlterConfigs, as a controller answers them.
+use std::collections::BTreeMap;
+
+use broker::channels::local_controller::ControllerAnswer;
+use broker::permissions::{self, On};
+use controller::Sender;
+use metadata::Resource;
+use protocol::ErrorCode;
+use protocol::alter_configs_request::AlterConfigsRequest;
+use protocol::alter_configs_response::AlterConfigsResourceResponse as LegacyResponse;
+use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use protocol::incremental_alter_configs_response::{AlterConfigsResourceResponse, IncrementalAlterConfigsResponse};
+
+use super::call::ControllerCall;
+use crate::broker_apis::cluster::broker_loggers;
+
+pub async fn alter(call: ControllerCall) -> ControllerAnswer {
+    let mut request: AlterConfigsRequest = call.message()?;
+    let sender = sender(&call);
+    let refused = refuse(&call, &mut request.resources, |asked| (asked.resource_type, &asked.resource_name));
+    let mut response = call.node.controller.alter_configs(request, sender).await;
+    response.responses.extend(refused.into_iter().map(|(asked, error)| LegacyResponse {
+        error_code: error.code(),
+        error_message: Some(permissions::message(error).to_owned()),
+        resource_type: asked.resource_type,
+        resource_name: asked.resource_name,
+        ..Default::default()
+    }));
+    call.reply(&response)
+}
+
+pub async fn incremental_alter(call: ControllerCall) -> ControllerAnswer {
+    let mut request: IncrementalAlterConfigsRequest = call.message()?;
+    let node = &call.node;
+    let of_loggers =
+        broker_loggers::alter_all(&node.loggers, node.node_id, &mut request, |on| call.check_unforwarded(on));
+    // A controller that is not the active one has loggers too.
+    if request.resources.is_empty() && !of_loggers.is_empty() {
+        return call.reply(&IncrementalAlterConfigsResponse { responses: of_loggers, ..Default::default() });
+    }
+    let sender = sender(&call);
+    let refused = refuse(&call, &mut request.resources, |asked| (asked.resource_type, &asked.resource_name));
+    let mut response = call.node.controller.incremental_alter_configs(request, sender).await;
+    response.responses.extend(of_loggers);
+    response.responses.extend(refused.into_iter().map(|(asked, error)| AlterConfigsResourceResponse {
+        error_code: error.code(),
+        error_message: Some(permissions::message(error).to_owned()),
+        resource_type: asked.resource_type,
+        resource_name: asked.resource_name,
+        ..Default::default()
+    }));
+    call.reply(&response)
+}
+
+fn sender(call: &ControllerCall) -> Sender {
+    if call.asker.was_forwarded { Sender::Broker } else { Sender::Client }
+}
+
+/// Takes out the resources that the client may not configure. The controller refuses those that are named twice, or
+/// whose type has no configs.
+fn refuse<T>(
+    call: &ControllerCall,
+    resources: &mut Vec<T>,
+    resource: impl Fn(&T) -> (i8, &String),
+) -> Vec<(T, ErrorCode)> {
+    let mut times: BTreeMap<(i8, String), usize> = BTreeMap::new();
+    for (kind, name) in resources.iter().map(&resource) {
+        *times.entry((kind, name.clone())).or_default() += 1;
+    }
+    let mut refused = Vec::new();
+    for asked in std::mem::take(resources) {
+        let (kind, name) = resource(&asked);
+        let on = match kind {
+            Resource::BROKER_TYPE | Resource::CLIENT_METRICS_TYPE => Some(On::Cluster),
+            Resource::GROUP_TYPE => Some(On::Group(name)),
+            Resource::TOPIC_TYPE => Some(On::Topic(name)),
+            _ => None,
+        };
+        let is_single = times[&(kind, name.clone())] == 1;
+        match on.filter(|_| is_single).and_then(|on| call.check(on).err()) {
+            Some(error) => refused.push((asked, error)),
+            None => resources.push(asked),
+        }
+    }
+    refused
+}

@@ -1,0 +1,114 @@
+//! What brokers, other controllers and tools ask a controller: a table with one line for each API, as in Kafka's
+//! `ControllerApis`. Changes of metadata come here whichever node a client has asked, as brokers pass such requests on
+//! unchanged. `controller` decides about them, and `quorum` elects the active controller.
+use std::sync::Arc;
+
+use broker::channels::local_controller::{ControllerAnswer, LocalController};
+use broker::peer::Asker;
+use bytes::Bytes;
+use env::BoxFuture;
+use network::connection::Close;
+use protocol::{ApiKey, RequestFrame};
+
+use super::call::{ControllerCall, ControllerNode, Served};
+use super::{
+    acls, api_versions, broker_lifecycle, cluster, configs, describe_requests, envelope, partitions,
+    quotas_and_credentials, raft, topics,
+};
+use crate::audit::controller_changes::changes_at_controller;
+use crate::audit::pending_change::PendingChange;
+
+/// A line of the table: an API, its versions, and its handler.
+macro_rules! served {
+    ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
+        &[$(Served {
+            key: ApiKey::$key,
+            versions: $least..=$most,
+            begin: |call| Box::pin($handler(call)),
+        },)*]
+    };
+}
+
+static SERVED: &[Served] = served![
+    Fetch 12..=18 => raft::fetch,
+    ApiVersions 0..=5 => |call| api_versions::handle(call, SERVED),
+    CreateTopics 2..=7 => topics::create,
+    DeleteTopics 1..=6 => topics::delete,
+    DescribeAcls 1..=3 => acls::describe,
+    CreateAcls 1..=3 => acls::create,
+    DeleteAcls 1..=3 => acls::delete,
+    DescribeConfigs 1..=4 => describe_requests::configs,
+    AlterConfigs 0..=2 => configs::alter,
+    CreatePartitions 0..=3 => topics::create_partitions,
+    CreateDelegationToken 1..=3 => quotas_and_credentials::create_delegation_token,
+    RenewDelegationToken 1..=2 => quotas_and_credentials::renew_delegation_token,
+    ExpireDelegationToken 1..=2 => quotas_and_credentials::expire_delegation_token,
+    DescribeDelegationToken 1..=3 => describe_requests::delegation_tokens,
+    ElectLeaders 0..=2 => partitions::elect_leaders,
+    IncrementalAlterConfigs 0..=1 => configs::incremental_alter,
+    AlterPartitionReassignments 0..=1 => partitions::reassign,
+    ListPartitionReassignments 0..=0 => partitions::list_reassignments,
+    AlterClientQuotas 0..=1 => quotas_and_credentials::alter_quotas,
+    DescribeUserScramCredentials 0..=0 => describe_requests::scram_credentials,
+    AlterUserScramCredentials 0..=0 => quotas_and_credentials::alter_scram_credentials,
+    Vote 0..=2 => raft::vote,
+    BeginQuorumEpoch 0..=1 => raft::begin_quorum_epoch,
+    EndQuorumEpoch 0..=1 => raft::end_quorum_epoch,
+    DescribeQuorum 0..=2 => raft::describe_quorum,
+    AlterPartition 2..=3 => partitions::alter,
+    UpdateFeatures 0..=2 => cluster::update_features,
+    Envelope 0..=0 => envelope::handle,
+    FetchSnapshot 0..=1 => raft::fetch_snapshot,
+    DescribeCluster 0..=2 => cluster::describe,
+    BrokerRegistration 0..=4 => broker_lifecycle::register,
+    BrokerHeartbeat 0..=2 => broker_lifecycle::heartbeat,
+    UnregisterBroker 0..=0 => broker_lifecycle::unregister,
+    AllocateProducerIds 0..=0 => broker_lifecycle::allocate_producer_ids,
+    ControllerRegistration 0..=0 => cluster::register_controller,
+    AssignReplicasToDirs 0..=0 => broker_lifecycle::assign_replicas_to_dirs,
+    AddRaftVoter 0..=1 => raft::add_voter,
+    RemoveRaftVoter 0..=0 => raft::remove_voter,
+    UpdateRaftVoter 0..=0 => raft::update_voter,
+    UnregisterController 0..=0 => cluster::unregister_controller,
+];
+
+impl LocalController for ControllerNode {
+    fn begin(self: Arc<Self>, frame: Bytes, asker: Asker) -> BoxFuture<ControllerAnswer> {
+        let closed =
+            |reason: String| -> BoxFuture<ControllerAnswer> { Box::pin(std::future::ready(Err(Close(reason)))) };
+        let parsed = match RequestFrame::parse(&frame) {
+            Ok(parsed) => parsed,
+            Err(error) => return closed(error.to_string()),
+        };
+        let RequestFrame { api_key, api_version: version, correlation_id, body, .. } = parsed;
+        let Some(served) = SERVED.iter().find(|served| served.key == api_key) else {
+            return closed(format!("a controller does not serve {api_key:?}"));
+        };
+        let answered_at = parsed.answered_at(&served.versions);
+        let body_at = frame.len() - body.len();
+        let change = self.audit.as_ref().filter(|_| !asker.is_here()).and_then(|audit| {
+            let subjects = changes_at_controller(api_key, version, body)?;
+            Some(PendingChange::new(audit, &asker.principal, asker.address, api_key, subjects))
+        });
+        let call = ControllerCall { node: self, asker, api_key, version, correlation_id, frame, body_at };
+        match answered_at {
+            Some(at) if at == version => match change {
+                Some(change) => Box::pin(audited((served.begin)(call), change)),
+                None => (served.begin)(call),
+            },
+            Some(_) => Box::pin(std::future::ready(api_versions::unsupported_version(&call, served))),
+            None => closed(format!("a controller does not serve {api_key:?} version {version}")),
+        }
+    }
+}
+
+/// Writes a change that somebody has asked for into the audit log, with its outcome.
+async fn audited(answered: BoxFuture<ControllerAnswer>, change: PendingChange) -> ControllerAnswer {
+    let answered = answered.await?;
+    change.answered(&answered.errors);
+    // The broker will ask the next controller, which has an audit log as well.
+    if answered.is_of_no_controller() {
+        change.withdraw();
+    }
+    Ok(answered)
+}

@@ -1,0 +1,82 @@
+//! Envelope: a broker passes on a client's request as it came, and says who the client is (KIP-590).
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use broker::channels::local_controller::{Answered, ControllerAnswer, LocalController};
+use broker::peer::Asker;
+use broker::permissions::On;
+use protocol::default_principal_data::DefaultPrincipalDataView;
+use protocol::envelope_request::EnvelopeRequestView;
+use protocol::envelope_response::EnvelopeResponse;
+use protocol::{ApiKey, ErrorCode, RequestFrame, decode_with_version};
+use security::Principal;
+
+use super::call::ControllerCall;
+
+/// The APIs that brokers pass on (`ApiKeys.forwardable`).
+pub const FORWARDABLE: &[ApiKey] = &[
+    ApiKey::AddRaftVoter,
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterConfigs,
+    ApiKey::AlterPartitionReassignments,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::CreateAcls,
+    ApiKey::CreateDelegationToken,
+    ApiKey::CreatePartitions,
+    ApiKey::CreateTopics,
+    ApiKey::DeleteAcls,
+    ApiKey::DeleteTopics,
+    ApiKey::DescribeQuorum,
+    ApiKey::ElectLeaders,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::RemoveRaftVoter,
+    ApiKey::RenewDelegationToken,
+    ApiKey::UnregisterBroker,
+    ApiKey::UnregisterController,
+    ApiKey::UpdateFeatures,
+];
+
+pub async fn handle(call: ControllerCall) -> ControllerAnswer {
+    let request: EnvelopeRequestView<'_> = call.request()?;
+    let refused = |error: ErrorCode| EnvelopeResponse { error_code: error.code(), ..Default::default() };
+    // This right is the broker's. The client needs those for its own request.
+    if let Err(error) = call.check(On::Cluster) {
+        return call.reply(&refused(error));
+    }
+    let is_forwardable =
+        RequestFrame::parse(request.request_data).is_ok_and(|inner| FORWARDABLE.contains(&inner.api_key));
+    let client = (address(request.client_host_address), principal(request.request_principal));
+    let response = match (is_forwardable, client) {
+        (false, _) | (_, (None, _)) => refused(ErrorCode::InvalidRequest),
+        (_, (_, None)) => refused(ErrorCode::PrincipalDeserializationFailure),
+        (true, (Some(address), Some((principal, is_by_token)))) => {
+            let listener = call.asker.listener.clone();
+            let asker = Asker { principal: Arc::new(principal), is_by_token, address, listener, was_forwarded: true };
+            let frame = call.frame.slice_ref(request.request_data);
+            match call.node.clone().begin(frame, asker).await {
+                Ok(answered) if answered.is_of_no_controller() => refused(ErrorCode::NotController),
+                // The frame goes without its length: the envelope has one.
+                Ok(Answered { frame, .. }) => {
+                    EnvelopeResponse { response_data: Some(frame[4..].to_vec().into()), ..Default::default() }
+                }
+                // The controller does not serve this version of the request.
+                Err(_) => refused(ErrorCode::UnsupportedVersion),
+            }
+        }
+    };
+    call.reply(&response)
+}
+
+/// The client's name, and whether it has logged in with a delegation token
+/// (`DefaultKafkaPrincipalBuilder.deserialize`).
+fn principal(bytes: Option<&[u8]>) -> Option<(Principal, bool)> {
+    let (_, data): (_, DefaultPrincipalDataView<'_>) = decode_with_version(bytes?).ok()?;
+    Some((Principal { kind: data.r#type.to_owned(), name: data.name.to_owned() }, data.token_authenticated))
+}
+
+fn address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(|bytes| Ipv4Addr::from(bytes).into());
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(|bytes| Ipv6Addr::from(bytes).into())).ok()
+}

@@ -1,0 +1,19 @@
+//! The handlers of controller listeners, like Kafka's `ControllerApis`.
+mod acls;
+mod api_versions;
+mod authorization;
+mod broker_lifecycle;
+mod call;
+mod cluster;
+mod configs;
+mod connection;
+mod describe_requests;
+mod dispatch;
+pub(crate) mod envelope;
+mod partitions;
+mod quotas_and_credentials;
+mod raft;
+mod topics;
+
+pub use self::call::ControllerNode;
+pub use self::connection::ControllerConnection;

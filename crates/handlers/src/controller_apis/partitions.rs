@@ -1,0 +1,44 @@
+//! Which replicas a partition has, which of them leads, and which are in sync.
+use broker::channels::local_controller::ControllerAnswer;
+use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState};
+use protocol::elect_leaders_request::ElectLeadersRequest;
+use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+
+use super::call::ControllerCall;
+
+/// Before this version, an error of the whole election stands only at its partitions.
+const ELECTION_ERROR_SINCE: i16 = 1;
+/// Before this version, a leader names the in-sync replicas without their epochs.
+const EPOCHS_SINCE: i16 = 3;
+
+pub async fn elect_leaders(call: ControllerCall) -> ControllerAnswer {
+    let request: ElectLeadersRequest = call.message()?;
+    let mut response = call.controller().elect_leaders(request).await;
+    if call.version < ELECTION_ERROR_SINCE {
+        response.error_code = 0;
+    }
+    call.reply(&response)
+}
+
+pub async fn reassign(call: ControllerCall) -> ControllerAnswer {
+    let request: AlterPartitionReassignmentsRequest = call.message()?;
+    call.reply(&call.controller().reassign_partitions(request).await)
+}
+
+pub async fn list_reassignments(call: ControllerCall) -> ControllerAnswer {
+    let request: ListPartitionReassignmentsRequest = call.message()?;
+    call.reply(&call.controller().list_partition_reassignments(request).await)
+}
+
+pub async fn alter(call: ControllerCall) -> ControllerAnswer {
+    let mut request: AlterPartitionRequest = call.message()?;
+    if call.version < EPOCHS_SINCE {
+        for partition in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            let isr = std::mem::take(&mut partition.new_isr);
+            let member = |broker_id| BrokerState { broker_id, ..Default::default() };
+            partition.new_isr_with_epochs = isr.into_iter().map(member).collect();
+        }
+    }
+    call.reply(&call.controller().alter_partition(request).await)
+}

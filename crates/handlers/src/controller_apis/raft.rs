@@ -1,0 +1,76 @@
+//! The quorum's own requests: votes, its log, its snapshots and its voters. `quorum` answers them if the client has the
+//! right.
+use broker::channels::local_controller::ControllerAnswer;
+use broker::permissions::{self, On};
+use protocol::add_raft_voter_response::AddRaftVoterResponse;
+use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
+use protocol::describe_quorum_response::DescribeQuorumResponse;
+use protocol::end_quorum_epoch_response::EndQuorumEpochResponse;
+use protocol::fetch_response::FetchResponse;
+use protocol::fetch_snapshot_response::FetchSnapshotResponse;
+use protocol::remove_raft_voter_response::RemoveRaftVoterResponse;
+use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
+use protocol::vote_response::VoteResponse;
+use quorum::kraft::Through;
+
+use super::call::ControllerCall;
+
+/// The listener and the version of a request. The leader's address in the answer depends on them.
+fn through(call: &ControllerCall) -> Through<'_> {
+    Through { listener: &call.asker.listener, version: call.version }
+}
+
+/// Ends the handler if the client lacks the right; the error is one for the whole answer.
+macro_rules! check {
+    ($call:ident, $response:ident $(, $message:ident)?) => {
+        if let Err(error) = $call.check(On::Cluster) {
+            $(let $message = Some(permissions::message(error).to_owned());)?
+            return $call.reply(&$response { error_code: error.code(), $($message,)? ..Default::default() });
+        }
+    };
+}
+
+pub async fn vote(call: ControllerCall) -> ControllerAnswer {
+    check!(call, VoteResponse);
+    call.reply(&call.node.quorum.vote(&call.message()?, through(&call)).await)
+}
+
+pub async fn begin_quorum_epoch(call: ControllerCall) -> ControllerAnswer {
+    check!(call, BeginQuorumEpochResponse);
+    call.reply(&call.node.quorum.begin_quorum_epoch(&call.message()?, through(&call)).await)
+}
+
+pub async fn end_quorum_epoch(call: ControllerCall) -> ControllerAnswer {
+    check!(call, EndQuorumEpochResponse);
+    call.reply(&call.node.quorum.end_quorum_epoch(&call.message()?, through(&call)).await)
+}
+
+pub async fn fetch(call: ControllerCall) -> ControllerAnswer {
+    check!(call, FetchResponse);
+    call.reply(&call.node.quorum.fetch(&call.message()?, through(&call)).await)
+}
+
+pub async fn fetch_snapshot(call: ControllerCall) -> ControllerAnswer {
+    check!(call, FetchSnapshotResponse);
+    call.reply(&call.node.quorum.fetch_snapshot(&call.message()?, through(&call)).await)
+}
+
+pub async fn describe_quorum(call: ControllerCall) -> ControllerAnswer {
+    check!(call, DescribeQuorumResponse);
+    call.reply(&call.node.quorum.describe_quorum(&call.message()?, through(&call)))
+}
+
+pub async fn add_voter(call: ControllerCall) -> ControllerAnswer {
+    check!(call, AddRaftVoterResponse, error_message);
+    call.reply(&call.node.quorum.add_raft_voter(&call.message()?).await)
+}
+
+pub async fn remove_voter(call: ControllerCall) -> ControllerAnswer {
+    check!(call, RemoveRaftVoterResponse, error_message);
+    call.reply(&call.node.quorum.remove_raft_voter(&call.message()?).await)
+}
+
+pub async fn update_voter(call: ControllerCall) -> ControllerAnswer {
+    check!(call, UpdateRaftVoterResponse);
+    call.reply(&call.node.quorum.update_raft_voter(&call.message()?, through(&call)).await)
+}

@@ -1,0 +1,6 @@
+//! The request handlers of broker and controller listeners. They decode, authorize and respond; partitions,
+//! coordinators and the controller make the decisions.
+mod audit;
+pub mod broker_apis;
+pub mod clock_report;
+pub mod controller_apis;

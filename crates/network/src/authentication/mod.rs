@@ -1,0 +1,180 @@
+//! What a listener wants before it hears the first request: an encrypted connection, a login, or both. A client that
+//! does not get through holds its connection for a short time only, and is told what Kafka tells (`SslTransportLayer`,
+//! `SaslServerAuthenticator`).
+pub(crate) mod failure;
+mod sasl_authenticator;
+mod sasl_server;
+mod sasl_session;
+mod scram_decoy;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::net::Connection;
+use env::{Clock, TlsServer};
+use security::Principal;
+use security::sasl::Proven;
+
+use self::failure::Failure;
+use self::sasl_authenticator::{Dialogue, Next};
+pub use self::sasl_server::{SaslServer, SaslSettings};
+pub(crate) use self::sasl_session::Session;
+use crate::connection::{Close, Handled, InPlace, Limits, Service};
+use crate::frame::{FrameError, FrameReader};
+use crate::reply::Outgoing;
+
+/// The way in through one listener.
+pub struct Entrance {
+    pub tls: Option<Arc<dyn TlsServer>>,
+    /// The name of a certificate's subject, by `ssl.principal.mapping.rules`. `None` if no rule names the subject.
+    pub name_of: Box<NameOf>,
+    pub sasl: Option<Arc<SaslServer>>,
+}
+
+pub type NameOf = dyn Fn(&str) -> Option<String> + Send + Sync;
+
+/// The most time for a TLS handshake or a login. Kafka waits for as long as a connection may be idle.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
+
+/// Why somebody was not let in.
+#[derive(Debug)]
+pub(crate) enum Turned {
+    /// The peer left, or the network failed.
+    Left(FrameError),
+    Refused(Failure),
+}
+
+/// The mechanism of a client that proves who it is by its certificate.
+pub(crate) const TLS: &str = "TLS";
+
+/// A connection whose peer has a name.
+pub(crate) struct Entered {
+    pub connection: Connection,
+    pub proven: Proven,
+    /// The session of a client that has logged in by SASL.
+    pub session: Option<Session>,
+}
+
+impl Entrance {
+    /// An entrance for everybody. All who come in are anonymous.
+    pub fn open() -> Self {
+        Self { tls: None, name_of: Box::new(|subject| Some(subject.to_owned())), sasl: None }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.tls.is_none() && self.sasl.is_none()
+    }
+
+    /// `service` answers the ApiVersions that may come before a login.
+    pub(crate) async fn enter(
+        &self,
+        connection: Connection,
+        service: &dyn Service,
+        limits: &Limits,
+    ) -> Result<Entered, Turned> {
+        let clock = &*limits.clock;
+        let refused = |reason| Turned::Refused(Failure { mechanism: TLS, user: None, reason });
+        let (connection, subject) = match &self.tls {
+            Some(tls) => {
+                let shaken =
+                    within(clock, "finished the TLS handshake", tls.accept(connection)).await.map_err(refused)?;
+                let shaken = shaken.map_err(|error| refused(format!("the TLS handshake failed: {error}")))?;
+                (shaken.connection, shaken.subject)
+            }
+            None => (connection, None),
+        };
+        if let Some(sasl) = &self.sasl {
+            let mut dialogue = Dialogue::first();
+            let outcome = within(clock, "logged in", log_in(sasl, &mut dialogue, connection, service, limits)).await;
+            return outcome.unwrap_or_else(|reason| Err(Turned::Refused(dialogue.failure(reason))));
+        }
+        let principal = match subject {
+            Some(subject) => {
+                let name = (self.name_of)(&subject);
+                let unnamed = || refused(format!("no rule of ssl.principal.mapping.rules names {subject}"));
+                Principal::user(name.ok_or_else(unnamed)?)
+            }
+            None => Principal::anonymous(),
+        };
+        let proven = Proven { principal, is_by_token: false, expires_ms: None };
+        Ok(Entered { connection, proven, session: None })
+    }
+}
+
+/// `done` says what the peer has done when `work` is over.
+async fn within<T>(clock: &dyn Clock, done: &str, work: impl Future<Output = T>) -> Result<T, String> {
+    let deadline = clock.now() + HANDSHAKE_MAX;
+    tokio::select! {
+        biased;
+        outcome = work => Ok(outcome),
+        () = clock.sleep_until(deadline) => {
+            Err(format!("the client had not {done} after {} s", HANDSHAKE_MAX.as_secs()))
+        }
+    }
+}
+
+async fn log_in(
+    sasl: &Arc<SaslServer>,
+    dialogue: &mut Dialogue,
+    connection: Connection,
+    service: &dyn Service,
+    limits: &Limits,
+) -> Result<Entered, Turned> {
+    let Connection { receiver, mut sender, peer, local, renew_at } = connection;
+    let (memory, clock) = (limits.memory.clone(), limits.clock.clone());
+    let mut reader = FrameReader::new(receiver, memory, clock, sasl.settings.message_bytes_max);
+    let refused = |dialogue: &Dialogue, reason: &str| Turned::Refused(dialogue.failure(reason.to_owned()));
+    // A client that leaves after it has named a user or shown a token has made an attempt, too.
+    let left = |dialogue: &Dialogue, error| match dialogue.has_attempt() {
+        true => refused(dialogue, "the connection ended during the authentication"),
+        false => Turned::Left(error),
+    };
+    loop {
+        let frame = reader.next().await.map_err(|error| left(dialogue, error))?;
+        let mut outgoing = Outgoing::default();
+        let next = match dialogue.take(&frame.bytes, sasl) {
+            Next::Versions => {
+                let answered = service.begin(frame, InPlace::default()).await;
+                let reply = match answered {
+                    Ok(Handled::Reply(reply) | Handled::Throttled { reply: Some(reply), .. }) => reply,
+                    Ok(_) => return Err(refused(dialogue, "the client's request has no answer")),
+                    Err(Close(reason)) => return Err(refused(dialogue, &reason)),
+                };
+                // After an error, such as a version that is not served, the client may ask once more.
+                dialogue.greeted(reply.begins_with_error());
+                outgoing.push(reply);
+                None
+            }
+            Next::Answer(answer) => {
+                outgoing.push(answer);
+                None
+            }
+            Next::Proven { answer, proven, ends } => {
+                outgoing.push(answer);
+                Some(Ok((proven, ends)))
+            }
+            Next::Refused { answer, reason } => {
+                if let Some(answer) = answer {
+                    limits.clock.sleep_until(limits.clock.now() + sasl.settings.failure_delay).await;
+                    outgoing.push(answer);
+                }
+                Some(Err(reason))
+            }
+        };
+        match (next, outgoing.send(&mut *sender).await) {
+            (Some(Err(reason)), _) => return Err(refused(dialogue, &reason)),
+            (_, Err(error)) => return Err(left(dialogue, FrameError::Io(error))),
+            (None, Ok(_)) => {}
+            (Some(Ok((proven, ends))), Ok(_)) => {
+                let ahead = || refused(dialogue, "the client sent requests before it had logged in");
+                let connection =
+                    Connection { receiver: reader.into_receiver().ok_or_else(ahead)?, sender, peer, local, renew_at };
+                let session = Session::new(sasl.clone(), dialogue.mechanism(), proven.principal.clone(), ends);
+                return Ok(Entered { connection, proven, session: Some(session) });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

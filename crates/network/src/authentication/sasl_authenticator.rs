@@ -1,0 +1,255 @@
+//! The requests of a login, in their order: ApiVersions if the client wants it, SaslHandshake, then messages of the mechanism, as
+//! SaslAuthenticate or, by an old handshake, without any header (`SaslServerAuthenticator`). Reads no socket.
+use env::Instant;
+use protocol::api_versions_response::ApiVersionsResponse;
+use protocol::metadata_request::MetadataRequestView;
+use protocol::metadata_response::{MetadataResponse, MetadataResponseTopic};
+use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;
+use protocol::sasl_authenticate_response::SaslAuthenticateResponse;
+use protocol::sasl_handshake_request::SaslHandshakeRequestView;
+use protocol::sasl_handshake_response::SaslHandshakeResponse;
+use protocol::{ApiKey, ErrorCode, Message, RequestFrame, View};
+use security::Principal;
+use security::sasl::{Attempt, Exchange, Mechanism, Proven, Step};
+
+use super::failure::Failure;
+use super::sasl_server::SaslServer;
+use crate::audit::truncated;
+use crate::reply::Reply;
+
+pub(crate) struct Dialogue {
+    state: State,
+    mechanism: Option<Mechanism>,
+    /// Whose connection it is already: another login makes it nobody else's.
+    principal: Option<Principal>,
+    attempt: Attempt,
+}
+
+enum State {
+    Begins {
+        /// ApiVersions was answered, and may not come again.
+        is_greeted: bool,
+    },
+    /// The client and the mechanism exchange messages, which have no header if `is_bare`.
+    Exchanges {
+        exchange: Exchange,
+        is_bare: bool,
+    },
+    /// The client has asked for another mechanism than it has logged in with.
+    Changed,
+    Over,
+}
+
+/// What is to be done about a frame.
+pub(crate) enum Next {
+    /// The client asks which versions there are. The service of the listener answers.
+    Versions,
+    Answer(Reply),
+    Proven {
+        answer: Reply,
+        proven: Proven,
+        ends: Instant,
+    },
+    /// The connection ends, after the answer if there is one. The reason is for the log.
+    Refused {
+        answer: Option<Reply>,
+        reason: String,
+    },
+}
+
+impl Next {
+    fn closed(reason: impl Into<String>) -> Self {
+        Next::Refused { answer: None, reason: reason.into() }
+    }
+}
+
+impl Dialogue {
+    pub fn first() -> Self {
+        Self {
+            state: State::Begins { is_greeted: false },
+            mechanism: None,
+            principal: None,
+            attempt: Attempt::default(),
+        }
+    }
+
+    /// The dialogue of a client that has logged in by this mechanism, and does so again.
+    pub fn again(mechanism: Mechanism, principal: Principal) -> Self {
+        let state = State::Begins { is_greeted: true };
+        Self { state, mechanism: Some(mechanism), principal: Some(principal), attempt: Attempt::default() }
+    }
+
+    /// The mechanism of a login that is complete.
+    pub fn mechanism(&self) -> Mechanism {
+        self.mechanism.expect("a login has a mechanism")
+    }
+
+    /// Whether the client has named a user or shown a token.
+    pub fn has_attempt(&self) -> bool {
+        self.attempt != Attempt::default()
+    }
+
+    /// Describes an authentication that has ended for this reason. A refused token is the real reason, whatever the
+    /// client did afterwards.
+    pub fn failure(&self, reason: String) -> Failure {
+        let Attempt { user, token_error } = &self.attempt;
+        Failure {
+            mechanism: self.mechanism.map_or("SASL", Mechanism::name),
+            user: user.as_deref().map(truncated),
+            reason: token_error.as_ref().map_or(reason, |error| format!("a token is refused: {error}")),
+        }
+    }
+
+    pub fn greeted(&mut self, has_failed: bool) {
+        self.state = State::Begins { is_greeted: !has_failed };
+    }
+
+    /// `frame` is without its length.
+    pub fn take(&mut self, frame: &[u8], sasl: &SaslServer) -> Next {
+        match std::mem::replace(&mut self.state, State::Over) {
+            State::Begins { is_greeted } => self.begin(frame, is_greeted, sasl),
+            State::Exchanges { exchange, is_bare: true } => self.go_on(exchange, frame, sasl, None),
+            State::Exchanges { exchange, is_bare: false } => {
+                let request = match RequestFrame::parse(frame) {
+                    Ok(request) if is_served(&request, ApiKey::SaslAuthenticate) => request,
+                    Ok(request) => {
+                        let reason = format!("{:?} came amid the login", request.api_key);
+                        return Next::Refused { answer: illegal_state(&request), reason };
+                    }
+                    Err(error) => return Next::closed(error.to_string()),
+                };
+                match SaslAuthenticateRequestView::decode(request.api_version, request.body) {
+                    Ok(message) => self.go_on(exchange, message.auth_bytes, sasl, Some(&request)),
+                    Err(error) => Next::closed(format!("the client's SaslAuthenticate cannot be read: {error}")),
+                }
+            }
+            State::Changed => Next::closed("the client has changed its SASL mechanism"),
+            State::Over => Next::closed("the login is over"),
+        }
+    }
+
+    fn begin(&mut self, frame: &[u8], is_greeted: bool, sasl: &SaslServer) -> Next {
+        let request = match RequestFrame::parse(frame) {
+            Ok(request) => request,
+            Err(error) => return Next::closed(error.to_string()),
+        };
+        match request.api_key {
+            ApiKey::ApiVersions if !is_greeted => return Next::Versions,
+            ApiKey::SaslHandshake if is_served(&request, ApiKey::SaslHandshake) => {}
+            other => {
+                return Next::closed(format!("{other:?} came before the login by SASL that this listener asks for"));
+            }
+        }
+        let asked = match SaslHandshakeRequestView::decode(request.api_version, request.body) {
+            Ok(asked) => asked.mechanism,
+            Err(error) => return Next::closed(format!("the client's SaslHandshake cannot be read: {error}")),
+        };
+        let served = &sasl.settings.mechanisms;
+        let response = SaslHandshakeResponse {
+            mechanisms: served.iter().map(|mechanism| mechanism.name().to_owned()).collect(),
+            ..Default::default()
+        };
+        let Some(mechanism) = served.iter().copied().find(|mechanism| mechanism.name() == asked) else {
+            let error_code = ErrorCode::UnsupportedSaslMechanism.code();
+            let answer = reply(&request, &SaslHandshakeResponse { error_code, ..response });
+            return Next::Refused { answer, reason: format!("the mechanism {:?} is not served", truncated(asked)) };
+        };
+        self.state = match self.mechanism.replace(mechanism) {
+            Some(before) if before != mechanism => State::Changed,
+            _ => State::Exchanges { exchange: Exchange::new(mechanism), is_bare: request.api_version == 0 },
+        };
+        reply(&request, &response).map_or_else(|| Next::closed("the answer cannot be written"), Next::Answer)
+    }
+
+    /// Takes a message of the mechanism. Without a request, the answer has no header either.
+    fn go_on(
+        &mut self,
+        mut exchange: Exchange,
+        message: &[u8],
+        sasl: &SaslServer,
+        request: Option<&RequestFrame<'_>>,
+    ) -> Next {
+        let answer = |response: SaslAuthenticateResponse| match request {
+            Some(request) => reply(request, &response),
+            None => Some(bare(&response.auth_bytes)),
+        };
+        let unwritten = || Next::closed("the answer cannot be written");
+        let step = match (exchange.answer(message, &sasl.judge()), &self.principal) {
+            (Step::Proven { proven, .. }, Some(before)) if proven.principal != *before => Step::Failed(format!(
+                "This connection is that of {before} and cannot become that of {}",
+                proven.principal
+            )),
+            (step, _) => step,
+        };
+        self.attempt.clone_from(exchange.attempt());
+        match step {
+            Step::Challenge(bytes) => {
+                self.state = State::Exchanges { exchange, is_bare: request.is_none() };
+                let auth_bytes = bytes.into();
+                answer(SaslAuthenticateResponse { auth_bytes, ..Default::default() })
+                    .map_or_else(unwritten, Next::Answer)
+            }
+            Step::Proven { answer: bytes, proven } => {
+                let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
+                let response = SaslAuthenticateResponse {
+                    auth_bytes: bytes.into(),
+                    // Version 0 has no such field.
+                    session_lifetime_ms: if request.is_some_and(|request| request.api_version > 0) {
+                        lifetime_ms
+                    } else {
+                        0
+                    },
+                    ..Default::default()
+                };
+                answer(response).map_or_else(unwritten, |answer| Next::Proven { answer, proven, ends })
+            }
+            Step::Failed(text) => {
+                let response = SaslAuthenticateResponse {
+                    error_code: ErrorCode::SaslAuthenticationFailed.code(),
+                    error_message: Some(text.clone()),
+                    ..Default::default()
+                };
+                Next::Refused { answer: request.and_then(|request| reply(request, &response)), reason: text }
+            }
+        }
+    }
+}
+
+/// The error of a request that must not come now, in the form of its own answer. Only requests that clients send first
+/// have such an answer.
+fn illegal_state(request: &RequestFrame<'_>) -> Option<Reply> {
+    let error_code = ErrorCode::IllegalSaslState.code();
+    if !request.api_key.stable_versions().contains(&request.api_version) {
+        return None;
+    }
+    match request.api_key {
+        ApiKey::ApiVersions => reply(request, &ApiVersionsResponse { error_code, ..Default::default() }),
+        ApiKey::Metadata => {
+            let asked = MetadataRequestView::decode(request.api_version, request.body).ok()?;
+            let topics = asked.topics.unwrap_or_default().iter().map(|topic| MetadataResponseTopic {
+                error_code,
+                name: Some(topic.name.unwrap_or_default().to_owned()),
+                topic_id: topic.topic_id,
+                ..Default::default()
+            });
+            let topics = topics.collect();
+            let error_code = if request.api_version >= 13 { error_code } else { 0 };
+            reply(request, &MetadataResponse { topics, error_code, ..Default::default() })
+        }
+        _ => None,
+    }
+}
+
+fn is_served(request: &RequestFrame<'_>, api_key: ApiKey) -> bool {
+    request.api_key == api_key && api_key.stable_versions().contains(&request.api_version)
+}
+
+fn reply<M: Message>(request: &RequestFrame<'_>, response: &M) -> Option<Reply> {
+    let frame = protocol::encode_response(response, request.api_key, request.api_version, request.correlation_id);
+    frame.ok().map(Reply::from_bytes)
+}
+
+fn bare(message: &[u8]) -> Reply {
+    let length = (message.len() as u32).to_be_bytes();
+    Reply::from_bytes([&length[..], message].concat())
+}

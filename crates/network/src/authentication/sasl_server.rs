@@ -1,0 +1,133 @@
+//! Checks logins by SASL on one listener, by the passwords of its configuration, and the credentials and tokens of the
+//! metadata.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use env::tls::Secret;
+use env::{Clock, Env, Instant};
+use metadata::{Image, ScramMechanism};
+use security::Principal;
+use security::sasl::{Decoy, Judge, Mechanism, Proven, ScramCredential, ScramHash, TokenCredential};
+use security::token::TokenRules;
+use subtle::ConstantTimeEq;
+
+use super::scram_decoy::decoy;
+
+pub struct SaslServer {
+    pub env: Env,
+    pub settings: SaslSettings,
+    /// The newest image of the metadata.
+    pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
+    /// Stands in for the cluster's decoy secret while there is none.
+    decoy_key: [u8; 32],
+}
+
+/// The settings of SASL. Comments give Kafka's names where they differ.
+pub struct SaslSettings {
+    pub mechanisms: Vec<Mechanism>,
+    /// The users whom PLAIN lets in, with their passwords.
+    pub plain_users: BTreeMap<String, Secret>,
+    /// The rules for tokens of OAUTHBEARER.
+    pub tokens: Option<Arc<TokenRules>>,
+    /// `delegation.token.secret.key`
+    pub token_key: Option<Secret>,
+    /// `connections.max.reauth.ms` of each mechanism whose sessions end by themselves.
+    pub session_max: BTreeMap<Mechanism, Duration>,
+    /// `sasl.server.max.receive.size`
+    pub message_bytes_max: usize,
+    /// `connection.failed.authentication.delay.ms`
+    pub failure_delay: Duration,
+}
+
+impl SaslServer {
+    pub fn new(env: Env, settings: SaslSettings, image: Box<dyn Fn() -> Arc<Image> + Send + Sync>) -> Self {
+        let mut decoy_key = [0; 32];
+        env.rng.fill(&mut decoy_key);
+        Self { env, settings, image, decoy_key }
+    }
+
+    /// Judges a whole message by one image.
+    pub(super) fn judge(&self) -> impl Judge + '_ {
+        Checks { server: self, image: (self.image)() }
+    }
+
+    /// The lifetime that the client is told, and when the session ends
+    /// (`SaslServerAuthenticator.calcCompletionTimesAndReturnSessionLifetimeMs`).
+    pub(super) fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> (i64, Instant) {
+        let clock: &dyn Clock = &*self.env.clock;
+        let credential_ms = proven.expires_ms.map(|expires_ms| (expires_ms - clock.wall_ms()).max(0));
+        let session_ms = self.settings.session_max.get(&mechanism).map(|longest| longest.as_millis() as i64);
+        match credential_ms.into_iter().chain(session_ms).min() {
+            Some(lifetime_ms) => (lifetime_ms, clock.now() + Duration::from_millis(lifetime_ms as u64)),
+            None => (0, Instant::NEVER),
+        }
+    }
+}
+
+struct Checks<'s> {
+    server: &'s SaslServer,
+    image: Arc<Image>,
+}
+
+impl Judge for Checks<'_> {
+    fn is_password(&self, user: &str, password: &str) -> bool {
+        let known = self.server.settings.plain_users.get(user);
+        known.is_some_and(|known| known.reveal().as_bytes().ct_eq(password.as_bytes()).into())
+    }
+
+    fn scram(&self, hash: ScramHash, user: &str) -> Option<ScramCredential> {
+        let known = self.image.scram.find(&(user.to_owned(), scram_mechanism(hash)))?;
+        Some(ScramCredential {
+            salt: known.salt.to_vec(),
+            stored_key: known.stored_key.to_vec(),
+            server_key: known.server_key.to_vec(),
+            iterations: u32::try_from(known.iterations).ok()?,
+        })
+    }
+
+    /// The password of a token is the text of its HMAC, which whoever knows the key can compute (`DelegationTokenManager`).
+    fn delegation_token(&self, hash: ScramHash, id: &str) -> Option<TokenCredential> {
+        let key = self.server.settings.token_key.as_ref()?;
+        let token = self.image.delegation_tokens.find(id)?;
+        let expires_ms = token.expiration_timestamp;
+        if expires_ms <= self.server.env.clock.wall_ms() {
+            return None;
+        }
+        let password = BASE64.encode(controller::token_hmac(key, id));
+        let Decoy { salt, iterations } = self.decoy(hash, id, true);
+        let credential = ScramCredential::of_password(hash, &password, salt, iterations);
+        Some(TokenCredential { owner: token.owner.parse::<Principal>().ok()?, credential, expires_ms })
+    }
+
+    fn bearer_token(&self, token: &str) -> Result<Proven, String> {
+        let env = &self.server.env;
+        let rules = self.server.settings.tokens.as_ref().ok_or("no keys are configured")?;
+        let tls = env.tls.as_ref().ok_or("this process has no cryptography")?;
+        let is_signed = |algorithm: &str, key: &_, message: &[u8], signature: &[u8]| {
+            tls.is_signed(algorithm, key, message, signature)
+        };
+        rules.check(token, env.clock.wall_ms(), &is_signed)
+    }
+
+    fn claimed_user(&self, token: &str) -> Option<String> {
+        self.server.settings.tokens.as_ref()?.claimed_user(token)
+    }
+
+    fn random(&self, bytes: &mut [u8]) {
+        self.server.env.rng.fill(bytes);
+    }
+
+    fn decoy(&self, hash: ScramHash, user: &str, is_by_token: bool) -> Decoy {
+        decoy(&self.image.scram, &self.server.decoy_key, scram_mechanism(hash), user, is_by_token)
+    }
+}
+
+fn scram_mechanism(hash: ScramHash) -> ScramMechanism {
+    match hash {
+        ScramHash::Sha256 => ScramMechanism::Sha256,
+        ScramHash::Sha512 => ScramMechanism::Sha512,
+    }
+}

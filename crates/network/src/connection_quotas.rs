@@ -1,0 +1,288 @@
+//! Who may connect: how many connections there may be, in all, by listener and by address, and how fast new ones may come.
+//! Rules of Kafka's `ConnectionQuotas`. Knows no socket and waits for nothing.
+mod connection_handle;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use env::Instant;
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use tally::{Counter, Level};
+use tokio::sync::Notify;
+
+pub(crate) use self::connection_handle::{Leave, Seat};
+use crate::quotas::{Rate, Throttled, Windows, usage_map};
+
+/// The limits of connections, looked up at each new one: they can be altered while the broker runs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConnectionLimits {
+    pub of_broker: Limits,
+    /// The limits of listeners, by name. Others have only the broker's limits.
+    pub of_listeners: BTreeMap<Arc<str>, Limits>,
+    /// The listener of brokers, if there are others too: the broker's limits do not apply to it.
+    pub protected: Option<Arc<str>>,
+    /// `max.connections.per.ip`: a further connection is closed at once.
+    pub per_ip_max: usize,
+    /// `max.connections.per.ip.overrides`
+    pub per_ip_overrides: BTreeMap<IpAddr, usize>,
+    /// The quota `connection_creation_rate` of addresses: a connection that comes too fast is closed after a while.
+    pub created_per_second_and_ip_max: Option<f64>,
+    pub created_per_second_overrides: BTreeMap<IpAddr, f64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Limits {
+    /// `max.connections`: a further connection waits until another one ends. If there are too many, since the limit was
+    /// lowered or a protected listener's connection came, the longest silent are closed. A listener's own limit closes
+    /// none.
+    pub connections_max: usize,
+    /// `max.connection.creation.rate`: a connection that comes too fast waits, and those behind it wait, too.
+    pub created_per_second_max: f64,
+}
+
+impl Limits {
+    pub const NONE: Self = Self { connections_max: usize::MAX, created_per_second_max: f64::INFINITY };
+}
+
+impl ConnectionLimits {
+    pub fn none() -> Self {
+        Self {
+            of_broker: Limits::NONE,
+            of_listeners: BTreeMap::new(),
+            protected: None,
+            per_ip_max: usize::MAX,
+            per_ip_overrides: BTreeMap::new(),
+            created_per_second_and_ip_max: None,
+            created_per_second_overrides: BTreeMap::new(),
+        }
+    }
+
+    fn of_listener(&self, listener: &str) -> Limits {
+        self.of_listeners.get(listener).copied().unwrap_or(Limits::NONE)
+    }
+
+    fn is_protected(&self, listener: &str) -> bool {
+        self.protected.as_deref() == Some(listener)
+    }
+
+    fn of_ip(&self, ip: IpAddr) -> usize {
+        self.per_ip_overrides.get(&ip).copied().unwrap_or(self.per_ip_max)
+    }
+
+    fn created_by_ip(&self, ip: IpAddr) -> Option<f64> {
+        self.created_per_second_overrides.get(&ip).copied().or(self.created_per_second_and_ip_max)
+    }
+}
+
+/// What has come through one listener.
+#[derive(Default)]
+pub struct ListenerCounts {
+    pub open: Level,
+    pub opened: Counter,
+    /// Connections that were closed at once: their address had too many.
+    pub refused: Counter,
+    /// Connections that were closed while they were served: there were more than `max.connections`.
+    pub excess: Counter,
+    /// Connections that were closed after a while: their address opened too many at a time.
+    pub throttled: Throttled,
+    /// Connections that waited: too many came at a time.
+    pub delayed: Throttled,
+    /// Clients that have logged in, on a listener that asks for it.
+    pub logged_in: Counter,
+    /// Clients that came and did not log in.
+    pub turned_away: Counter,
+    is_closed: AtomicBool,
+}
+
+impl ListenerCounts {
+    /// Whether the listener has been removed.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+}
+
+/// The open connections, and those that came in the last moments.
+pub struct ConnectionCounts {
+    windows: Windows,
+    known: Mutex<Known>,
+    /// Notifies when a connection has ended.
+    pub(crate) freed: Notify,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The open connections, in the order in which they came.
+    seats: BTreeMap<u64, Arc<Seat>>,
+    next_seat: u64,
+    by_ip: BTreeMap<IpAddr, usize>,
+    by_listener: BTreeMap<Arc<str>, usize>,
+    /// The rate of new connections, without the protected listener's.
+    created: Rate,
+    created_by_listener: BTreeMap<Arc<str>, Rate>,
+    created_by_ip: FxHashMap<IpAddr, Rate>,
+}
+
+/// A place among the open connections. Dropping it gives it back.
+pub(crate) struct ConnectionPlace {
+    counts: Arc<ConnectionCounts>,
+    listener: Arc<str>,
+    of_listener: Arc<ListenerCounts>,
+    ip: IpAddr,
+    number: u64,
+    pub seat: Arc<Seat>,
+}
+
+pub(crate) enum PlaceAnswer {
+    Given(ConnectionPlace),
+    /// There will be a place once another connection ends.
+    Full,
+    /// The connection must close after this time.
+    TooFast(Duration),
+    TooManyOfAddress,
+}
+
+/// Stands for the addresses beyond those that are counted one by one.
+const OTHERS: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+
+impl ConnectionCounts {
+    /// `windows` are those of quotas.
+    pub fn new(windows: Windows) -> Arc<Self> {
+        Arc::new(Self { windows, known: Mutex::default(), freed: Notify::new() })
+    }
+
+    pub fn total(&self) -> usize {
+        self.known.lock().total()
+    }
+
+    /// Counts a connection that has come. Returns how long it and those behind it wait: a window at most.
+    pub(crate) fn arrive(&self, listener: &Arc<str>, limits: &ConnectionLimits, now: Instant) -> Duration {
+        let mut known = self.known.lock();
+        let count = |rate: &mut Rate, limit: f64| {
+            rate.record(1.0, now, self.windows);
+            rate.throttle(limit, now, self.windows)
+        };
+        let of_broker = match limits.is_protected(listener) {
+            true => Duration::ZERO,
+            false => count(&mut known.created, limits.of_broker.created_per_second_max),
+        };
+        let of_listener = known.created_by_listener.entry(listener.clone()).or_default();
+        let of_listener = count(of_listener, limits.of_listener(listener).created_per_second_max);
+        of_broker.max(of_listener).min(self.windows.length)
+    }
+
+    /// Asks for a place for a connection that has come.
+    pub(crate) fn ask(
+        self: &Arc<Self>,
+        ip: IpAddr,
+        listener: &Arc<str>,
+        of_listener: &Arc<ListenerCounts>,
+        limits: &ConnectionLimits,
+        now: Instant,
+    ) -> PlaceAnswer {
+        let mut known = self.known.lock();
+        if !known.has_room(listener, limits) {
+            return PlaceAnswer::Full;
+        }
+        if let Some(silence) = self.too_fast(&mut known, ip, limits, now) {
+            // A refused connection does not count.
+            if !limits.is_protected(listener) {
+                known.created.record(-1.0, now, self.windows);
+            }
+            known.created_by_listener.entry(listener.clone()).or_default().record(-1.0, now, self.windows);
+            of_listener.throttled.record(silence);
+            return PlaceAnswer::TooFast(silence);
+        }
+        let of_ip = known.by_ip.get(&ip).copied().unwrap_or(0);
+        if of_ip >= limits.of_ip(ip) {
+            of_listener.refused.add(1);
+            return PlaceAnswer::TooManyOfAddress;
+        }
+        known.by_ip.insert(ip, of_ip + 1);
+        *known.by_listener.entry(listener.clone()).or_default() += 1;
+        of_listener.open.enter();
+        of_listener.opened.add(1);
+        let (number, seat) = (known.next_seat, Arc::new(Seat::new(listener.clone(), now)));
+        known.next_seat += 1;
+        known.seats.insert(number, seat.clone());
+        if limits.is_protected(listener) {
+            known.close_excess(limits);
+        }
+        let (counts, listener, of_listener) = (self.clone(), listener.clone(), of_listener.clone());
+        PlaceAnswer::Given(ConnectionPlace { counts, listener, of_listener, ip, number, seat })
+    }
+
+    /// Closes the connections that new limits have made too many.
+    pub fn close_excess(&self, limits: &ConnectionLimits) {
+        self.known.lock().close_excess(limits);
+    }
+
+    /// Closes all connections of a listener that accepts no more.
+    pub fn close_listener(&self, listener: &str, of_listener: &ListenerCounts) {
+        of_listener.is_closed.store(true, Ordering::Release);
+        let mut known = self.known.lock();
+        known.created_by_listener.remove(listener);
+        known.seats.values().filter(|seat| *seat.listener == *listener).for_each(|seat| seat.leave());
+    }
+
+    /// Counts a connection for its address. If it comes too fast, it is not counted: returns how long it is held back
+    /// before it is closed.
+    fn too_fast(&self, known: &mut Known, ip: IpAddr, limits: &ConnectionLimits, now: Instant) -> Option<Duration> {
+        let limit = limits.created_by_ip(ip)?;
+        let is_forgotten = |rate: &mut Rate| rate.is_forgotten(now, self.windows);
+        let rate = usage_map::entry(&mut known.created_by_ip, ip, OTHERS, is_forgotten, Rate::default);
+        rate.record(1.0, now, self.windows);
+        let silence = rate.throttle(limit, now, self.windows).min(self.windows.length);
+        if silence.is_zero() {
+            return None;
+        }
+        rate.record(-1.0, now, self.windows);
+        Some(silence)
+    }
+}
+
+impl Known {
+    fn total(&self) -> usize {
+        self.by_ip.values().sum()
+    }
+
+    fn has_room(&self, listener: &Arc<str>, limits: &ConnectionLimits) -> bool {
+        let of_listener = self.by_listener.get(listener).copied().unwrap_or(0);
+        of_listener < limits.of_listener(listener).connections_max
+            && (limits.is_protected(listener) || self.total() < limits.of_broker.connections_max)
+    }
+
+    /// As `SocketServer.closeExcessConnections`, but closes the longest silent of all, not those of each network
+    /// thread.
+    fn close_excess(&mut self, limits: &ConnectionLimits) {
+        let staying = self.seats.values().filter(|seat| !seat.is_to_leave());
+        let excess = staying.clone().count().saturating_sub(limits.of_broker.connections_max);
+        if excess == 0 {
+            return;
+        }
+        let mut unprotected: Vec<&Arc<Seat>> = staying.filter(|seat| !limits.is_protected(&seat.listener)).collect();
+        unprotected.sort_by_key(|seat| seat.active_at()); // Stable: of those that came at once, the earliest.
+        unprotected.into_iter().take(excess).for_each(|seat| seat.leave());
+    }
+}
+
+impl Drop for ConnectionPlace {
+    fn drop(&mut self) {
+        self.of_listener.open.leave();
+        let mut known = self.counts.known.lock();
+        known.seats.remove(&self.number);
+        *known.by_listener.get_mut(&self.listener).expect("counted when the place was given") -= 1;
+        match known.by_ip[&self.ip] - 1 {
+            0 => known.by_ip.remove(&self.ip),
+            left => known.by_ip.insert(self.ip, left),
+        };
+        drop(known);
+        self.counts.freed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,255 @@
+//! Enforces client quotas (`ClientQuotaManager`, `ClientRequestQuotaManager`, `ControllerMutationQuotaManager`): says
+//! how long a client is throttled that has used more than it may. The limits are in the image of the cluster. The
+//! answer tells the client of its throttle time, and its connection reads nothing meanwhile.
+mod rate;
+mod request_time_meter;
+pub(crate) mod usage_map;
+
+use std::time::Duration;
+
+use env::Instant;
+use metadata::{Limit, QuotaEntity, QuotaEntityPart};
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use tally::Counter;
+
+pub(crate) use self::rate::Rate;
+use self::rate::TokenBucket;
+pub use self::rate::Windows;
+pub use self::request_time_meter::{Meter, Metered};
+
+/// Bytes that a quota counts.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Flow {
+    Fetch,
+    Produce,
+}
+
+impl Flow {
+    fn kind(self) -> QuotaKind {
+        match self {
+            Flow::Fetch => QuotaKind::Fetch,
+            Flow::Produce => QuotaKind::Produce,
+        }
+    }
+
+    fn key(self) -> &'static str {
+        match self {
+            Flow::Fetch => "consumer_byte_rate",
+            Flow::Produce => "producer_byte_rate",
+        }
+    }
+}
+
+const MUTATION_KEY: &str = "controller_mutation_rate";
+/// The time of requests, in percent of one thread.
+const REQUEST_KEY: &str = "request_percentage";
+
+/// The client whose usage is counted.
+#[derive(Clone, Copy, Debug)]
+pub struct Client<'c> {
+    pub user: &'c str,
+    pub client_id: &'c str,
+}
+
+/// The quota that counts for a client, and who shares it.
+#[derive(Clone, Debug, PartialEq)]
+struct Quota {
+    limit: Limit,
+    shared_by: Shared,
+}
+
+/// All clients that have this in common use one quota together.
+#[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
+struct Shared {
+    user: Option<String>,
+    client_id: Option<String>,
+}
+
+pub struct Quotas {
+    windows: Windows,
+    /// `controller.quota.window.num`, `controller.quota.window.size.seconds`
+    mutation_windows: Windows,
+    fetched: Counted<Rate>,
+    produced: Counted<Rate>,
+    requests: Counted<Rate>,
+    mutations: Counted<(TokenBucket, Limit)>,
+    throttled: [Throttled; KINDS.len()],
+}
+
+/// What a quota limits.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum QuotaKind {
+    ControllerMutation,
+    Fetch,
+    Produce,
+    Request,
+}
+
+pub const KINDS: [QuotaKind; 4] =
+    [QuotaKind::ControllerMutation, QuotaKind::Fetch, QuotaKind::Produce, QuotaKind::Request];
+
+/// How often clients were throttled, and for how long in all.
+#[derive(Default)]
+pub struct Throttled {
+    pub times: Counter,
+    pub nanos: Counter,
+}
+
+impl Throttled {
+    pub(crate) fn record(&self, silence: Duration) {
+        if !silence.is_zero() {
+            self.times.add(1);
+            self.nanos.add(silence.as_nanos() as u64);
+        }
+    }
+}
+
+/// The usage of each quota.
+type Counted<T> = Mutex<FxHashMap<Shared, T>>;
+
+impl Quotas {
+    pub fn new(windows: Windows, mutation_windows: Windows) -> Self {
+        let [fetched, produced, requests] = Default::default();
+        let (mutations, throttled) = Default::default();
+        Self { windows, mutation_windows, fetched, produced, requests, mutations, throttled }
+    }
+
+    /// What was throttled since the broker started.
+    pub fn throttled(&self, kind: QuotaKind) -> &Throttled {
+        &self.throttled[kind as usize]
+    }
+
+    /// Counts bytes that were fetched or produced. Returns the throttle time of the client.
+    pub fn record(
+        &self,
+        quotas: &metadata::Quotas,
+        flow: Flow,
+        client: Client<'_>,
+        bytes: f64,
+        now: Instant,
+    ) -> Duration {
+        match find(quotas, flow.key(), client) {
+            Some(quota) => self.told(flow.kind(), self.record_rate(self.of_flow(flow), quota, bytes, now)),
+            None => Duration::ZERO,
+        }
+    }
+
+    /// Takes back bytes that were counted, and are not sent after all.
+    pub fn unrecord(&self, quotas: &metadata::Quotas, flow: Flow, client: Client<'_>, bytes: f64, now: Instant) {
+        if let Some(quota) = find(quotas, flow.key(), client) {
+            self.record_rate(self.of_flow(flow), quota, -bytes, now);
+        }
+    }
+
+    /// The most bytes that a client may take at once.
+    pub fn burst_bytes(&self, quotas: &metadata::Quotas, flow: Flow, client: Client<'_>) -> Option<usize> {
+        let quota = find(quotas, flow.key(), client)?;
+        Some((quota.limit.value() * self.windows.burst().as_secs_f64()) as usize)
+    }
+
+    /// Whether the time that requests of this client take is to be measured.
+    pub fn limits_requests(&self, quotas: &metadata::Quotas, client: Client<'_>) -> bool {
+        find(quotas, REQUEST_KEY, client).is_some()
+    }
+
+    /// Counts the time that a request has kept a thread, and returns the throttle time.
+    pub fn record_request(
+        &self,
+        quotas: &metadata::Quotas,
+        client: Client<'_>,
+        spent: Duration,
+        now: Instant,
+    ) -> Duration {
+        let Some(quota) = find(quotas, REQUEST_KEY, client) else { return Duration::ZERO };
+        let percent = spent.as_secs_f64() * 100.0;
+        // The throttle time is a window at most: such a client is slowed down and not cut off.
+        let silence = self.record_rate(&self.requests, quota, percent, now).min(self.windows.length);
+        self.told(QuotaKind::Request, silence)
+    }
+
+    /// Takes changes of partitions out of the client's bucket; with `is_strict` not if the bucket is overdrawn already.
+    /// Returns whether it has, and the throttle time of the client.
+    pub fn record_mutations(
+        &self,
+        quotas: &metadata::Quotas,
+        client: Client<'_>,
+        mutations: f64,
+        is_strict: bool,
+        now: Instant,
+    ) -> (bool, Duration) {
+        let Some(Quota { limit, shared_by }) = find(quotas, MUTATION_KEY, client) else {
+            return (true, Duration::ZERO);
+        };
+        let windows = self.mutation_windows;
+        let mut counted = self.mutations.lock();
+        let is_full = |(bucket, limit): &mut (TokenBucket, Limit)| bucket.is_full(limit.value(), now);
+        let (bucket, known_limit) =
+            usage_map::entry(&mut counted, shared_by, Shared::default(), is_full, || (TokenBucket::default(), limit));
+        *known_limit = limit;
+        let overdrawn = bucket.throttle(limit.value(), now, windows);
+        if is_strict && !overdrawn.is_zero() {
+            return (false, self.told(QuotaKind::ControllerMutation, overdrawn));
+        }
+        bucket.take(mutations, limit.value(), now);
+        match is_strict {
+            // The request that overdraws the bucket was let through.
+            true => (true, Duration::ZERO),
+            false => {
+                let silence = bucket.throttle(limit.value(), now, windows);
+                (true, self.told(QuotaKind::ControllerMutation, silence))
+            }
+        }
+    }
+
+    fn told(&self, kind: QuotaKind, silence: Duration) -> Duration {
+        self.throttled(kind).record(silence);
+        silence
+    }
+
+    fn of_flow(&self, flow: Flow) -> &Counted<Rate> {
+        match flow {
+            Flow::Fetch => &self.fetched,
+            Flow::Produce => &self.produced,
+        }
+    }
+
+    fn record_rate(&self, counted: &Counted<Rate>, quota: Quota, used: f64, now: Instant) -> Duration {
+        let mut counted = counted.lock();
+        let is_forgotten = |rate: &mut Rate| rate.is_forgotten(now, self.windows);
+        let rate = usage_map::entry(&mut counted, quota.shared_by, Shared::default(), is_forgotten, Rate::default);
+        rate.record(used, now, self.windows);
+        rate.throttle(quota.limit.value(), now, self.windows)
+    }
+}
+
+/// A client's quota. The first that is set counts (`DefaultQuotaCallback`): of the user and the client, of the user, of
+/// the client, each by name before by default.
+fn find(quotas: &metadata::Quotas, key: &str, client: Client<'_>) -> Option<Quota> {
+    if quotas.is_empty() {
+        return None;
+    }
+    let named = |name: &str| QuotaEntityPart::Named(name.to_owned());
+    let (user, client_id) = (named(client.user), named(client.client_id));
+    let candidates = [
+        (user.clone(), client_id.clone()),
+        (user.clone(), QuotaEntityPart::Default),
+        (user, QuotaEntityPart::Absent),
+        (QuotaEntityPart::Default, client_id.clone()),
+        (QuotaEntityPart::Default, QuotaEntityPart::Default),
+        (QuotaEntityPart::Default, QuotaEntityPart::Absent),
+        (QuotaEntityPart::Absent, client_id),
+        (QuotaEntityPart::Absent, QuotaEntityPart::Default),
+    ];
+    candidates.into_iter().find_map(|(user, client_id)| {
+        let shared_by = Shared {
+            user: (user != QuotaEntityPart::Absent).then(|| client.user.to_owned()),
+            client_id: (client_id != QuotaEntityPart::Absent).then(|| client.client_id.to_owned()),
+        };
+        let limit = quotas.limit(&QuotaEntity { user, client_id, ip: QuotaEntityPart::Absent }, key)?;
+        Some(Quota { limit, shared_by })
+    })
+}
+
+#[cfg(test)]
+mod tests;
